@@ -55,7 +55,9 @@ def run(arguments: Sequence[str]) -> int:
         sys.stdout.buffer.flush()
     else:
         options.output.write_bytes(result.content)
-    return 1 if result.refusal else 0
+    if result.refusal:
+        return 1
+    return 0
 
 
 def make_parser() -> ArgumentParser:

@@ -78,7 +78,9 @@ class OpenCall(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     @property
     def cost(self) -> Amounts:
         """What the call counts as until it ends, or for good if its worker has died."""
-        return self.worst if self.estimate is None else self.estimate
+        if self.estimate is None:
+            return self.worst
+        return self.estimate
 
 
 class Ledger(msgspec.Struct, frozen=True, kw_only=True):
@@ -178,7 +180,9 @@ class CapUse(NamedTuple):
     limit: str = ""
 
     def __str__(self) -> str:
-        return f"{self.amount} of {self.limit}" if self.limit else self.amount
+        if self.limit:
+            return f"{self.amount} of {self.limit}"
+        return self.amount
 
 
 def cap_uses(amounts: Amounts, budget: Budget) -> list[CapUse]:
@@ -195,4 +199,6 @@ def cap_uses(amounts: Amounts, budget: Budget) -> list[CapUse]:
 
 def dollars(usd: float) -> str:
     """Format money as $1.20 or $0.00042, so that a small amount is not rounded to zero."""
-    return f"${usd:,.2f}" if usd >= 1 or round(usd, 2) == usd else f"${usd:.3g}"
+    if usd >= 1 or round(usd, 2) == usd:
+        return f"${usd:,.2f}"
+    return f"${usd:.3g}"

@@ -31,9 +31,13 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def goal_key(self) -> str:
         """A name that the changes of one goal share."""
-        return self.continues[-1] if self.continues else f"{self.workspace}#{self.change}"
+        if self.continues:
+            return self.continues[-1]
+        return f"{self.workspace}#{self.change}"
 
     @property
     def delivered(self) -> int:
         """The number of the last message that the author has read."""
-        return self.messages[-1].number if self.messages else 0
+        if self.messages:
+            return self.messages[-1].number
+        return 0

@@ -20,7 +20,9 @@ class BadInput(ConvoyError):
 
     def __init__(self, field: str, reason: str, remedy: str) -> None:
         super().__init__(f"{field}: {reason}. {remedy}")
-        self.field, self.reason, self.remedy = field, reason, remedy
+        self.field = field
+        self.reason = reason
+        self.remedy = remedy
 
 
 class SetupProblem(NamedTuple):
@@ -38,7 +40,9 @@ class Unavailable(ConvoyError):
 
     def __init__(self, service: str, reason: str, remedy: str, *, retry_within: float | None = None) -> None:
         super().__init__(f"{service}: {reason}. {remedy}")
-        self.service, self.reason, self.remedy = service, reason, remedy
+        self.service = service
+        self.reason = reason
+        self.remedy = remedy
         self.retry_within = retry_within
         """Seconds within which a retry may succeed; None if unknown."""
 
@@ -144,7 +148,8 @@ class Undecodable(ConvoyError):
 
     def __init__(self, flaw: Flaw, detail: str) -> None:
         super().__init__(f"{flaw}: {detail}")
-        self.flaw, self.detail = flaw, detail
+        self.flaw = flaw
+        self.detail = detail
 
     @property
     def is_garbage(self) -> bool:
@@ -181,7 +186,8 @@ class AgentError(ConvoyError):
 
     def __init__(self, reason: str, *, retryable: bool = False, is_answer: bool = False) -> None:
         super().__init__(reason)
-        self.reason, self.retryable = reason, retryable
+        self.reason = reason
+        self.retryable = retryable
         self.is_answer = is_answer
         """The error is the agent's decision, so no other provider is asked."""
         self.usage: Usage | None = None
@@ -193,7 +199,8 @@ class CheckStillFails(AgentError):
 
     def __init__(self, reason: str, cause: str, failed_tests: Sequence[str]) -> None:
         super().__init__(reason, retryable=True)
-        self.cause, self.failed_tests = cause, failed_tests
+        self.cause = cause
+        self.failed_tests = failed_tests
 
 
 class FilesNotMerged(AgentError):
@@ -229,7 +236,8 @@ class UnreadableFinder(ConvoyError):
 
     def __init__(self, reason: str, remedy: str = "Try the command with `convoy shell`") -> None:
         super().__init__(f"{reason}. {remedy}")
-        self.reason, self.remedy = reason, remedy
+        self.reason = reason
+        self.remedy = remedy
 
 
 class DownloadFailed(AgentError):

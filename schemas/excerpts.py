@@ -29,7 +29,9 @@ def last_lines(text: AnyStr, limit: int) -> AnyStr:
         return text
     newline = "\n" if isinstance(text, str) else b"\n"
     lines = text[-limit - 1 :].partition(newline)[2]
-    return lines if lines.strip() else text[len(text) - limit :]
+    if lines.strip():
+        return lines
+    return text[len(text) - limit :]
 
 
 def first_names(names: Sequence[str], limit: int) -> str:

@@ -71,7 +71,8 @@ class CheckFinding(msgspec.Struct, frozen=True, kw_only=True):
 
 def for_record(findings: Iterable[CheckFinding], reason: str) -> tuple[CheckFinding, ...]:
     """Return the findings with their author's reason, few and short enough for a record."""
-    counts, named = Counter[FindingKind](), list[CheckFinding]()
+    counts = Counter[FindingKind]()
+    named = list[CheckFinding]()
     for kind, name in dict.fromkeys((finding.kind, finding.name) for finding in findings):
         counts[kind] += 1
         if counts[kind] <= MAX_NAMED:

@@ -94,7 +94,8 @@ def from_top(glob: str, folder: str) -> str:
 def from_directory(glob: str, directory: str) -> str:
     """Return `from_top` of a glob that may begin with `../`. One that leaves the repository keeps a `..`."""
     while directory and glob.lstrip("/").startswith("../"):
-        glob, directory = glob.lstrip("/").removeprefix(".."), posixpath.dirname(directory)
+        glob = glob.lstrip("/").removeprefix("..")
+        directory = posixpath.dirname(directory)
     return from_top(glob, directory)
 
 

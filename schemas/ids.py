@@ -29,7 +29,9 @@ def derived(*parts: str | int) -> str:
 
 def job_id(key: bytes, partition: int, offset: int) -> str:
     """Derive the id of a submitted job from the record's key or, without a key, from its position."""
-    return derived("job", key.hex()) if key else derived("job", partition, offset)
+    if key:
+        return derived("job", key.hex())
+    return derived("job", partition, offset)
 
 
 def change_id(workspace: str, path: str, change: int) -> str:

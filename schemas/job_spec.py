@@ -152,7 +152,9 @@ class HumanSpec(_Spec, frozen=True, kw_only=True):
     @property
     def waits(self) -> bool:
         """Whether the job waits for answers."""
-        return self.at_terminal if self.wait_for_answers is None else self.wait_for_answers
+        if self.wait_for_answers is None:
+            return self.at_terminal
+        return self.wait_for_answers
 
 
 class Budget(_Spec, frozen=True, kw_only=True):
@@ -392,7 +394,9 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
         mode = JobMode.FILES if self.files or (self.planner and not self.plans_goals) else JobMode(0)
         for task in self.tasks:
             mode |= JobMode.FILES if task.path else JobMode.GOALS
-        return mode | JobMode.GOALS if self.plans_goals or self.until or self.retry.is_update else mode
+        if self.plans_goals or self.until or self.retry.is_update:
+            return mode | JobMode.GOALS
+        return mode
 
     @property
     def round_seconds(self) -> int:

@@ -32,7 +32,9 @@ def validate_named_checks(commands: Mapping[str, object]) -> None:
 
 def check_commands(check: ProjectCheck) -> dict[str, str]:
     """Return the commands of a check by name. A plain check is one command with an empty name."""
-    return check if isinstance(check, dict) else unpack_check(check) or {"": check}
+    if isinstance(check, dict):
+        return check
+    return unpack_check(check) or {"": check}
 
 
 def is_same_check(first: ProjectCheck, second: ProjectCheck) -> bool:

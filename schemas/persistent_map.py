@@ -45,7 +45,8 @@ class PersistentMap(Mapping[str, V]):
                 self._later = {key: now.get(key) for key in changes}, successor
             return successor
         self._later = {key: now.get(key) for key in changes}, successor
-        self._dict, successor._dict = None, now
+        self._dict = None
+        successor._dict = now
         now.update(changes)  # type: ignore[arg-type]  # there is no None among them
         return successor
 
@@ -102,15 +103,21 @@ class PersistentMap(Mapping[str, V]):
             changes, at = at._later
             if key in changes:
                 value = changes[key]
-                return default if value is None else value
+                if value is None:
+                    return default
+                return value
         return now.get(key, default)
 
     def lookup(self) -> Callable[[str], V | None]:
         """Return a faster `get`, which is valid until another version is derived from this one."""
-        return self._dict.get if self._dict is not None else self.get
+        if self._dict is not None:
+            return self._dict.get
+        return self.get
 
     def __contains__(self, key: object) -> bool:
-        return (key in self._dict) if self._dict is not None else self.get(str(key)) is not None
+        if self._dict is not None:
+            return key in self._dict
+        return self.get(str(key)) is not None
 
     def __len__(self) -> int:
         return len(self._whole())
@@ -151,7 +158,8 @@ class MapBuilder(Generic[V]):
 
     def frozen(self) -> PersistentMap[V]:
         if self._changes:
-            self._base, self._changes = self._base.updated(self._changes), {}
+            self._base = self._base.updated(self._changes)
+            self._changes = {}
             self._under = self._base.lookup()
         return self._base
 
@@ -162,7 +170,9 @@ class MapBuilder(Generic[V]):
 
     def get(self, key: str) -> V | None:
         value = self._changes.get(key)
-        return self._under(key) if value is None else value
+        if value is None:
+            return self._under(key)
+        return value
 
     def __getitem__(self, key: str) -> V:
         value = self.get(key)
@@ -206,7 +216,9 @@ class PersistentHeap:
 
     @property
     def first(self) -> tuple[int, str] | None:
-        return self._root[1] if self._root is not None else None
+        if self._root is not None:
+            return self._root[1]
+        return None
 
     def until(self, time: int) -> Iterator[tuple[int, str]]:
         """Yield the pairs up to a time, in no order, without visiting the later ones."""
@@ -247,7 +259,8 @@ def _merged(one: _Node | None, other: _Node | None) -> _Node | None:
         return one or other
     if other[1] < one[1]:
         one, other = other, one
-    left, right = one[2], _merged(one[3], other)
+    left = one[2]
+    right = _merged(one[3], other)
     if right is not None and (left is None or left[0] < right[0]):
         left, right = right, left
     return (right[0] + 1 if right is not None else 1, one[1], left, right)

@@ -48,7 +48,9 @@ class Problem(msgspec.Struct, frozen=True):
     @property
     def diagnostic(self) -> str:
         """All that the finder has printed about the problem, for the agent that fixes it."""
-        return f"{self}\n{indent(self.notes, '    ')}" if self.notes else str(self)
+        if self.notes:
+            return f"{self}\n{indent(self.notes, '    ')}"
+        return str(self)
 
     def __str__(self) -> str:
         numbers = filter(None, (self.line, self.line and self.column))

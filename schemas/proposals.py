@@ -234,7 +234,9 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     @property
     def start(self) -> int:
         """The snapshot that the work began with: `began` or, if that was not recorded, `snapshot`."""
-        return self.snapshot if self.began == UNKNOWN_START else self.began
+        if self.began == UNKNOWN_START:
+            return self.snapshot
+        return self.began
 
     @property
     def needs_check(self) -> bool:

@@ -31,7 +31,9 @@ class FailedTests(msgspec.Struct, frozen=True, kw_only=True):
     def of(cls, names: Sequence[str], clean: Callable[[str], str]) -> Self | None:
         """`clean` removes secrets from a name, before it is cut."""
         first = tuple(clean(name)[:MAX_CAUSE_CHARS] for name in names[:_NAMED_TESTS])
-        return cls(names=first, count=len(names)) if names else None
+        if names:
+            return cls(names=first, count=len(names))
+        return None
 
 
 class _Coded(msgspec.Struct, frozen=True, tag_field="code"):
@@ -207,7 +209,9 @@ def _describe_tests(tests: FailedTests) -> str:
 
 
 def _with_detail(phrase: str, detail: str) -> str:
-    return f"{phrase} ({line})" if (line := _first_line(detail)) else phrase
+    if line := _first_line(detail):
+        return f"{phrase} ({line})"
+    return phrase
 
 
 def _first_line(text: str) -> str:

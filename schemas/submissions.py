@@ -27,7 +27,8 @@ class SubmissionAnswer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
 
 def answer_to(submission: Submission, outcome: str | Refusal, roles: tuple[str, ...] = ()) -> bytes:
     """Encode the answer as JSON. `outcome` is the id of the job, or why there is none."""
-    partition, offset = submission.partition, submission.offset
+    partition = submission.partition
+    offset = submission.offset
     if isinstance(outcome, str):
         return msgspec.json.encode(
             SubmissionAnswer(partition=partition, offset=offset, job_id=outcome, roles=roles)

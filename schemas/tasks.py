@@ -228,7 +228,9 @@ class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
 
     def covers(self, job_id: str, task_id: str) -> bool:
         """Return whether the change of this job and task is meant."""
-        return task_id in self.tasks if self.tasks else job_id == self.job_id or task_id in self.rescues
+        if self.tasks:
+            return task_id in self.tasks
+        return job_id == self.job_id or task_id in self.rescues
 
 
 class PublishWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PublishWork"):
@@ -337,13 +339,17 @@ class Task(_Part, frozen=True, kw_only=True):
     @property
     def subject(self) -> str:
         """The file that the task changes or judges; empty if it has none, or its agent finds the files."""
-        return self.work.test_path if isinstance(self.work, TestWork) else self.path
+        if isinstance(self.work, TestWork):
+            return self.work.test_path
+        return self.path
 
     @property
     def prepare(self) -> str:
         """The `prepare` command of the task's checkout; empty if it has none."""
         has_checkout = EditWork | ReviewWork | AddTestsWork | PlanWork | TrialWork | RunWork | CheckWork
-        return self.work.prepare if isinstance(self.work, has_checkout) else ""
+        if isinstance(self.work, has_checkout):
+            return self.work.prepare
+        return ""
 
     @property
     def was_overtaken(self) -> bool:
@@ -352,7 +358,9 @@ class Task(_Part, frozen=True, kw_only=True):
     @property
     def feedback(self) -> tuple[str, ...]:
         """The reasons why an author's earlier rounds were not accepted, the latest last."""
-        return self.work.feedback if isinstance(self.work, EditWork | TestWork) else ()
+        if isinstance(self.work, EditWork | TestWork):
+            return self.work.feedback
+        return ()
 
     @property
     def is_confirmation(self) -> bool:
@@ -364,12 +372,16 @@ class Task(_Part, frozen=True, kw_only=True):
         """The tasks of earlier jobs whose work this one continues, the latest first."""
         if isinstance(self.work, CarryWork):
             return self.work.carried.continues
-        return self.work.continues if isinstance(self.work, EditWork) else ()
+        if isinstance(self.work, EditWork):
+            return self.work.continues
+        return ()
 
     @property
     def goal_id(self) -> str:
         """The id that the task's goal keeps through follow-ups, retries and updates: its first task's."""
-        return self.continues[-1] if self.continues else self.task_id
+        if self.continues:
+            return self.continues[-1]
+        return self.task_id
 
     @property
     def rescue_id(self) -> str:
@@ -379,42 +391,58 @@ class Task(_Part, frozen=True, kw_only=True):
     @property
     def carried(self) -> CarriedChange | None:
         """The kept change that the task carries onto the user's branch; None for any other task."""
-        return self.work.carried if isinstance(self.work, CarryWork | EditWork) else None
+        if isinstance(self.work, CarryWork | EditWork):
+            return self.work.carried
+        return None
 
     @property
     def also(self) -> tuple[str, ...]:
         """The files that an author is shown and may edit, besides the task's own."""
-        return self.work.also if isinstance(self.work, EditWork) else ()
+        if isinstance(self.work, EditWork):
+            return self.work.also
+        return ()
 
     @property
     def writes(self) -> tuple[str, ...]:
         """The globs of the further files that an author or a tester may write."""
-        return self.work.writes if isinstance(self.work, EditWork | AddTestsWork) else ()
+        if isinstance(self.work, EditWork | AddTestsWork):
+            return self.work.writes
+        return ()
 
     @property
     def command(self) -> str:
         """The check or test command that the task runs; empty if it is an agent's or git's."""
-        return shell_line(self.work.command) if isinstance(self.work, CheckWork | RunWork | TrialWork) else ""
+        if isinstance(self.work, CheckWork | RunWork | TrialWork):
+            return shell_line(self.work.command)
+        return ""
 
     @property
     def review(self) -> ReviewWork | None:
         """What a reviewer or an arbiter is asked to judge; None for any other task."""
-        return self.work if isinstance(self.work, ReviewWork) else None
+        if isinstance(self.work, ReviewWork):
+            return self.work
+        return None
 
     @property
     def messages(self) -> tuple[UserMessage, ...]:
         """The user's messages to the task's agent."""
-        return self.work.messages if isinstance(self.work, EditWork) else ()
+        if isinstance(self.work, EditWork):
+            return self.work.messages
+        return ()
 
     @property
     def answers(self) -> tuple[TaskAnswer, ...]:
         """The answers of the tasks that this one needs."""
-        return self.work.answers if isinstance(self.work, EditWork | TestWork) else ()
+        if isinstance(self.work, EditWork | TestWork):
+            return self.work.answers
+        return ()
 
     @property
     def last_message(self) -> int:
         """The number of the latest message; 0: there is none."""
-        return self.messages[-1].number if self.messages else 0
+        if self.messages:
+            return self.messages[-1].number
+        return 0
 
     @property
     def amended_goal(self) -> str:
@@ -426,22 +454,30 @@ class Task(_Part, frozen=True, kw_only=True):
         """The files that an agent without a checkout may write."""
         if isinstance(self.work, EditWork):
             return (self.path, *self.work.also)
-        return (self.subject,) if isinstance(self.work, TestWork | MergeWork) else ()
+        if isinstance(self.work, TestWork | MergeWork):
+            return (self.subject,)
+        return ()
 
     @property
     def plan_scope(self) -> PlanWork | None:
         """The roles and files that a plan may name; None if the task is not to plan."""
-        return self.work if isinstance(self.work, PlanWork) else None
+        if isinstance(self.work, PlanWork):
+            return self.work
+        return None
 
     @property
     def merge(self) -> MergeTry | None:
         """The try to merge; None if the task is not a merge."""
-        return self.work.merge if isinstance(self.work, MergeWork) else None
+        if isinstance(self.work, MergeWork):
+            return self.work.merge
+        return None
 
     @property
     def merge_number(self) -> int:
         """The number of the try to merge; 0: the task is no merge."""
-        return self.merge.number if self.merge else 0
+        if self.merge:
+            return self.merge.number
+        return 0
 
     def in_first_round(self) -> "Task":
         """Return the task as it was before any of its work was sent back."""

@@ -155,7 +155,8 @@ def split_file_key(key: str) -> tuple[str, str]:
 
 def murmur2(data: bytes) -> int:
     """Kafka's murmur2 (org.apache.kafka.common.utils.Utils.murmur2), as a signed 32-bit number."""
-    mask, length = 0xFFFFFFFF, len(data)
+    mask = 0xFFFFFFFF
+    length = len(data)
     h = (0x9747B28C ^ length) & mask
     for i in range(0, length - length % 4, 4):
         k = int.from_bytes(data[i : i + 4], "little")
@@ -170,7 +171,9 @@ def murmur2(data: bytes) -> int:
     h ^= h >> 13
     h = (h * 0x5BD1E995) & mask
     h ^= h >> 15
-    return h - (1 << 32) if h & 0x80000000 else h
+    if h & 0x80000000:
+        return h - (1 << 32)
+    return h
 
 
 @lru_cache(maxsize=16_384)

@@ -47,11 +47,15 @@ class Ballot(_Part, frozen=True, kw_only=True):
 
     @property
     def title(self) -> str:
-        return f"arbiter {self.voter}" if self.is_arbiter else self.voter
+        if self.is_arbiter:
+            return f"arbiter {self.voter}"
+        return self.voter
 
     def __str__(self) -> str:
         verb = {True: "approved", False: "rejected", None: "did not vote"}[self.approved]
-        return f"{self.title} {verb}: {self.comments}" if self.comments else f"{self.title} {verb}"
+        if self.comments:
+            return f"{self.title} {verb}: {self.comments}"
+        return f"{self.title} {verb}"
 
 
 class Approval(_Part, frozen=True, kw_only=True):
@@ -92,4 +96,6 @@ def decide(ballots: Sequence[Ballot], quorum: int, has_arbiter: bool, *, is_veto
         return Decision.ACCEPTED
     if approvals and has_arbiter and not arbitration:
         return Decision.SPLIT
-    return Decision.REJECTED if any(ballot.approved is False for ballot in ballots) else Decision.INCONCLUSIVE
+    if any(ballot.approved is False for ballot in ballots):
+        return Decision.REJECTED
+    return Decision.INCONCLUSIVE

@@ -66,7 +66,9 @@ def main() -> int:
             break
     print(f"\nStopped. {passed} tests passed." if passed else "\nStopped before any test had ended.")
     print(f"The last round is unfinished. To repeat it: make explore SEED={seed}")
-    return 0 if passed else 1
+    if passed:
+        return 0
+    return 1
 
 
 if __name__ == "__main__":

@@ -27,7 +27,9 @@ PICTURE = ROOT / "docs" / "pictures" / "metrics.png"
 PANELS = tomllib.loads((ROOT / "deploy" / "grafana" / "panels.toml").read_text())
 QUERY = PANELS["the fleet"]["Tasks that wait or run"]
 GOALS_BY_JOB = {"orders": 10, "prices": 8, "invoices": 6}
-SCRAPE_SECONDS, PAUSE_SECONDS, END_SECONDS = 4, 25, 900
+SCRAPE_SECONDS = 4
+PAUSE_SECONDS = 25
+END_SECONDS = 900
 WORK = """
 set -- "$1" $(printf '%s\\n' "$goal" | sed -n 's/^Write module \\(.*\\) of size \\([0-9]*\\).*/\\1 \\2/p')
 sleep "$3"
@@ -63,7 +65,8 @@ def main():
             chromium() as browser,
         ):
             page = browser.new_page(viewport=DESKTOP)
-            producer, began = Producer({"bootstrap.servers": kafka}), time.monotonic()
+            producer = Producer({"bootstrap.servers": kafka})
+            began = time.monotonic()
             for workspace in GOALS_BY_JOB:
                 producer.produce(fleet.localise("convoy.submissions"), json.dumps(job(workspace, fleet.repo)))
                 producer.flush()

@@ -34,7 +34,8 @@ from tests.support.samples.git_repos import repository
 from tests.support.servers.ports import CLOSED
 
 PICTURE = Path(__file__).parents[1] / "docs" / "pictures" / "run.svg"
-COLUMNS, ROWS = 100, 40
+COLUMNS = 100
+ROWS = 40
 START_SECONDS = 300.0
 KEY = "sk-of-the-local-server"
 CHARACTERS_OF_A_TOKEN = 4
@@ -72,11 +73,9 @@ GOALS = {
     ),
 }
 """What the model does for each goal, as `tests.support.models.agent_model` reads it."""
-FLAKY, PRICES, ANSWER = (
-    "Find the flaky test",
-    "Show prices in dollars, too",
-    "The one at the time of the order",
-)
+FLAKY = "Find the flaky test"
+PRICES = "Show prices in dollars, too"
+ANSWER = "The one at the time of the order"
 STEPS = {
     **GOALS,
     FLAKY: ("RUN python3 -m unittest test_cart", "SAY ANSWER: test_refund depends on the order of a set"),
@@ -160,7 +159,8 @@ def main() -> None:
     """Run a job, and write as an SVG its screen while an agent asks, and at its end."""
     console = Console(record=True, width=COLUMNS, file=StringIO(), force_terminal=True, highlight=False)
     goals = [f'"{goal}"' for goal in (*GOALS, FLAKY, PRICES)]
-    run, is_recorded = RUN.format(" ".join(goals[:3]), " ".join(goals[3:])), threading.Event()
+    run = RUN.format(" ".join(goals[:3]), " ".join(goals[3:]))
+    is_recorded = threading.Event()
     with (
         shop(partial(model, is_recorded=is_recorded)) as (repo, environment),
         terminal(repo, environment, COLUMNS, ROWS) as shell,

@@ -87,10 +87,13 @@ class Suites:
 
     def _wait(self, suite: str, process: subprocess.Popen[bytes]) -> None:
         """Wait for the end of a suite. Stop it if it hangs, or if the run is interrupted."""
-        path, size, grown = self.directory / suite, 0, time.monotonic()
+        path = self.directory / suite
+        size = 0
+        grown = time.monotonic()
         while process.poll() is None:
             if path.exists() and (new_size := path.stat().st_size) > size:
-                size, grown = new_size, time.monotonic()
+                size = new_size
+                grown = time.monotonic()
             if time.monotonic() - grown > SILENT_SECONDS:
                 self.hung.add(suite)
             if suite in self.hung or self.interrupted.wait(0.2):
@@ -109,14 +112,17 @@ class Suites:
 def find_problem(status: int, results: Sequence[Result]) -> str:
     """Return what went wrong with a pytest that has ended, apart from the failures of its tests."""
     outcomes = Counter(result.outcome for result in results)
-    end = (
-        f"pytest ended with status {status}" if status >= 0 else f"pytest got {signal.Signals(-status).name}"
-    )
+    if status >= 0:
+        end = f"pytest ended with status {status}"
+    else:
+        end = f"pytest got {signal.Signals(-status).name}"
     if outcomes["pending"]:
         return f"{end}, and {outcomes['pending']} tests did not run"
     if not results:
         return f"{end}, and collected no tests"
-    return "" if status in (0, _NONE_SELECTED) or outcomes["failed"] else end
+    if status in (0, _NONE_SELECTED) or outcomes["failed"]:
+        return ""
+    return end
 
 
 def counts(results: Sequence[Result]) -> str:
@@ -219,7 +225,9 @@ def main(selection: str, *options: str) -> int:
         results = suites.results()
     print(*summary(results, selection, time.monotonic() - begun), sep="\n")
     outcomes = {result.outcome for own in results.values() for result in own}
-    return 0 if "passed" in outcomes and "failed" not in outcomes else 1
+    if "passed" in outcomes and "failed" not in outcomes:
+        return 0
+    return 1
 
 
 if __name__ == "__main__":

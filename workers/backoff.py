@@ -26,7 +26,9 @@ def until_tick(now: float, period: float) -> float:
 
     Tasks that poll on the same ticks wake their process once, and share their requests to Redis.
     """
-    return 1.5 * period - (now + period / 2) % period if period else 0.0
+    if period:
+        return 1.5 * period - (now + period / 2) % period
+    return 0.0
 
 
 async def sleep_unless(event: asyncio.Event, seconds: float) -> None:

@@ -43,7 +43,9 @@ def lacking_reserve(stats: os.statvfs_result, share: float = 1.0) -> str:
     if stats.f_bavail * stats.f_frsize < reserve:
         return f"{reserve / 10**6:.3g} MB"
     files = int(share * min(RESERVE_FILES, RESERVE_SHARE * stats.f_files))
-    return f"{files:,} inodes" if stats.f_favail < files else ""
+    if stats.f_favail < files:
+        return f"{files:,} inodes"
+    return ""
 
 
 async def retry_with_room(work: Callable[[], Awaitable[T]], folders: Sequence[Path]) -> T:
@@ -77,5 +79,7 @@ def _statvfs(folder: Path) -> os.statvfs_result | None:
             continue
         except OSError:
             return None
-        return None if stats.f_flag & os.ST_RDONLY else stats
+        if stats.f_flag & os.ST_RDONLY:
+            return None
+        return stats
     return None

@@ -154,11 +154,10 @@ def find_tokens(content: bytes) -> Iterator[bytes]:
         for spot in _spots(rule.needles, lowered):
             # In JSON, a token may follow an escape such as `\n`, whose letter would hide it.
             is_escaped = text[spot - 2 : spot - 1] == "\\"
-            match = (
-                rule.pattern.match(text[spot : spot + _MAX_TOKEN_CHARS])
-                if is_escaped
-                else rule.pattern.match(text, spot)
-            )
+            if is_escaped:
+                match = rule.pattern.match(text[spot : spot + _MAX_TOKEN_CHARS])
+            else:
+                match = rule.pattern.match(text, spot)
             if match and not _is_example(token := match[0].rstrip(" \t\r\n\"'\\,>|-")):
                 yield token.encode("latin-1")
 
@@ -173,7 +172,8 @@ def url_secrets(url: str) -> frozenset[str]:
     """Return the secrets of a URL: its password, and its credentials as HTTP sends them."""
     try:
         parts = urlsplit(url)
-        user, password = unquote(parts.username or ""), parts.password or ""
+        user = unquote(parts.username or "")
+        password = parts.password or ""
     except ValueError:
         return frozenset()
     if not password:
@@ -222,13 +222,16 @@ def _spots(needles: Sequence[str], lowered: str) -> list[int]:
 
 
 def _struck(rule: _Rule, text: str, spots: Sequence[int]) -> str:
-    parts, end = [], 0
+    parts = []
+    end = 0
     for spot in spots:
         match = rule.pattern.match(text, spot) if spot >= end else None
         if match is not None and rule.is_secret(match.groupdict().get("value") or ""):
             parts += [text[end:spot], match["before"], MARK]
             end = match.end()
-    return "".join((*parts, text[end:])) if parts else text
+    if parts:
+        return "".join((*parts, text[end:]))
+    return text
 
 
 def is_random(value: str) -> bool:

@@ -46,7 +46,9 @@ class RenewedToken:
             seconds: how long a token is used.
             clock: the wall clock, since tokens also expire while the machine sleeps.
         """
-        self._obtain, self._seconds, self._clock = obtain, seconds, clock
+        self._obtain = obtain
+        self._seconds = seconds
+        self._clock = clock
         self._lock = threading.Lock()
         self._latest: str | Unavailable = ""
         self._until = float("-inf")

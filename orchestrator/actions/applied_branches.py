@@ -71,14 +71,17 @@ def find_applied_branches(jobs: Sequence[JobState], cache: Path) -> Iterator[App
 
 def _open_local(spec: JobSpec, cache: Path) -> Source | None:
     is_local = isinstance(locate(spec.repository), Local)
-    return open_source(spec.repository, "HEAD", cache) if is_local else None
+    if is_local:
+        return open_source(spec.repository, "HEAD", cache)
+    return None
 
 
 def _is_applied(job: JobState, source: Source, carried: Collection[str]) -> bool:
     """Return whether a branch of the user has a job's result. `carried` are workspaces that it has anew."""
     spec = job.spec
     published = job.published
-    assert spec is not None and published is not None, "the job has a result"
+    assert spec is not None, "the job has a result"
+    assert published is not None, "the job has a result"
     tip = branch_tip(source, published.branch) or published.commit
     if published.withheld or not all(one and one in source.repo for one in (tip, published.base_commit)):
         return False

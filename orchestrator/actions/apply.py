@@ -115,7 +115,9 @@ def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:
         plan, _ = _plan(changes, target.repo, target.head, open_base(changes.workspace.base, cache))
     except (BadInput, Unavailable):  # `convoy apply` reports the cause
         return None
-    return ApplyTarget(target.root, target.branch, target.head, plan) if target.branch else None
+    if target.branch:
+        return ApplyTarget(target.root, target.branch, target.head, plan)
+    return None
 
 
 def preview_apply(changes: JobChanges, directory: Path | None, cache: Path) -> tuple[str, ApplyPlan]:
@@ -327,7 +329,8 @@ class PendingApply:
         return self._result(outcome, summary, *notes)
 
     def _result(self, outcome: ApplyOutcome, summary: str, *notes: str) -> Applied:
-        job_id, target = self.changes.latest.job_id, self.target
+        job_id = self.changes.latest.job_id
+        target = self.target
         return Applied(
             job_id, outcome, target.branch, target.current_commit(), (), summary, self.notes + notes
         )
@@ -358,7 +361,8 @@ async def prepare_changes(
     if running := next((member for member in changes.jobs if not member.ended), None):
         short = running.job_id[:SHORT_ID]
         raise BadInput("job", f"{short} is still {running.status}", f"Wait for it: convoy watch {short}")
-    short, view = changes.latest.job_id[:SHORT_ID], changes.workspace
+    short = changes.latest.job_id[:SHORT_ID]
+    view = changes.workspace
     if not changes.own and changes.not_carried:
         raise BadInput("result", f"its work was {changes.not_carried}", "Apply it after that")
     if view is None or not changes.own:
@@ -372,7 +376,8 @@ async def prepare_changes(
     ids.update(change.job_id for change in changes.changes)
 
     def prepare() -> PendingApply:
-        target, source = _open_target(view.base, directory, fleet.cache), open_base(view.base, fleet.cache)
+        target = _open_target(view.base, directory, fleet.cache)
+        source = open_base(view.base, fleet.cache)
         if (commit := result_commit(changes, source).commit) not in target.repo:
             target.fetch(source.repo.path, commit)
         plan, notes = _plan(changes, target.repo, target.head, source)
@@ -388,7 +393,9 @@ async def find_applied_work(fleet: Fleet, job: JobState, directory: Path | None)
     for candidate in dict.fromkeys((directory, None)):
         with suppress(BadInput, Unavailable):
             pending = await prepare_apply(fleet, job, candidate)
-            return pending if pending.plan.undoes else None
+            if pending.plan.undoes:
+                return pending
+            return None
     return None
 
 

@@ -75,9 +75,10 @@ def plan_apply(
     if with_foreign and left_out:
         left_out = ()
         is_related = repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is not None
-        base = (
-            None if is_related and not compared.copied else base_without(repo, commit, head, compared.copied)
-        )
+        if is_related and not compared.copied:
+            base = None
+        else:
+            base = base_without(repo, commit, head, compared.copied)
     wanted = {one.id for one in (*compared.pending, *compared.foreign)} - {one.id for one in left_out}
     new = [candidate for candidate in walk(repo, commit, [head]) if candidate.id in wanted][::-1]
     lacking = [_identify(changes, candidate) for candidate in new]
@@ -111,7 +112,8 @@ def _own_among(changes: JobChanges, incoming: Sequence[_Incoming]) -> list[_Inco
 
 
 def _identify(changes: JobChanges, commit: pygit2.Commit) -> _Incoming:
-    trailer, workspace = trailers.parse(trailers.text_of(commit)), changes.workspace
+    trailer = trailers.parse(trailers.text_of(commit))
+    workspace = changes.workspace
     if trailer and workspace and trailer.workspace == workspace.name:
         change = next(iter(changes.changes[trailer.change - 1 : trailer.change]), None)
         return _Incoming(commit, trailer, change)
@@ -158,7 +160,8 @@ def _foreign_paths(
             }
             job_id = ""
         elif change is not None and is_undo(change):
-            paths, job_id = _applied_paths(change, lacking, changes), change.reverts
+            paths = _applied_paths(change, lacking, changes)
+            job_id = change.reverts
         elif change is not None:
             paths -= {file.path for undo in undoes if takes_back(undo, change) for file in undo.files}
         if paths & touched:

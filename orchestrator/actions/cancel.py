@@ -70,7 +70,9 @@ async def cancel_task(fleet: Fleet, wanted: str, reason: str = "", *, waits: boo
     async def look() -> TaskState | None:
         state = (await projection.job(job.job_id) or job).tasks[task_id]
         is_too_late = len(state.commands) > len(before.commands) and not state.is_stopped
-        return state if is_too_late or not state.status.is_open else None
+        if is_too_late or not state.status.is_open:
+            return state
+        return None
 
     if (after := await wait_for(look, STOP_SECONDS)) is None:
         remedy = "Check that `convoy detector` runs. The request is stored, so don't send it again"

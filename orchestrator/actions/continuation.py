@@ -32,7 +32,9 @@ class Continuation:
     def next_job(self) -> tuple[JobSpec, str]:
         """The job that needs workers, and its id; empty if it is still to be submitted."""
         assert self.job.spec is not None, "only an accepted job is continued"
-        return (self.job.spec, self.job_id) if self.successor is None else (self.successor, "")
+        if self.successor is None:
+            return self.job.spec, self.job_id
+        return self.successor, ""
 
     @property
     def is_in_new_job(self) -> bool:

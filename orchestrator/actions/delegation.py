@@ -61,7 +61,8 @@ def delegated_successor(successor: JobSpec, job: JobState, jobs: Sequence[JobSta
     Raises:
         BadInput: nothing is left, or the retry would skip the approval of a pilot.
     """
-    short, family = job.job_id[:SHORT_ID], related_jobs(job, jobs)
+    short = job.job_id[:SHORT_ID]
+    family = related_jobs(job, jobs)
     if successor.until and job.campaign.pilot is Pilot.WAITING:
         reason = f"no person has approved the pilot of job {short}"
         raise BadInput("job", reason, f"Ask the user to read its diff, and to run: convoy retry {short}")
@@ -81,8 +82,12 @@ def job_with_text(job: JobState, task: TaskState | None, text: str, jobs: Sequen
     """Return the id of the job that has this text already, as a rule or as the task's last message."""
     if task is None:
         job = latest_retry(job, jobs)
-        return job.job_id if text in job.rule_texts else ""
+        if text in job.rule_texts:
+            return job.job_id
+        return ""
     job, task = latest_task(jobs, task.task.task_id)
     texts = [message.text for message in task.task.messages if not message.is_rule]
     # Two questions may well get the same answer.
-    return job.job_id if texts[-1:] == [text] and task.question is None else ""
+    if texts[-1:] == [text] and task.question is None:
+        return job.job_id
+    return ""

@@ -45,7 +45,8 @@ async def read_diff(
         unfinished = await _open_authors(fleet, changes.jobs)
     else:
         changes = await read_goal_changes(fleet, job, state)
-        diff, short = await diff_of(fleet, changes, with_binary=with_binary), changes.latest.job_id[:SHORT_ID]
+        diff = await diff_of(fleet, changes, with_binary=with_binary)
+        short = changes.latest.job_id[:SHORT_ID]
         note = f"This is one goal. To see all that `convoy apply` brings: convoy diff {short}"
         diff = replace(diff, task_id=state.task.task_id, notes=(*diff.notes, note))
         latest = latest_tasks(changes.jobs)

@@ -42,7 +42,8 @@ class Leftovers:
 
     def plan(self) -> JobSpec:
         """Return the new job. If every task is done, that job only checks and publishes."""
-        job, spec = self.job, self.spec
+        job = self.job
+        spec = self.spec
         if spec.until:  # its finder lists what is left
             pilot = 0 if job.campaign.pilot in (Pilot.WAITING, Pilot.APPROVED) else spec.pilot
             silenced = count_silenced(finding for state in job.tasks.values() for finding in state.weakened)
@@ -76,7 +77,9 @@ class Leftovers:
         spec = with_tasks(spec, tasks, retry)
         # Landed edits can be reviewed, checked and published only in the workspace that holds them.
         stays = any(task.changed for task in retried) if unfinished else not self.is_outdated
-        return spec if stays and not lacking_goals(job) else with_free_choice(job, spec, self.jobs)
+        if stays and not lacking_goals(job):
+            return spec
+        return with_free_choice(job, spec, self.jobs)
 
     def _is_dropped(self, unit: Unit) -> bool:
         return any(self.job.tasks[task_id].is_dropped for task_id in _first_tasks(unit))
@@ -120,7 +123,8 @@ class Leftovers:
                 yield replace(spec, kind=TaskKind.TEST), earlier
 
     def _progress_of(self, unit: Unit, state: TaskState) -> RetriedTask:
-        task, is_done = state.task, self._is_done(state)
+        task = state.task
+        is_done = self._is_done(state)
         taken_back = self.taken_back.get(task.task_id, ())
         changed = tuple(
             path for path in (task.path, *task.also) if path in state.changed and path not in taken_back

@@ -40,7 +40,9 @@ async def wait_for_answer(
     Raises:
         Unavailable: the proposal is queued, and the gate does not work.
     """
-    workspaces, asked, is_queued = fleet.workspaces(), NOT_QUEUED, False
+    workspaces = fleet.workspaces()
+    asked = NOT_QUEUED
+    is_queued = False
 
     async def look() -> Answer | None:
         nonlocal asked, is_queued
@@ -51,7 +53,9 @@ async def wait_for_answer(
             asked = known.queued
             queued = Queued(task_id=task_id, round=known.number, proposal=asked)
             await send_task(fleet, gate_task(workspace, "", queued))
-        return known.answer if known.number >= round_ else None
+        if known.number >= round_:
+            return known.answer
+        return None
 
     runs = None
     while (answer := await wait_for(look, seconds)) is None and asked != NOT_QUEUED:

@@ -57,7 +57,9 @@ async def publish(
     if link is not None and link.problem:
         return f"{NOT_PUBLISHED}: {link.problem}"
     pushed = f"; pull request: {describe_link(link)}" if link else ""
-    return f"published on {view.base.branch}{pushed}" if view else ""
+    if view:
+        return f"published on {view.base.branch}{pushed}"
+    return ""
 
 
 async def _check_head(fleet: Fleet, workspace: str) -> bool:

@@ -60,7 +60,8 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     if any(file.path == GIT_HEAD for file in left_out):
         reason = "its edits were made on an older commit or a base branch, and would undo later work"
         raise BadInput("TASK", reason, patch_hint(task.task_id))
-    user, writer = user_name(), fleet.writer(f"client/{user_name()}")
+    user = user_name()
+    writer = fleet.writer(f"client/{user_name()}")
     overlaps = draft.result.overlaps if isinstance(draft.result, Worked) else ()
     proposed = msgspec.structs.replace(
         draft,

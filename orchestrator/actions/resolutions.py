@@ -45,7 +45,9 @@ def _favored(path: str, sides: Sides, *, ours: bool) -> bytes | None:
     if sides.ours is None or sides.theirs is None:
         return whole
     merged = merge_text(sides, "ours" if ours else "theirs")
-    return whole if merged is None or objections(path, merged, sides) else merged
+    if merged is None or objections(path, merged, sides):
+        return whole
+    return merged
 
 
 def choose(opened: LoadedConflict, choice: Choice, *, force: bool = False) -> Proposed:

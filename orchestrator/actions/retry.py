@@ -127,7 +127,9 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
     is_outdated = await _is_outdated(fleet, job, jobs)
     spec = Leftovers(job, job.spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
     spec = with_earlier_cost(spec, job)
-    return spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
+    if usd is None:
+        return spec
+    return replace(spec, budget=replace(spec.budget, usd=usd))
 
 
 async def _is_outdated(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -> bool:
@@ -157,7 +159,8 @@ def _with_follow_ups(job: JobState, jobs: Sequence[JobState]) -> JobState:
     Raises:
         BadInput: a follow-up is still running.
     """
-    tasks, units = dict(job.tasks.items()), dict(job.units.items())
+    tasks = dict(job.tasks.items())
+    units = dict(job.units.items())
     for task_id, (later, state) in latest_tasks(jobs).items():
         if task_id in tasks and later.spec and later.spec.retry.follow_up and later.job_id != job.job_id:
             if not later.ended:

@@ -50,7 +50,8 @@ async def _answer(
 ) -> SubmissionAnswer | None:
     """Return the first answer under a key from an offset on; None if none comes in time."""
     clock = asyncio.get_running_loop().time
-    deadline, position = clock() + seconds, start
+    deadline = clock() + seconds
+    position = start
     while (left := deadline - clock()) > 0:
         for record in await reader.read(at, position, 100, min(left, 1.0)):
             position = record.offset + 1

@@ -63,7 +63,9 @@ class Preview:
     @property
     def submitted(self) -> JobSpec:
         """The job as it is submitted."""
-        return self.spec if self.names_workspace else msgspec.structs.replace(self.spec, workspace="")
+        if self.names_workspace:
+            return self.spec
+        return msgspec.structs.replace(self.spec, workspace="")
 
 
 def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
@@ -147,7 +149,9 @@ async def workspace_of(fleet: Fleet, job_preview: Preview, job_id: str) -> str:
         return ""
     if imported is None:
         return ""
-    return imported.choice.workspace if imported.choice else job_preview.spec.workspace
+    if imported.choice:
+        return imported.choice.workspace
+    return job_preview.spec.workspace
 
 
 async def _is_known(fleet: Fleet, job_id: str) -> bool:

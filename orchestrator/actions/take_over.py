@@ -72,10 +72,12 @@ async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opene
     short = changes.jobs[0].job_id[:SHORT_ID]
     if changes.workspace is None or not changes.own:
         raise BadInput("job", f"nothing of {short} is ready", f"Open one of its tasks: convoy tasks {short}")
-    base, worktree = changes.workspace.base, Worktree.of_job(data, changes.jobs[0].job_id)
+    base = changes.workspace.base
+    worktree = Worktree.of_job(data, changes.jobs[0].job_id)
 
     def write() -> Opened:
-        source, repository = open_base(base, fleet.cache), _find_repository(base, here)
+        source = open_base(base, fleet.cache)
+        repository = _find_repository(base, here)
         commit, notes = result_commit(changes, source)
         _fetch(repository, source.repo.path, commit)
         version = WorktreeVersion(base.commit, commit, commit)
@@ -87,7 +89,8 @@ async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opene
 
 async def open_task(fleet: Fleet, state: TaskState, data: Path, here: Path) -> Opened:
     """Open the draft of a task that is not running, and give its conversation to the user's own program."""
-    task, worktree = state.task, Worktree.of_task(data, state.task)
+    task = state.task
+    worktree = Worktree.of_task(data, state.task)
     stored, draft = await _read_draft(fleet, state)
     repository, version = await _import_draft(fleet, stored.proposal.workspace, draft, here)
     held_back, notes = await asyncio.to_thread(_open, worktree, repository, version)
@@ -110,7 +113,8 @@ async def hand_back(fleet: Fleet, state: TaskState, worktree: Worktree) -> None:
     Raises:
         BadInput: the edits can't land, or conflict with the agent's.
     """
-    task, user = state.task, user_name()
+    task = state.task
+    user = user_name()
     stored, draft = await _read_draft(fleet, state)
     workspace = stored.proposal.workspace
     _, version = await _import_draft(fleet, workspace, draft, worktree.path)
@@ -151,7 +155,8 @@ async def _read_draft(fleet: Fleet, state: TaskState) -> tuple[StoredResult, Pro
     Raises:
         Unavailable: its agent still runs, so the stored draft may lack its last edits.
     """
-    task, workspaces = state.task, fleet.workspaces()
+    task = state.task
+    workspaces = fleet.workspaces()
     activities = RedisActivities(fleet.redis, fleet.redis_prefix)
     await activities.wait_until_ended([task.task_id], STOP_SECONDS)
     if await activities.read([task.task_id]):
@@ -184,7 +189,8 @@ async def _import_draft(
     snapshot = await Snapshots(fleet.files()).read(workspace, draft.snapshot)
 
     def write() -> tuple[Path, WorktreeVersion]:
-        repository, head = _find_repository(view.base, here), snapshot.commit()
+        repository = _find_repository(view.base, here)
+        head = snapshot.commit()
         edited = with_edits(snapshot, [file_change(edit, snapshot) for edit in draft.edits])
         commit = edited.commit(head, subject="Draft on snapshot")
         _fetch(repository, snapshot.history.store.repo.path, commit)
@@ -248,7 +254,8 @@ def _read_edits(worktree: Path, version: WorktreeVersion, commit: str) -> list[E
     Raises:
         BadInput: a file can't land, or has a new access token, which must not reach the log.
     """
-    repo, edits = pygit2.Repository(str(worktree)), []
+    repo = pygit2.Repository(str(worktree))
+    edits = []
     for path, sides in changed_files(repo, version.head, commit).items():
         if not is_normal(path) or any(side and side.mode is Mode.SUBMODULE for side in sides):
             raise BadInput("worktree", f"{path!a} is a submodule, or its name is not portable", "Restore it")

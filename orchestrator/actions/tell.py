@@ -118,7 +118,8 @@ def _command_for(
         BadInput: the text is empty or too long, or the task can't take it.
     """
     check_text(text)
-    job_id, task_id = state.task.job_id, state.task.task_id
+    job_id = state.task.job_id
+    task_id = state.task.task_id
     question = 0
     if is_answer:
         question = state.question.number if state.question else 1
@@ -159,4 +160,6 @@ def plan_follow_up(
     recipients = list(states.values())
     latest = max(sources, key=lambda job: job.submitted_at)
     spec = follow_up(latest, recipients, len(continuing_jobs(jobs, recipients)), jobs)
-    return spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
+    if usd is None:
+        return spec
+    return replace(spec, budget=replace(spec.budget, usd=usd))

@@ -110,7 +110,9 @@ async def _drop(fleet: Fleet, job: JobState, states: Sequence[TaskState]) -> Non
 
     async def marked_job() -> JobState | None:
         now = await fleet.jobs().job(job.job_id) or job
-        return now if all(now.tasks[state.task.task_id].is_dropped for state in states) else None
+        if all(now.tasks[state.task.task_id].is_dropped for state in states):
+            return now
+        return None
 
     if await wait_for(marked_job, DROP_SECONDS) is None:
         reason = f"it has not shown the goal as dropped within {DROP_SECONDS:.0f} s"

@@ -36,7 +36,9 @@ def _voter_name(repository: str) -> str:
     """Return the user as git names them in a repository, or here if that is remote; else their login."""
     user = read_user(Path(repository if os.path.isdir(repository) else "."))
     name = f"{user.name} <{user.email}>" if user else ""
-    return name if 0 < len(name) <= MAX_VOTER_CHARS and name.isprintable() else user_name()
+    if 0 < len(name) <= MAX_VOTER_CHARS and name.isprintable():
+        return name
+    return user_name()
 
 
 async def approve_pilot(fleet: Fleet, job_id: str) -> None:

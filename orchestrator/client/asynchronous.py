@@ -58,7 +58,8 @@ class AsyncClient:
         under the same `key` is started only once.
         """
         options.setdefault("wait_for_answers", False)
-        cache, on_note = self._settings.cache, self._control.on_note
+        cache = self._settings.cache
+        on_note = self._control.on_note
         spec = await asyncio.to_thread(make_job, self._directory, goals, options, cache, on_note)
         return await self._control.start(spec, key=key)
 
@@ -170,7 +171,8 @@ class AsyncClient:
         clock = asyncio.get_running_loop().time
         deadline = float("inf") if seconds is None else clock() + seconds
         async with self._control.visit() as visit:
-            fleet, seen = visit.fleet, None
+            fleet = visit.fleet
+            seen = None
             job = await find_job(fleet.jobs(), wanted)
             if is_idle(job, visit.grant):
                 remedy = f"Continue it with `retry`, or: convoy retry {job.job_id}"

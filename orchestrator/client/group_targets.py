@@ -69,7 +69,9 @@ def _lines_of(file: Path) -> list[str]:
 
 def _absolute(target: str, folder: Path) -> str:
     location = locate(target)
-    return os.path.realpath(folder / location.path) if isinstance(location, Local) else target
+    if isinstance(location, Local):
+        return os.path.realpath(folder / location.path)
+    return target
 
 
 @dataclass(frozen=True)

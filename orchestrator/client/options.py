@@ -91,7 +91,9 @@ def make_job(
     stranger, and raises unless an agent may read it.
     """
     _check_names(options)
-    until, plan, numbers = options.get("until"), options.get("plan", False), options.get("issue")
+    until = options.get("until")
+    plan = options.get("plan", False)
+    numbers = options.get("issue")
     if until is not None:
         issue_flag = "--issue" if numbers else ""
         check_campaign(goals, until, "--plan" if plan else issue_flag)
@@ -106,7 +108,8 @@ def make_job(
     if numbers:
         from codeconvoy.orchestrator.actions.pull_requests.issues import read_issue_goals  # slow to import
 
-        remote, trusted = options.get("pr_remote", ""), options.get("trust") or ()
+        remote = options.get("pr_remote", "")
+        trusted = options.get("trust") or ()
         for goal in read_issue_goals(start.repository, numbers, remote, trusted, cache):
             if goal.doubt:
                 warn(_quoted(goal))
@@ -138,7 +141,8 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
     for name in ("issue", "agent"):
         if options.get(name):
             raise BadInput(f"--{name}", f"{str(path)!r} has its own tasks", "Leave out the job file")
-    spec, includes = load(path), options.get("include_uncommitted", False)
+    spec = load(path)
+    includes = options.get("include_uncommitted", False)
     names = ("prepare", "prepare_inputs", "check", "check_report", "recheck", "parallel")
     own = JobDefaults(budget=spec.budget.usd, **{name: getattr(spec, name) for name in names})
     chosen = _over_defaults(own, options)

@@ -120,7 +120,8 @@ class Steering:
 
     async def _note_edits_left(self, job: JobState) -> None:
         """Name the worktrees with edits that a retry of the whole job does not take."""
-        data, remedies = self.settings.data, dict[Worktree, str]()
+        data = self.settings.data
+        remedies = dict[Worktree, str]()
         for member in related_jobs(job, await family_of(self.fleet.jobs(), job)):
             remedies[Worktree.of_job(data, member.job_id)] = "To keep them, commit them to a branch"
             for state in member.tasks.values():
@@ -199,7 +200,9 @@ class Steering:
 
         async def settled_job() -> JobState | None:
             job = await self._poll_end(job_id, 0)
-            return None if job is None or job.ledger.open else job
+            if job is None or job.ledger.open:
+                return None
+            return job
 
         # The summary would otherwise show the estimates for a worker's death, which are much higher.
         await wait_for(settled_job, SETTLE_SECONDS)
@@ -221,7 +224,9 @@ class Steering:
     async def _poll_end(self, job_id: str, seconds: float) -> JobState | None:
         async def ended_job() -> JobState | None:
             job = await read_through_outage(partial(self.fleet.jobs().job, job_id), self.settings)
-            return job if job is not None and job.ended else None
+            if job is not None and job.ended:
+                return job
+            return None
 
         return await wait_for(ended_job, seconds)
 

@@ -15,7 +15,8 @@ T = TypeVar("T")
 @asynccontextmanager
 async def in_thread(context: AbstractContextManager[T]) -> AsyncIterator[T]:
     """Enter and leave a blocking context in a thread. A caller that is cancelled does not wait for either."""
-    entered, is_done = Future[T](), threading.Event()
+    entered = Future[T]()
+    is_done = threading.Event()
     entered.set_running_or_notify_cancel()  # so that it can't be cancelled
 
     def hold() -> None:

@@ -34,7 +34,8 @@ def account_named(name: str, settings: Settings, environment: Mapping[str, str])
     if name not in _URL_VARIABLES:
         key, token, headers = (environment.get(variable, "") for variable in variables)
         return Account(name, "", key, token, headers, tls=tls)
-    url, shared_url = getattr(settings, _URL_VARIABLES[name].lower()), environment.get(_URL_VARIABLES[name])
+    url = getattr(settings, _URL_VARIABLES[name].lower())
+    shared_url = environment.get(_URL_VARIABLES[name])
     # If CONVOY_…_BASE_URL replaces the server of other programs, their secrets are not meant for it.
     is_replaced = bool(shared_url and url and not is_same_server(url, shared_url))
 
@@ -42,7 +43,9 @@ def account_named(name: str, settings: Settings, environment: Mapping[str, str])
         if is_replaced:
             return environment.get(f"{ENV_PREFIX}{variable}", "")
         setting: SecretStr | None = getattr(settings, variable.lower(), None)
-        return setting.get_secret_value() if setting else environment.get(variable, "")
+        if setting:
+            return setting.get_secret_value()
+        return environment.get(variable, "")
 
     key, token, headers = map(secret, variables)
     return Account(name, url, key, token, headers, tls=tls)
@@ -58,10 +61,14 @@ def default_account(role: Role, settings: Settings, environment: Mapping[str, st
         if role.provider != "anthropic" or has_own:
             return account
         configured = claude_account(account, environment)
-        return account if _chooses_other(role, configured) else configured
+        if _chooses_other(role, configured):
+            return account
+        return configured
     name = role.options.get("preset", "")
     if name not in presets():
-        return account_named("openai", settings, environment) if "key" in role.options else None
+        if "key" in role.options:
+            return account_named("openai", settings, environment)
+        return None
     preset = presets()[name]
     account = account_named(preset.api, settings, environment)
     is_installed = "argv" in role.options or shutil.which(preset.program, path=environment.get("PATH"))
@@ -75,7 +82,9 @@ def default_account(role: Role, settings: Settings, environment: Mapping[str, st
             replacing = account_named(preset.api, settings, {**environment, variable: alone.url})
             return replace(replacing, name=f"${own}")
     configured = configured_account(name, account, environment)
-    return account if configured.cloud and _chooses_other(role, configured) else configured
+    if configured.cloud and _chooses_other(role, configured):
+        return account
+    return configured
 
 
 def _chooses_other(role: Role, account: Account) -> bool:

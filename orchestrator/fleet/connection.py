@@ -92,7 +92,9 @@ def read_connection(data: Path) -> Connection | None:
     """
     path = data / FLEET_FILE
     try:
-        return decoding.from_json(path.read_bytes(), type=Connection) if is_locked(path) else None
+        if is_locked(path):
+            return decoding.from_json(path.read_bytes(), type=Connection)
+        return None
     except FileNotFoundError:
         return None
     except (OSError, msgspec.DecodeError) as error:
@@ -175,7 +177,9 @@ def redactor_of(
 
 def find_redactor(environment: Mapping[str, str]) -> Redactor:
     """Return the redactor for a caller that has no fleet, or has not read its settings yet."""
-    settings, roles, redis = Settings.model_construct(), dict[str, Role](), ""
+    settings = Settings.model_construct()
+    roles = dict[str, Role]()
+    redis = ""
     try:
         settings = load_settings()
         roles |= roles_of(settings)

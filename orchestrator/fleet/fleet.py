@@ -143,7 +143,8 @@ class Fleet:
 
     def records(self, reader: Reader | None = None) -> TaskRecords:
         """Return the reader of proposals, results and drafts. A given `reader` is the caller's to close."""
-        reader, topics = reader or self._shared_reader(), self.topics
+        reader = reader or self._shared_reader()
+        topics = self.topics
         ends = LogEnds(reader, topics.results, topics.partitions)
         return TaskRecords(self.projection(RESULTS), ends, RecordReader(reader, self.codec, topics))
 
@@ -186,7 +187,9 @@ class Fleet:
 
     def kept_prompts(self) -> RedisPrompts | None:
         """Return the store to add conversations to, or None if this fleet keeps none."""
-        return self.prompts() if self.keep.seconds else None
+        if self.keep.seconds:
+            return self.prompts()
+        return None
 
     def all_roles(self) -> tuple[str, ...]:
         """Return every role that can have a queue, sorted."""

@@ -42,8 +42,11 @@ class LogReader:
         skipped: Skipped = nothing_skipped,
     ) -> None:
         """`skipped` is asked when a record is met that this version can't read."""
-        self._reader, self._codec, self.topics = reader, codec, topics
-        self._progress, self._skipped = progress, skipped
+        self._reader = reader
+        self._codec = codec
+        self.topics = topics
+        self._progress = progress
+        self._skipped = skipped
 
     async def ends(self, topic: str) -> Mapping[int, int]:
         """Return the offset after the last one, of each partition.

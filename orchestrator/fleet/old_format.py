@@ -65,7 +65,8 @@ def migrated_prefixes(data: Path, kafka: str) -> dict[str, str]:
 
 def remember_migration(data: Path, kafka: str, old: str, new: str) -> None:
     """Make the commands that use this directory and broker take the new prefix for the old one."""
-    known, partial = _read(data), data / f".{_FILE}"
+    known = _read(data)
+    partial = data / f".{_FILE}"
     known.setdefault(kafka, {})[old] = new
     partial.write_bytes(msgspec.json.encode(known))
     partial.replace(data / _FILE)

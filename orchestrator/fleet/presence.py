@@ -25,7 +25,8 @@ from codeconvoy.workers.llm.providers.servers import NO_KEY, url_of
 from codeconvoy.workers.roles.worker_settings import SandboxSettings
 from codeconvoy.workers.sandbox.toolchains.shared_files import read_shared_files, read_shared_variables
 
-ANNOUNCE_SECONDS, KEEP_SECONDS = 10.0, 40
+ANNOUNCE_SECONDS = 10.0
+KEEP_SECONDS = 40
 _DIGEST_CHARS = 4
 """Enough to notice a change, and too few to recover a secret from."""
 

@@ -13,7 +13,8 @@ class Queues:
     """The task queues of some roles, which may not exist yet."""
 
     def __init__(self, bus: Bus, topics: Topics, roles: Sequence[str]) -> None:
-        self._bus, self._partitions = bus, topics.partitions
+        self._bus = bus
+        self._partitions = topics.partitions
         names = set(map(topics.tasks, roles))
         self._unchecked = {
             topic.name: topic.config for topic in topics.settings(tuple(roles)) if topic.name in names

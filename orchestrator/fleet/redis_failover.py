@@ -69,7 +69,8 @@ class _FailoverScript(AsyncScript):
 
     @override
     async def __call__(self, keys: Any = None, args: Any = None, client: Any = None) -> Any:
-        keys, args = keys or (), tuple(args or ())
+        keys = keys or ()
+        args = tuple(args or ())
         try:
             return await super().__call__(keys, args, client)
         except NoScriptError:  # nothing has run, and EVAL loads and runs in one step
@@ -82,7 +83,8 @@ class _FailoverPipeline(Pipeline):
 
     @override
     async def execute(self, raise_on_error: bool = True) -> list[Any]:
-        commands, began = self.command_stack, time.monotonic()
+        commands = self.command_stack
+        began = time.monotonic()
         answers = await super().execute(raise_on_error=False)
         for failures in count(1):
             refused = [number for number, answer in enumerate(answers) if _is_from_replica(answer)]

@@ -49,7 +49,9 @@ def find_data(directory: Path | None = None) -> Path:
     root = next((folder for folder in (here, *here.parents) if os.path.exists(folder / ".git")), here)
     if root.parts[-3:-1] == (DATA_NAME, WORKTREES):
         return root.parent.parent
-    return Path(DATA_NAME) if root == here and directory is None else root / DATA_NAME
+    if root == here and directory is None:
+        return Path(DATA_NAME)
+    return root / DATA_NAME
 
 
 def hosts_of(kafka: str, redis: str) -> tuple[str, ...]:
@@ -65,18 +67,18 @@ def _vendor(name: str) -> AliasChoices:
 
 def _unless_kubernetes(port: object) -> object:
     """Kubernetes sets CONVOY_METRICS_PORT=tcp://… in each pod beside a Service named convoy-metrics."""
-    return 0 if str(port).startswith("tcp://") else port
+    if str(port).startswith("tcp://"):
+        return 0
+    return port
 
 
 def _split_at(separators: str) -> BeforeValidator:
     """Read a list from a variable."""
 
     def split(value: object) -> object:
-        return (
-            [item.strip() for item in re.split(f"[{separators}]", value) if item.strip()]
-            if isinstance(value, str)
-            else value
-        )
+        if isinstance(value, str):
+            return [item.strip() for item in re.split(f"[{separators}]", value) if item.strip()]
+        return value
 
     return BeforeValidator(split)
 
@@ -95,7 +97,9 @@ def _check_shared_file(entry: str) -> str:
         raise ValueError(f"{named_source!r} must be an absolute path, such as $PWD/{named_source}")
     if name and not is_normal(name):
         raise ValueError(f"{name!r} must be a path from the top of a checkout, such as config/.env")
-    return f"{name}={source}" if name else source
+    if name:
+        return f"{name}={source}"
+    return source
 
 
 def _check_host(host: str) -> str:
@@ -304,7 +308,9 @@ def load_settings(**overrides: object) -> Settings:
     try:
         settings = Settings(**overrides)  # type: ignore[arg-type]
         prefix = migrated_prefixes(settings.data, settings.kafka).get(settings.prefix)
-        return settings.model_copy(update={"prefix": prefix}) if prefix else settings
+        if prefix:
+            return settings.model_copy(update={"prefix": prefix})
+        return settings
     except ValidationError as error:
         first = error.errors(include_input=False, include_url=False)[0]
         name = str(first["loc"][0])

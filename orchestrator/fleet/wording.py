@@ -24,12 +24,16 @@ def duration(seconds: float) -> str:
 def clock(seconds: float) -> str:
     """Format a duration in few columns, such as 0:08 or 2:10:05."""
     minutes, rest = divmod(int(seconds), 60)
-    return f"{minutes // 60}:{minutes % 60:02d}:{rest:02d}" if minutes >= 60 else f"{minutes}:{rest:02d}"
+    if minutes >= 60:
+        return f"{minutes // 60}:{minutes % 60:02d}:{rest:02d}"
+    return f"{minutes}:{rest:02d}"
 
 
 def counted(number: int, noun: str) -> str:
     """Format a number with its noun: 1 file, 2 files."""
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+    if number == 1:
+        return f"{number} {noun}"
+    return f"{number} {noun}s"
 
 
 def plain(text: str) -> str:
@@ -40,4 +44,6 @@ def plain(text: str) -> str:
 def short_line(text: str) -> str:
     """Return the first line of a text for a terminal, cut to `MAX_LINE_CHARS`."""
     line = plain(text).strip().partition("\n")[0]
-    return line if len(line) <= MAX_LINE_CHARS else line[: MAX_LINE_CHARS - 3] + "…"
+    if len(line) <= MAX_LINE_CHARS:
+        return line
+    return line[: MAX_LINE_CHARS - 3] + "…"

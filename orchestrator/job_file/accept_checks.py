@@ -12,7 +12,8 @@ from codeconvoy.schemas.votes import MAX_REVIEWERS, PERSON
 
 
 def accept_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    accept, count = spec.accept, len(spec.accept.reviewers)
+    accept = spec.accept
+    count = len(spec.accept.reviewers)
     yield from _testers(spec, roles)
     if count > MAX_REVIEWERS:
         yield BadInput("accept.reviewers", f"{count} are more than {MAX_REVIEWERS}", "Name fewer")
@@ -22,9 +23,10 @@ def accept_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInp
         if name in accept.reviewers[:i]:
             yield BadInput(field, f"{name!r} is listed twice", "For a second vote, declare a second role")
     if not 0 <= accept.quorum <= count:
-        remedy = (
-            f"Use at most {count}, or name more reviewers" if count else "Name reviewers, or leave it out"
-        )
+        if count:
+            remedy = f"Use at most {count}, or name more reviewers"
+        else:
+            remedy = "Name reviewers, or leave it out"
         yield BadInput("accept.quorum", f"{accept.quorum} of {count} reviewers", remedy)
     if accept.arbiter not in ("", PERSON):
         yield from _role(accept.arbiter, "accept.arbiter", RoleKind.REVIEW, roles)
@@ -62,7 +64,8 @@ def _role(name: str, field: str, kind: RoleKind, roles: Mapping[str, Role]) -> I
 
 
 def accept_warnings(spec: JobSpec) -> Iterator[str]:
-    accept, pipeline = spec.accept, spec.pipeline
+    accept = spec.accept
+    pipeline = spec.pipeline
     yield from campaign_warnings(spec)
     if JobMode.GOALS in spec.mode:
         for stage, named, key, instead in (

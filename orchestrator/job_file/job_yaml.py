@@ -94,7 +94,9 @@ def _checked(value: Any, field: str, depth: int = 0) -> Any:
             raise BadInput(
                 field or "job", "it contains an unpaired surrogate or a NUL character", "Leave it out"
             )
-        return value if field in _AS_THEY_ARE else unicodedata.normalize("NFC", value)
+        if field in _AS_THEY_ARE:
+            return value
+        return unicodedata.normalize("NFC", value)
     if isinstance(value, dict):
         return {
             _checked(name, field, depth): _checked(inner, f"{field}.{name}".lstrip("."), depth + 1)
@@ -110,7 +112,9 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
     close = difflib.get_close_matches(name, names, 1) or [
         candidate for candidate in names if name and candidate.startswith(name)
     ]
-    return f"Did you mean {close[0]}?" if close else f"There are: {', '.join(names)}"
+    if close:
+        return f"Did you mean {close[0]}?"
+    return f"There are: {', '.join(names)}"
 
 
 class _Loader(yaml.SafeLoader):
@@ -174,7 +178,9 @@ def _text_after(node: yaml.Node) -> str:
 
 
 def _line(where: yaml.Event | yaml.Node) -> int:
-    return where.start_mark.line + 1 if where.start_mark else 0
+    if where.start_mark:
+        return where.start_mark.line + 1
+    return 0
 
 
 def _one_line(error: yaml.YAMLError) -> str:

@@ -14,7 +14,8 @@ _MODEL_NAME = re.compile(r"\w[\w.:/@+\[\]-]{0,199}", re.ASCII)
 
 def model_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     for name, model in spec.models.items():
-        field, role = f"models.{name}", roles.get(name)
+        field = f"models.{name}"
+        role = roles.get(name)
         if role is None:
             yield BadInput(field, f"there is no role {name!r}", "`convoy roles` lists them")
         elif not (_preset_of(role) or _needs_model(role)):
@@ -38,7 +39,9 @@ def require_model(role: Role, chosen: Mapping[str, str]) -> None:
 
 
 def _preset_of(role: Role) -> Preset | None:
-    return presets().get(role.options.get("preset", "")) if role.provider == CODING_AGENT else None
+    if role.provider == CODING_AGENT:
+        return presets().get(role.options.get("preset", ""))
+    return None
 
 
 def _needs_model(role: Role) -> bool:

@@ -26,7 +26,8 @@ def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
     """
     if spec.planner not in roles or roles[spec.planner].needs_path:
         return replace(spec, plans_goals=False)
-    current, default = spec.pipeline, Pipeline()
+    current = spec.pipeline
+    default = Pipeline()
     authors = () if current.generate == default.generate else current.generate
     if roles[spec.planner].kind is not RoleKind.EDIT:
         authors = tuple(name for name in authors if name != spec.planner)
@@ -99,7 +100,9 @@ def _without_defaults(value: Any) -> Any:
             for field in msgspec.structs.fields(value)
             if (inner := getattr(value, field.name)) != field.default and inner != {}
         }
-    return list(map(_without_defaults, value)) if isinstance(value, tuple) else msgspec.to_builtins(value)
+    if isinstance(value, tuple):
+        return list(map(_without_defaults, value))
+    return msgspec.to_builtins(value)
 
 
 class _Dumper(yaml.SafeDumper):

@@ -135,8 +135,10 @@ class JobMetrics(Collector, Observer[JobState]):
     def _follow(self, known: _OpenJob | None, before: JobState | None, after: JobState) -> _OpenJob:
         """Return the figures after a change. If the earlier ones are known, only changed tasks are read."""
         if known is None or before is None:
-            known, before = _OpenJob(after.status, {}, {}, 0.0), JobState(job_id=after.job_id)
-        tasks, merging = Count(known.tasks), dict(known.merging)
+            known = _OpenJob(after.status, {}, {}, 0.0)
+            before = JobState(job_id=after.job_id)
+        tasks = Count(known.tasks)
+        merging = dict(known.merging)
         moved_at = known.gate_moved_at or after.updated_at
         for task_id, (was, now) in after.tasks.changed_since(before.tasks).items():
             if was is not None and was.status.is_open:
@@ -259,7 +261,9 @@ def _role_of(state: TaskState) -> str:
         return RUNNER_ROLE
     if state.status is not TaskStatus.MERGING:
         return state.task.role
-    return merge_role(state.task.terms, state.merge.merge.strategy) if state.merge else MERGE_ROLE
+    if state.merge:
+        return merge_role(state.task.terms, state.merge.merge.strategy)
+    return MERGE_ROLE
 
 
 def _increases(before: Mapping[str, int], after: Mapping[str, int]) -> Iterator[tuple[str, int]]:

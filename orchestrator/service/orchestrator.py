@@ -156,7 +156,9 @@ def _roles_called(spec: JobSpec) -> tuple[str, ...]:
     """Return the roles of a job's agents, and the runner if the job has commands or tests to run."""
     has_tests = spec.accept.tester or (spec.pipeline.test and JobMode.FILES in spec.mode)
     needs_runner = spec.check or spec.prepare or spec.until or has_tests
-    return (*roles_asked(spec), RUNNER_ROLE) if needs_runner else roles_asked(spec)
+    if needs_runner:
+        return *roles_asked(spec), RUNNER_ROLE
+    return roles_asked(spec)
 
 
 def _fact_id(job: JobState, payload: FactPayload, number: int) -> str:
@@ -167,7 +169,9 @@ def _fact_id(job: JobState, payload: FactPayload, number: int) -> str:
 
 def _own_context(job: JobState) -> Headers:
     """Return the trace context of a job's submission; empty if it had none."""
-    return {TRACEPARENT: job.trace.encode()} if job.trace else {}
+    if job.trace:
+        return {TRACEPARENT: job.trace.encode()}
+    return {}
 
 
 def _cause(job: JobState, record: Record) -> Headers:
@@ -178,5 +182,8 @@ def _cause(job: JobState, record: Record) -> Headers:
     """
     if not job.trace:
         return context_in(record.headers)
-    own, context = _own_context(job), context_in(record.headers)
-    return context if trace_of(context) == trace_of(own) else own
+    own = _own_context(job)
+    context = context_in(record.headers)
+    if trace_of(context) == trace_of(own):
+        return context
+    return own

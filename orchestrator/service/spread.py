@@ -60,7 +60,9 @@ def partition_for(job: JobState, task: Task, partitions: int) -> int | None:
     state = job.tasks.get(task.task_id)
     if state is None or state.turn == NO_TURN or kind_of(task.work).continues_round:
         return None
-    return state.turn * _stride(partitions) % partitions if lane_of(task) == task.task_id else None
+    if lane_of(task) == task.task_id:
+        return state.turn * _stride(partitions) % partitions
+    return None
 
 
 @cache

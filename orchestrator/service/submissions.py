@@ -84,7 +84,9 @@ class Submissions(FoldConsumer[int]):
     name = SUBMISSIONS
 
     def __init__(self, codec: Codec, topics: Topics, roles: Mapping[str, Role]) -> None:
-        self._codec, self._topics, self._roles = codec, topics, roles
+        self._codec = codec
+        self._topics = topics
+        self._roles = roles
         self.topic = topics.submissions
         self._turns = TurnCounter()
 
@@ -136,7 +138,8 @@ class Submissions(FoldConsumer[int]):
         headers: Mapping[str, bytes] = {}
         if isinstance(fields, dict) and "command" in fields:
             command = read_command(fields)
-            job_id, action = command.job_id, action_of(command)
+            job_id = command.job_id
+            action = action_of(command)
             digest = ids.sha256(msgspec.json.encode(action))[:16]
             submitted = CommandSubmitted(submission=submission, action=action, digest=digest)
             fact = _fact(job_id, submitted, now)

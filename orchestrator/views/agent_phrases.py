@@ -24,7 +24,9 @@ def describe_answer(answer: str) -> str:
 def without_mark(answer: str) -> str:
     """Return an agent's whole answer without the word that marks it as one."""
     *before, rest = ANSWER_MARK.split(answer, maxsplit=1)
-    return "".join((*before, rest.lstrip("*_").lstrip())) if before else answer
+    if before:
+        return "".join((*before, rest.lstrip("*_").lstrip()))
+    return answer
 
 
 def describe_step(step: str) -> str:
@@ -34,4 +36,6 @@ def describe_step(step: str) -> str:
         return f"running {found[2]}"
     tool, _, subject = line.partition(" ")
     verb = _VERBS.get(tool.lower())
-    return f"{verb} {subject}" if verb and subject else line
+    if verb and subject:
+        return f"{verb} {subject}"
+    return line

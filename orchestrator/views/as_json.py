@@ -130,7 +130,8 @@ def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
 
 def _spent_json(view: JobView) -> dict[str, float] | None:
     """Return the ledger in the units of a budget. A call whose cost is unknown counts with its worst case."""
-    job, usd = view.job, view.usd
+    job = view.job
+    usd = view.usd
     if not (has_ledger(job) or usd):
         return None
     total = job.ledger.total
@@ -144,7 +145,9 @@ def _spent_json(view: JobView) -> dict[str, float] | None:
 
 
 def task_json(view: TaskView) -> dict[str, Any]:
-    job, state, task = view.job, view.state, view.state.task
+    job = view.job
+    state = view.state
+    task = view.state.task
     return {
         "task_id": task.task_id,
         "goal_id": task.goal_id,

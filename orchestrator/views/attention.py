@@ -48,9 +48,10 @@ async def is_rescued(fleet: Fleet, state: TaskState) -> bool:
 
 async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]) -> Attention:
     is_settled = job.job_id in continued or job.status in (JobStatus.SUCCEEDED, JobStatus.CANCELLED)
-    states = (
-        [] if is_settled else [state for state in job.tasks.values() if state.task.task_id not in continued]
-    )
+    if is_settled:
+        states = []
+    else:
+        states = [state for state in job.tasks.values() if state.task.task_id not in continued]
     # A failed reviewer needs nobody: either the others decide, or the author's task fails.
     failed = [
         state

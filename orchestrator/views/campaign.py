@@ -86,7 +86,8 @@ class CampaignView:
 
 
 def campaign_of(job: JobState) -> CampaignView | None:
-    spec, campaign = job.spec, job.campaign
+    spec = job.spec
+    campaign = job.campaign
     if spec is None or not spec.until:
         return None
     # Old logs have no trend, but their curves may rise.

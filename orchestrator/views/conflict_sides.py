@@ -90,7 +90,8 @@ def deleted_by(opened: LoadedConflict, clash: Clash) -> Side | None:
     """Return the side that has deleted a file which the other one has changed."""
     if clash.sides is not None:  # it may have another name there
         return None
-    is_ours, is_theirs = clash.path in opened.sides.ours, clash.path in opened.sides.theirs
+    is_ours = clash.path in opened.sides.ours
+    is_theirs = clash.path in opened.sides.theirs
     if is_ours == is_theirs:
         return None
     if is_ours:

@@ -57,7 +57,8 @@ async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
 async def conflicts_without_job(fleet: Fleet) -> Sequence[OpenConflict]:
     """Return the conflicts of commits that could not be taken in, and of rescued drafts."""
     conflicts = []
-    fields, prefix = fleet.projection(WORKSPACES), round_field("", "")[:-1]
+    fields = fleet.projection(WORKSPACES)
+    prefix = round_field("", "")[:-1]
     for name, raw in (await fields.scan(fleet.topics.partitions, prefix)).items():
         known = round_in(raw)
         if not known.job_id and known.answer is not None and is_conflict(known.answer):

@@ -29,23 +29,32 @@ def cost_line(view: JobView) -> str:
     """Describe what a job has cost, for its summary; empty if it has no budget and no cost."""
     if line := ", ".join(map(str, budget_parts(view.job))):
         return f"{line}, in {counted(view.job.ledger.calls, 'call')}"
-    return f"{dollars(usd)}, without a budget" if (usd := view.usd) else ""
+    if usd := view.usd:
+        return f"{dollars(usd)}, without a budget"
+    return ""
 
 
 def spending(view: JobView) -> str:
     """Describe what a job has spent so far, such as `$3.76 of $20`; empty if nothing is known."""
     job = view.job
     if job.spec is None or not has_ledger(job):
-        return cents(usd) if (usd := view.usd) else ""
+        if usd := view.usd:
+            return cents(usd)
+        return ""
     if not job.spec.budget.usd:
-        caps, usd = of_budget(job.ledger.spent, job.spec.budget), job.ledger.spent.usd
-        return f"{caps}, {cents(usd)}" if usd and not limits_money(job.spec.budget) else caps
+        caps = of_budget(job.ledger.spent, job.spec.budget)
+        usd = job.ledger.spent.usd
+        if usd and not limits_money(job.spec.budget):
+            return f"{caps}, {cents(usd)}"
+        return caps
     return f"{cents(job.ledger.spent.usd)} of {dollars(job.spec.budget.usd).removesuffix('.00')}"
 
 
 def cents(usd: float) -> str:
     """Format money in whole cents, so that amounts line up."""
-    return "<$0.01" if 0 < usd < 0.005 else f"${usd:,.2f}"
+    if 0 < usd < 0.005:
+        return "<$0.01"
+    return f"${usd:,.2f}"
 
 
 def cost_of(usage: Usage) -> str:

@@ -54,7 +54,8 @@ def decision_of(job: JobState, state: TaskState) -> OpenDecision:
     Raises:
         BadInput: there is none.
     """
-    task_id, decisions = state.task.task_id, open_decisions(job)
+    task_id = state.task.task_id
+    decisions = open_decisions(job)
     for decision in decisions:
         if (
             task_id in (decision.task_id, decision.author)
@@ -62,9 +63,10 @@ def decision_of(job: JobState, state: TaskState) -> OpenDecision:
         ):
             return decision
     waiting = ", ".join(decision.task_id for decision in decisions)
-    remedy = (
-        f"These tasks wait for one: {waiting}" if decisions else "`convoy watch` shows when a vote is split"
-    )
+    if decisions:
+        remedy = f"These tasks wait for one: {waiting}"
+    else:
+        remedy = "`convoy watch` shows when a vote is split"
     raise BadInput("TASK", f"task {task_id} is {state.status}, and waits for no decision", remedy)
 
 
@@ -74,7 +76,9 @@ def judged_author(job: JobState, state: TaskState) -> TaskState:
         return job.tasks[state.author]
     unit = job.units.get(state.unit)
     is_about_file = unit is not None and unit.authors and state.task.task_id not in unit.authors
-    return job.tasks[unit.authors[-1]] if unit is not None and is_about_file else state
+    if unit is not None and is_about_file:
+        return job.tasks[unit.authors[-1]]
+    return state
 
 
 def votes_on(job: JobState, state: TaskState) -> tuple[Ballot, ...]:

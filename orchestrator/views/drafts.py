@@ -65,12 +65,14 @@ async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Chang
 
     The worker of a running agent is asked for a new draft first.
     """
-    task, activities = state.task, RedisActivities(fleet.redis, fleet.redis_prefix)
+    task = state.task
+    activities = RedisActivities(fleet.redis, fleet.redis_prefix)
     if not state.status.is_open:
         await activities.wait_until_ended([task.task_id], STOP_SECONDS)
     is_refreshed = state.status.is_open and await activities.request_draft(task.task_id, REFRESH_SECONDS)
     is_current = is_refreshed or not await activities.read([task.task_id])  # an agent that ends stores it
-    stored, patch = await latest_draft(fleet.records(), task), Patch(b"", {})
+    stored = await latest_draft(fleet.records(), task)
+    patch = Patch(b"", {})
     if stored is not None and isinstance(draft := (record := stored.proposal).payload, Proposed):
         rounds = {(change.task_id, change.round) for change in landed}
         has_landed = (record.task_id, record.round) in rounds or task.rescue_id in dict(rounds)
@@ -79,7 +81,9 @@ async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Chang
     subject = f"task {task.goal_id[:SHORT_ID]} (“{subject_of(task)}”)"
     if stored is None or not (patch.diff or patch.missing):
         note = f"The agent of {subject} is running, but its edits can't be read now"
-        return None if is_current else DraftDiff(task.task_id, b"", is_current, note)
+        if is_current:
+            return None
+        return DraftDiff(task.task_id, b"", is_current, note)
     note = f"Edits of {subject} that are not in the result"
     if not is_current:
         note += f", as they were {duration(max(0, fleet.now() - stored.proposal.timestamp) / 1000)} ago"
@@ -95,7 +99,8 @@ async def _draft_patch(fleet: Fleet, task: Task, draft: Proposed, left_out: Sequ
 
 
 async def _reviewed_patch(fleet: Fleet, state: TaskState, work: ReviewWork) -> Patch:
-    files, task = fleet.files(), state.task
+    files = fleet.files()
+    task = state.task
     if work.held is None:
         change = await change_of_file(files, task, work.since, state.change or task.after)
         return Patch(change.diff.encode(), {})
@@ -115,7 +120,9 @@ async def command_for_draft(fleet: Fleet, state: TaskState) -> str:
     # An ignored file is no reason to advise against a rescue, which names the files that it lacks.
     if is_refused or any(file.patch and not (draft.edits and file.reason == IGNORED) for file in left_out):
         return "convoy task show {task} --diff"
-    return "convoy task rescue {task}" if draft.edits else ""
+    if draft.edits:
+        return "convoy task rescue {task}"
+    return ""
 
 
 async def read_draft(fleet: Fleet, state: TaskState) -> tuple[Proposed, Sequence[LeftOut]]:

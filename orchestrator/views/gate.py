@@ -60,7 +60,9 @@ def describe_elapsed(seconds: float, usual_seconds: float) -> str:
 
 
 def _rounded(seconds: float) -> str:
-    return f"{seconds:.0f} s" if seconds < 60 else duration(seconds)
+    if seconds < 60:
+        return f"{seconds:.0f} s"
+    return duration(seconds)
 
 
 def describe_run(job: JobState, run: RunningCheck) -> str:

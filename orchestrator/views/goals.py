@@ -87,7 +87,9 @@ class ResultState(StrEnum):
 
     @property
     def label(self) -> str:
-        return "in conflict" if self is ResultState.CONFLICTS else self.replace("_", " ")
+        if self is ResultState.CONFLICTS:
+            return "in conflict"
+        return self.replace("_", " ")
 
 
 _RESULT_STATES = {
@@ -121,21 +123,27 @@ class GoalView:
 
     @property
     def result(self) -> ResultState:
-        return self.standing[0] if self.standing else _RESULT_STATES.get(self.state, ResultState.WORKING)
+        if self.standing:
+            return self.standing[0]
+        return _RESULT_STATES.get(self.state, ResultState.WORKING)
 
     @property
     def phrase(self) -> str:
         """The state in words for people, such as `ready, 2 files` or `sent back: test_tax fails`."""
         if self.standing is not None:
             return self.standing[1]
-        return f"{ResultState.READY}, {self.detail}" if self.state is GoalState.LANDED else self.reason
+        if self.state is GoalState.LANDED:
+            return f"{ResultState.READY}, {self.detail}"
+        return self.reason
 
     @property
     def label(self) -> str:
         """The state in a word or two for people."""
         if self.standing is not None or self.state is GoalState.LANDED:
             return self.result.label
-        return "being checked" if self.state is GoalState.LANDING else self.state.value
+        if self.state is GoalState.LANDING:
+            return "being checked"
+        return self.state.value
 
     @property
     def is_unfinished(self) -> bool:
@@ -153,12 +161,16 @@ class GoalView:
     @property
     def goal_id(self) -> str:
         """The id that is printed, and that stays the same in later jobs; empty if there is no task yet."""
-        return self.authors[0].state.task.goal_id if self.authors else ""
+        if self.authors:
+            return self.authors[0].state.task.goal_id
+        return ""
 
     @property
     def task_id(self) -> str:
         """The goal's task in this job; empty if there is none yet."""
-        return self.authors[0].state.task.task_id if self.authors else ""
+        if self.authors:
+            return self.authors[0].state.task.task_id
+        return ""
 
     @property
     def usd(self) -> float:
@@ -234,7 +246,9 @@ def progress(goals: Sequence[GoalView]) -> str:
     counts = Counter(goal.result for goal in goals)
     dropped = counts.pop(ResultState.DROPPED, 0)
     if not counts:
-        return f"{dropped} dropped" if dropped else ""
+        if dropped:
+            return f"{dropped} dropped"
+        return ""
     reached = [state for state in (ResultState.READY, ResultState.APPLIED, ResultState.DONE) if counts[state]]
     first = reached[0] if reached else ResultState.READY
     others = [state for state in (*reached[1:], ResultState.CONFLICTS) if counts[state]]
@@ -297,7 +311,8 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
     if helping := [task for task in helpers if task.state.status.is_open]:
         return _Standing(GoalState.LANDING, _describe_help(helping))
     author = next(task for task in authors if task.state.status.is_open)
-    wait, state = author.wait, author.state
+    wait = author.wait
+    state = author.state
     if state.task.carried is not None and state.task.role == GIT_ROLE:
         return _Standing(GoalState.LANDING, "being carried onto your branch")
     if check := author.observed.checks.get(state.task.task_id):
@@ -355,7 +370,8 @@ def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
 def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
     unfinished = next((task for task in authors if task.state.status is not TaskStatus.DONE), None)
     if unit.stage is not Stage.DONE and unfinished is not None:
-        status, reason = unfinished.state.status, short_form(unfinished.state.why or unfinished.trouble)
+        status = unfinished.state.status
+        reason = short_form(unfinished.state.why or unfinished.trouble)
         if status is TaskStatus.FAILED:
             return _Standing(GoalState.FAILED, reason, ": ")
         if unfinished.state.is_stopped:

@@ -155,4 +155,6 @@ def _next_command(name: str, limits: Collection[Limit | None], rows: Collection[
     if Limit.BUDGET in limits:
         return f"convoy retry {name} --budget DOLLARS"
     has_failed = any(row.state not in (*_FINISHED, "waiting", UNUSABLE) for row in rows)
-    return f"convoy retry {name}" if has_failed else ""
+    if has_failed:
+        return f"convoy retry {name}"
+    return ""

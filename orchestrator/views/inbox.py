@@ -133,13 +133,17 @@ class BranchInbox:
 
     @property
     def result_branch(self) -> str:
-        return self._workspace.view.base.branch if self._workspace else ""
+        if self._workspace:
+            return self._workspace.view.base.branch
+        return ""
 
     @property
     def pull_request(self) -> PullRequestLink | None:
         published = self._workspace.view.published if self._workspace else None
         link = published.pull_request if published else None
-        return link if link is not None and link.url else None
+        if link is not None and link.url:
+            return link
+        return None
 
     @cached_property
     def problem(self) -> str:
@@ -172,13 +176,17 @@ class BranchInbox:
         # A goal that has stopped in an earlier job does not hold back the work that came after it.
         if command := self._apply_command():
             return command
-        return self._continue(stopped[-1].job) if stopped else ""
+        if stopped:
+            return self._continue(stopped[-1].job)
+        return ""
 
     def _continue(self, job: JobState) -> str:
         """Return the command that continues an ended job. If it has finished, only its branch lacks work."""
         short = job.job_id[:SHORT_ID]
         if lacking_goals(job):
-            return "convoy update" if self.is_current else f"convoy update {short}"
+            if self.is_current:
+                return "convoy update"
+            return f"convoy update {short}"
         return next(iter(JobView(job).next_commands.values()), f"convoy publish {short}")
 
     def _request_command(self) -> str:
@@ -200,14 +208,18 @@ class BranchInbox:
             return ""
         short = self.result_job.job_id[:SHORT_ID]
         if any(goal.has_conflict for goal in self._to_apply):
-            return "convoy update" if self.is_current else f"convoy update {short}"
+            if self.is_current:
+                return "convoy update"
+            return f"convoy update {short}"
         if self.pull_request is not None:  # it is merged on its forge
             return ""
         if not self.is_local:
             return f"convoy diff {short}"
         if self.needs_switch:
             return f"git switch {shlex.quote(self.branch)}"
-        return "convoy apply" if self.is_current else f"convoy apply {short}"
+        if self.is_current:
+            return "convoy apply"
+        return f"convoy apply {short}"
 
     def pending_jobs(self, workspace: str) -> list[JobState]:
         """Return the jobs of a workspace that are open, or have worked on a goal that waits for `apply`."""

@@ -105,7 +105,8 @@ class JobEvent:
     def __str__(self) -> str:
         if self.goal is not None:
             return f"{short_goal(self.goal.title)}: {self.goal.reason}"
-        job, campaign = self.job, self.job.campaign
+        job = self.job
+        campaign = self.job.campaign
         count = f", {campaign.left} problems left" if campaign and campaign.is_counted else ""
         return (
             f"job {job.status}{count}"

@@ -79,7 +79,8 @@ class JobChanges:
     @property
     def notes(self) -> list[str]:
         """The reasons why the branch lacks a part of what the job was asked for."""
-        job, short = self.latest, self.latest.job_id[:SHORT_ID]
+        job = self.latest
+        short = self.latest.job_id[:SHORT_ID]
         if not job.ended:
             return [f"Job {short} is still {job.status}, so more may follow"]
         unfinished = ((job.job_id[:SHORT_ID], job.status) for job in self._unfinished())
@@ -97,7 +98,9 @@ class JobChanges:
     @property
     def not_carried(self) -> str:
         """A phrase on the kept goals that are still in an older result; empty if there are none."""
-        return describe_lacking(Step(self.latest)) if has_work_left(self.latest) else ""
+        if has_work_left(self.latest):
+            return describe_lacking(Step(self.latest))
+        return ""
 
     def _unfinished(self) -> Iterator[JobState]:
         """Yield the jobs that have not succeeded, unless later ones have taken over all that they left."""
@@ -156,7 +159,9 @@ async def read_job_changes(fleet: Fleet, job: JobState) -> JobChanges:
     jobs = await family_of(fleet.jobs(), job)
     changes = await _read_changes(fleet, current_job(job, jobs), jobs)
     retry = latest_retry(changes.latest, jobs)
-    return changes if changes.own or retry is changes.latest else await _read_changes(fleet, retry, jobs)
+    if changes.own or retry is changes.latest:
+        return changes
+    return await _read_changes(fleet, retry, jobs)
 
 
 async def read_goal_changes(fleet: Fleet, job: JobState, state: TaskState) -> JobChanges:
@@ -184,11 +189,14 @@ async def read_goal_changes(fleet: Fleet, job: JobState, state: TaskState) -> Jo
 
     changes = await read(current_job(job, jobs, state.task.goal_id))
     last, _ = latest_tasks([*jobs, job])[state.task.task_id]
-    return changes if changes.own or last.job_id == job.job_id else await read(last)
+    if changes.own or last.job_id == job.job_id:
+        return changes
+    return await read(last)
 
 
 async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -> JobChanges:
-    workspaces, name = fleet.workspaces(), job.spec.workspace if job.spec else ""
+    workspaces = fleet.workspaces()
+    name = job.spec.workspace if job.spec else ""
     if not name or await workspaces.view(name) is None:
         return JobChanges([job])
     related = related_jobs(job, jobs)
@@ -215,9 +223,10 @@ async def diff_of(fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = 
     own = job_changes.own
     numbers = {change.number for change in own}
     paths = sorted({file.path for change in own for file in change.files})
-    versions = (
-        await _read_versions(fleet, job_changes.workspace, paths, numbers) if job_changes.workspace else {}
-    )
+    if job_changes.workspace:
+        versions = await _read_versions(fleet, job_changes.workspace, paths, numbers)
+    else:
+        versions = {}
     undone = undone_by_path(job_changes.changes) if job_changes.goal else {}  # a job's undoes are its own
     sides = await asyncio.to_thread(
         lambda: {path: _sides(versions[path], numbers, undone.get(path, set())) for path in paths}
@@ -288,7 +297,9 @@ def _sides(versions: Sequence[SeenFile], own: set[int], undone: set[int]) -> _Fi
     versions = versions[: 1 + max((i for i, file in enumerate(versions) if file.change in kept), default=0)]
     first, last = (Version(file.entry, file.content) for file in (versions[0], versions[-1]))
     without = reverted(last, own_steps(versions, own, undone))
-    return _FileSides(first, last, is_mixed=True) if without is None else _FileSides(without, last)
+    if without is None:
+        return _FileSides(first, last, is_mixed=True)
+    return _FileSides(without, last)
 
 
 def _patch(files: Mapping[str, _FileSides], with_binary: bool) -> bytes:

@@ -58,7 +58,9 @@ class JobView:
     @property
     def undone_tasks(self) -> Mapping[str, str]:
         """`undone` or `partly undone`, for each task whose changes `convoy undo` has taken back."""
-        return self.undone.tasks if self.undone else {}
+        if self.undone:
+            return self.undone.tasks
+        return {}
 
     def task(self, state: TaskState, began: int = 0) -> TaskView:
         history = self.timeline.tasks.get(state.task.task_id) if self.timeline else None
@@ -95,7 +97,9 @@ class JobView:
     def published(self) -> Published | None:
         """The latest publication; None if it had no changes, since then no branch is written."""
         published = self.job.published
-        return published if published is not None and published.commits else None
+        if published is not None and published.commits:
+            return published
+        return None
 
     @property
     def unit_counts(self) -> dict[str, int]:
@@ -221,7 +225,9 @@ class JobView:
 
     def weakened_by(self, state: TaskState) -> tuple[CheckFinding, ...]:
         """Return a task's findings, except those that the view of a campaign names apart."""
-        return state.weakened_tests if self.job.spec and self.job.spec.until else state.weakened
+        if self.job.spec and self.job.spec.until:
+            return state.weakened_tests
+        return state.weakened
 
     @property
     def warnings(self) -> list[str]:

@@ -64,7 +64,9 @@ async def find_task(
         known = await jobs_matching(projection, prefix)
         job, state = task_in(known, _only_goal(known, prefix) or prefix)
         is_goal_id = prefix != state.task.task_id and not state.task.continues
-        return latest_tasks(known)[state.task.task_id] if is_goal_id else (job, state)
+        if is_goal_id:
+            return latest_tasks(known)[state.task.task_id]
+        return job, state
     jobs = await default_jobs(projection)
     latest = latest_tasks(jobs)
     for job in jobs:
@@ -79,9 +81,10 @@ async def find_task(
     )
     count = counted(len(candidates), "task") if candidates else "no task"
     reason = f"the latest job has {count} {default.description}"
-    remedy = (
-        f"Give one of: {names}" if 0 < len(candidates) <= SHOWN else "Give its id: `convoy tasks` lists them"
-    )
+    if 0 < len(candidates) <= SHOWN:
+        remedy = f"Give one of: {names}"
+    else:
+        remedy = "Give its id: `convoy tasks` lists them"
     raise BadInput("TASK", reason, remedy)
 
 
@@ -91,7 +94,9 @@ def _only_goal(jobs: Sequence[JobState], prefix: str) -> str:
         return ""
     states = (state for job in jobs if job.job_id.startswith(prefix) for state in job.tasks.values())
     goals = {state.task.goal_id for state in states if ANY_GOAL.fits(state)}
-    return goals.pop() if len(goals) == 1 and _START_OF_ID.fullmatch(prefix) else ""
+    if len(goals) == 1 and _START_OF_ID.fullmatch(prefix):
+        return goals.pop()
+    return ""
 
 
 async def default_recipient(projection: Jobs, text: str, *, is_answer: bool) -> str:
@@ -110,7 +115,9 @@ async def default_recipient(projection: Jobs, text: str, *, is_answer: bool) -> 
     job = await find_job(projection, None)
     goals = [task_id for task_id, state in job.tasks.items() if ANY_GOAL.fits(state)]
     is_campaign = job.spec is not None and bool(job.spec.until)  # more tasks may follow
-    return goals[0] if len(goals) == 1 and not is_campaign else job.job_id
+    if len(goals) == 1 and not is_campaign:
+        return goals[0]
+    return job.job_id
 
 
 def task_in(jobs: Sequence[JobState], prefix: str) -> tuple[JobState, TaskState]:
@@ -241,7 +248,8 @@ def job_families(jobs: Sequence[JobState]) -> list[list[JobState]]:
         for other in earlier & links.keys():
             links[job_id].add(other)
             links[other].add(job_id)
-    families, left = [], set(by_id)
+    families = []
+    left = set(by_id)
     for first in sorted(by_id.values(), key=_age, reverse=True):
         if first.job_id in left:
             member_ids = {first.job_id}

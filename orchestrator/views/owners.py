@@ -27,4 +27,6 @@ def result_owners(jobs: Sequence[JobState], bases: Mapping[str, Base]) -> dict[s
 
 
 def _workspace_of(job: JobState) -> str:
-    return job.spec.workspace if job.spec and job.imported else ""
+    if job.spec and job.imported:
+        return job.spec.workspace
+    return ""

@@ -145,12 +145,16 @@ class WorkspaceReport:
                     parts.append(block(last_lines(result.detail, _OUTPUT_CHARS), _OUTPUT_CHARS))
                 return "\n\n".join(parts)
         has_check = any(_spec_of(job).check for job in self.jobs)
-        return "The job ended before its last check." if has_check else "No check is set."
+        if has_check:
+            return "The job ended before its last check."
+        return "No check is set."
 
     def _changed_tests(self) -> str:
         states = (state for job in self.jobs for state in _in_order(job) if state.task.task_id in self.landed)
         lines = [f"- {inline(name, _FINDING_CHARS)}" for state in states for name in state.changed_tests]
-        return f"\n\nTests that changed with the code:\n\n{_listed(lines)}" if lines else ""
+        if lines:
+            return f"\n\nTests that changed with the code:\n\n{_listed(lines)}"
+        return ""
 
     def _weakened(self) -> str:
         """Name the weakened tests right below the check's result, which they qualify."""
@@ -160,12 +164,13 @@ class WorkspaceReport:
             for state in states
             for line in describe_findings(state.weakened)
         ]
-        what = (
-            "tests, the check or a finder"
-            if any(job.campaign.curve for job in self.jobs)
-            else "tests or the check"
-        )
-        return f"\n\n**The work weakens {what}:**\n\n{_listed(lines)}" if lines else ""
+        if any(job.campaign.curve for job in self.jobs):
+            what = "tests, the check or a finder"
+        else:
+            what = "tests or the check"
+        if lines:
+            return f"\n\n**The work weakens {what}:**\n\n{_listed(lines)}"
+        return ""
 
     def _cost(self) -> str:
         exact = [job for job in self.jobs if has_ledger(job)]
@@ -217,10 +222,13 @@ def _listed_goals(view: JobView) -> list[GoalView]:
     if not (goals and campaign.is_counted):
         return []
     state = GoalState.STOPPED if campaign.left else GoalState.LANDED
-    title, reason = first_line(_spec_of(view.job).goal), campaign.progress
+    title = first_line(_spec_of(view.job).goal)
+    reason = campaign.progress
     if view.status == UNDONE:
-        state, reason = GoalState.UNDONE, UNDONE
-    authors, detail = [goal.authors[0] for goal in goals], view.undone.status if view.undone else ""
+        state = GoalState.UNDONE
+        reason = UNDONE
+    authors = [goal.authors[0] for goal in goals]
+    detail = view.undone.status if view.undone else ""
     return [GoalView(title, state, reason, goals[0].role, authors, detail=detail)]
 
 

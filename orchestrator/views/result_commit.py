@@ -27,10 +27,12 @@ def result_commit(job_changes: JobChanges, source: Source) -> ResultCommit:
         BadInput: nothing of the job was published, or git has pruned it.
         Unavailable: the repository can't be reached.
     """
-    view, short = job_changes.workspace, job_changes.latest.job_id[:SHORT_ID]
+    view = job_changes.workspace
+    short = job_changes.latest.job_id[:SHORT_ID]
     if view is None or view.published is None or view.published.change < job_changes.own[0].number:
         raise BadInput("job", f"nothing of {short} is on its branch", f"Try `convoy publish {short}`")
-    branch, last = view.base.branch, min(_last_needed(job_changes), view.published.change)
+    branch = view.base.branch
+    last = min(_last_needed(job_changes), view.published.change)
     tip = branch_tip(source, branch)
     on_branch = _commits_by_change(source, view.name, view.base.commit, tip)
     is_rewritten = tip is not None and not contains(source.repo, tip, view.published.commit)

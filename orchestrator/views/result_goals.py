@@ -101,13 +101,17 @@ class InboxGoal:
     @property
     def drop_id(self) -> str:
         """The id for `convoy undo`. That of a stopped follow-up spares the goal's earlier work."""
-        return self.job.job_id if self.earlier and is_fruitless_follow_up(self.job) else self.goal_id
+        if self.earlier and is_fruitless_follow_up(self.job):
+            return self.job.job_id
+        return self.goal_id
 
     @property
     def dropped_part(self) -> str:
         if self.drop_id != self.goal_id:
             return "the follow-up"
-        return "the goal with its earlier work" if self.earlier else "the goal"
+        if self.earlier:
+            return "the goal with its earlier work"
+        return "the goal"
 
 
 def most_urgent(goals: Sequence[InboxGoal], count: int) -> Sequence[InboxGoal]:
@@ -174,7 +178,9 @@ def _settle(
         return followed
     if not any(map(workspace.kept_paths, changes)):
         is_given_up = is_finished or goal.result is ResultState.DROPPED
-        return _undone(followed, workspace, changes, branch) if is_given_up else followed
+        if is_given_up:
+            return _undone(followed, workspace, changes, branch)
+        return followed
     if is_finished:
         return replace(followed, view=_on_branch(jobs[-1], goal, workspace, changes, branch))
     finished = [attempt for _, attempt in attempts if attempt.state.is_done]

@@ -41,7 +41,9 @@ class TaskView:
     @property
     def undone_status(self) -> str:
         """`undone` or `partly undone` if `convoy undo` has taken back its changes; else empty."""
-        return self.undone.tasks.get(self.state.task.task_id, "") if self.undone else ""
+        if self.undone:
+            return self.undone.tasks.get(self.state.task.task_id, "")
+        return ""
 
     @property
     def activity(self) -> Activity | None:
@@ -57,7 +59,9 @@ class TaskView:
         """The reason of a wait that neither the task's status nor its trouble explains."""
         if self.wait is not None and self.wait.cause in (WaitCause.NEEDS, WaitCause.GATE):
             return self.wait.reason
-        return self.activity.waiting if self.activity else ""
+        if self.activity:
+            return self.activity.waiting
+        return ""
 
     @property
     def trouble(self) -> str:
@@ -90,12 +94,16 @@ class TaskView:
                 return "passed" if passed else "not passed", "" if passed else reason
             case Tested(outcome=outcome, cause=cause):
                 return "passed" if outcome == "passed" else "not passed", cause
-        return ("landed", f"change {state.change}") if state.changed else ("done", self.answer)
+        if state.changed:
+            return "landed", f"change {state.change}"
+        return "done", self.answer
 
     @property
     def answer(self) -> str:
         """Its coding agent's final message, if that answers the goal or explains why nothing was edited."""
-        return self.state.result.summary if isinstance(self.state.result, Worked) else ""
+        if isinstance(self.state.result, Worked):
+            return self.state.result.summary
+        return ""
 
     @property
     def needs(self) -> tuple[str, ...]:

@@ -81,7 +81,8 @@ class Timeline:
         """The task of each open model call."""
 
     def add(self, fact: JobFact) -> None:
-        before, self.job = self.job, fold(self.job, fact)[0]
+        before = self.job
+        self.job = fold(self.job, fact)[0]
         if isinstance(fact.payload, CallBegun | CallEnded):
             self._book_call(before, fact.payload)
         for task_id, (old, new) in self.job.tasks.changed_since(before.tasks).items():
@@ -102,7 +103,8 @@ class Timeline:
             self._booked_usd[task_id] += usd
 
     def _move(self, history: TaskHistory, old: TaskState | None, new: TaskState) -> None:
-        at, spans = self.job.updated_at, history.spans
+        at = self.job.updated_at
+        spans = history.spans
         is_same = old is not None and (old.status, old.task.round) == (new.status, new.task.round)
         wait = wait_of(self.job, new)
         why = wait.reason if wait else ""
@@ -127,10 +129,8 @@ class Timeline:
             history.marks.append(landed)
             history.was_merged |= fact.merged_by is not None
         if fact.usage is not None and not has_ledger(self.job):
-            author_usd, has_failed = (
-                self._reported_usd.get(old.author, 0.0),
-                fact.answer.kind is AnswerKind.VOID,
-            )
+            author_usd = self._reported_usd.get(old.author, 0.0)
+            has_failed = fact.answer.kind is AnswerKind.VOID
             if (usd := round_cost(old, fact.usage, author_usd, has_failed=has_failed)) is not None:
                 repeated = min(usd, self._booked_usd[fact.task_id])
                 self._booked_usd[fact.task_id] -= repeated

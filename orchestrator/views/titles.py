@@ -48,13 +48,17 @@ def reason_of(job: JobState, count: str | None = None) -> str:
 
     def title(match: re.Match[str]) -> str:
         unit = job.units.get(match[0])
-        return f"“{subject_of(job.tasks[unit.authors[0]].task)}”" if unit and unit.authors else match[0]
+        if unit and unit.authors:
+            return f"“{subject_of(job.tasks[unit.authors[0]].task)}”"
+        return match[0]
 
     return re.sub(rf"\b{GOAL} \d+(?=:| and \d+ more:)", title, reason)
 
 
 def label_of(state: TaskState) -> str:
-    return f"[{state.name}] {subject_of(state.task)}" if state.name else subject_of(state.task)
+    if state.name:
+        return f"[{state.name}] {subject_of(state.task)}"
+    return subject_of(state.task)
 
 
 def subject_of(task: Task) -> str:
@@ -69,12 +73,16 @@ def goal_of(spec: JobSpec) -> str:
         return f"Update to {spec.ref}"
     of_task = next((task.goal for task in spec.tasks if task.goal), "")
     # A follow-up inherits the goal of a whole job, but continues only some of its tasks.
-    return (of_task or spec.goal) if spec.retry.follow_up else (spec.goal or of_task)
+    if spec.retry.follow_up:
+        return of_task or spec.goal
+    return spec.goal or of_task
 
 
 def short_goal(goal: str) -> str:
     line = first_line(goal)
-    return line if len(line) <= MAX_GOAL_CHARS else f"{line[: MAX_GOAL_CHARS - 1]}…"
+    if len(line) <= MAX_GOAL_CHARS:
+        return line
+    return f"{line[: MAX_GOAL_CHARS - 1]}…"
 
 
 def describe_overlap(overlap: Overlap) -> str:
@@ -85,7 +93,9 @@ def describe_overlap(overlap: Overlap) -> str:
 def describe_link(link: PullRequestLink) -> str:
     draft_note = "draft" if link.is_draft and not link.problem else ""
     notes = "; ".join(filter(None, (draft_note, link.note)))
-    return f"{link.url} ({notes})" if link.url and notes else link.url or notes
+    if link.url and notes:
+        return f"{link.url} ({notes})"
+    return link.url or notes
 
 
 def first_line(text: str) -> str:
@@ -95,7 +105,8 @@ def first_line(text: str) -> str:
 
 def task_title(state: TaskState) -> str:
     """Return the heading of a task. Unlike its subject, that is never empty or cut."""
-    task, goal = state.task, first_line(state.task.goal)
+    task = state.task
+    goal = first_line(state.task.goal)
     label = kind_of(task.work).label
     if (title := _TITLES.get(label)) is None:
         return subject_of(task) or label.capitalize()
@@ -121,4 +132,6 @@ def result_title(job: JobState, title_of: Callable[[str], str]) -> str:
 
 
 def _with_others(title: str, others: int) -> str:
-    return f"{title}, and {counted(others, 'more goal')}" if others > 0 else title
+    if others > 0:
+        return f"{title}, and {counted(others, 'more goal')}"
+    return title

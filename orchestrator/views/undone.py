@@ -8,7 +8,8 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
-UNDONE, PARTLY_UNDONE = "undone", "partly undone"
+UNDONE = "undone"
+PARTLY_UNDONE = "partly undone"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,12 +26,16 @@ class UndoneFiles:
 
     @property
     def status(self) -> str:
-        return PARTLY_UNDONE if self.left else UNDONE
+        if self.left:
+            return PARTLY_UNDONE
+        return UNDONE
 
 
 def shown_status(job: JobState, undone: UndoneFiles | None) -> str:
     """Return the status that people are shown. An undo replaces that of a job that has ended."""
-    return undone.status if undone and job.ended else job.status
+    if undone and job.ended:
+        return undone.status
+    return job.status
 
 
 def undone_files(job: JobState, changes: Sequence[Change]) -> UndoneFiles | None:
@@ -49,7 +54,9 @@ def undone_files(job: JobState, changes: Sequence[Change]) -> UndoneFiles | None
     by_task: dict[str, list[Change]] = {}
     for change in own:
         by_task.setdefault(rescued.get(change.task_id, change.task_id), []).append(change)
-    changed, left, tasks = _changed_paths(own), set[str](), {}
+    changed = _changed_paths(own)
+    left = set[str]()
+    tasks = {}
     reverted = [(undo, {file.path for file in undo.files}) for undo in undoes]
     for task_id, landed in by_task.items():
         written = _changed_paths(landed) & changed

@@ -27,8 +27,12 @@ class VersionVotes:
         cast = [ballot for ballot in self.ballots if ballot.approved is not None]
         votes = {ballot.approved for ballot in [ballot for ballot in cast if ballot.is_arbiter] or cast}
         if len(votes) != 1:
-            return "split vote" if votes else "no vote"
-        return "approved" if True in votes else "rejected"
+            if votes:
+                return "split vote"
+            return "no vote"
+        if True in votes:
+            return "approved"
+        return "rejected"
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +64,8 @@ def version_seen(view: JobView, helper: TaskState) -> int:
 
 def votes_by_version(view: JobView, state: TaskState) -> list[VersionVotes]:
     """Return the votes on an author's work, or on the work that a voter judges. The latest come first."""
-    job, author = view.job, judged_author(view.job, state)
+    job = view.job
+    author = judged_author(view.job, state)
     voters: dict[int, list[TaskState]] = {}
     for voter in job.tasks.values():
         # The votes of `pipeline.review` are about a file, and name no author.

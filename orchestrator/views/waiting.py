@@ -93,7 +93,9 @@ class Observations:
     @property
     def usual_seconds(self) -> float:
         """The usual time of a run of the gate; 0 if it is unknown."""
-        return self.gate.usual_seconds if self.gate else 0.0
+        if self.gate:
+            return self.gate.usual_seconds
+        return 0.0
 
     @cached_property
     def checks(self) -> Mapping[str, str]:
@@ -144,21 +146,29 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
 def _wait_of_dispatched(state: TaskState, observed: Observations) -> Wait | None:
     task = state.task
     if (activity := observed.activities.get(task.task_id)) is not None:
-        return Wait(WaitCause.MODEL, activity.waiting) if activity.waiting else None
+        if activity.waiting:
+            return Wait(WaitCause.MODEL, activity.waiting)
+        return None
     if delay := next(
         (failure.reason for failure in reversed(state.troubles) if failure.round == task.round), ""
     ):
         return Wait(WaitCause.OUTAGE, delay)
     if task.role in observed.absent_roles:
         return Wait(WaitCause.WORKER, f"no worker of role {task.role} is running")
-    return Wait(WaitCause.WORKER, NO_WORKER_YET) if task.role in observed.coding_roles else None
+    if task.role in observed.coding_roles:
+        return Wait(WaitCause.WORKER, NO_WORKER_YET)
+    return None
 
 
 def trouble_of(state: TaskState) -> str:
     """Return the last failure that kept a task from being done, or its tests from passing; empty if none."""
     if state.status is TaskStatus.DONE:
-        return state.result.cause if isinstance(state.result, Tested) else ""
-    return state.troubles[-1].reason if state.troubles else state.reason
+        if isinstance(state.result, Tested):
+            return state.result.cause
+        return ""
+    if state.troubles:
+        return state.troubles[-1].reason
+    return state.reason
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +189,8 @@ class RoleTrouble:
 
 def troubles_of(job: JobState) -> list[RoleTrouble]:
     """Group the troubles of a job's tasks by cause: those of open tasks first, then the most frequent."""
-    counts, reasons = Counter[tuple[str, TaskStatus, str]](), dict[tuple[str, TaskStatus, str], str]()
+    counts = Counter[tuple[str, TaskStatus, str]]()
+    reasons = dict[tuple[str, TaskStatus, str], str]()
     for state in job.tasks.values():
         if state.status is not TaskStatus.DONE and (reason := trouble_of(state)):
             key = state.task.role, state.status, cause_of(reason)

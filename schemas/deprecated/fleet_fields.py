@@ -20,8 +20,10 @@ def with_old_fleet_fields(make_settings: Callable[..., Any]) -> Callable[[type[T
     """Return the decorator for `Fleet`, whose own parameters are keyword-only."""
 
     def decorate(cls: Any) -> Any:
-        initialize, current = cls.__init__, inspect.signature(cls).parameters
-        either, keyword = inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY
+        initialize = cls.__init__
+        current = inspect.signature(cls).parameters
+        either = inspect.Parameter.POSITIONAL_OR_KEYWORD
+        keyword = inspect.Parameter.KEYWORD_ONLY
         signature = inspect.Signature(
             [inspect.Parameter(name, either, default=None) for name in _OLD_PARAMETERS]
             + [
@@ -40,7 +42,8 @@ def with_old_fleet_fields(make_settings: Callable[..., Any]) -> Callable[[type[T
                 arguments["settings"] = replace(settings, **moved) if settings else make_settings(**moved)
             initialize(self, **arguments)
 
-        cls.__init__, cls.__signature__ = translate, signature
+        cls.__init__ = translate
+        cls.__signature__ = signature
         for name in _MOVED:
             setattr(cls, name, property(attrgetter(f"settings.{name}")))
         return cls

@@ -321,7 +321,9 @@ def _only_module(name: str) -> str | None:
     """Return the source file of an old name's successor, if that is a single module and no package."""
     files = [_source_file(successor) or "" for successor in current_names(name)]
     is_package = _has_moved_members(name) or any(file.endswith("__init__.py") for file in files)
-    return files[0] if len(files) == 1 and not is_package else None
+    if len(files) == 1 and not is_package:
+        return files[0]
+    return None
 
 
 class _MovedModules:
@@ -357,7 +359,9 @@ class _MovedModules:
         old = name.removeprefix(_PACKAGE)
         _warn(old)
         file = _only_module(old)
-        return SourceFileLoader(name, file).get_code(name) if file else None
+        if file:
+            return SourceFileLoader(name, file).get_code(name)
+        return None
 
 
 def _warn(old: str) -> list[str]:

@@ -15,4 +15,6 @@ def unpack_check(line: str) -> dict[str, str]:
     except ValueError:
         return {}
     packed = (f"{_VARIABLE}{name} sh -c {shlex.quote(command)}" for name, command in commands.items())
-    return commands if " && ".join(packed) == line else {}
+    if " && ".join(packed) == line:
+        return commands
+    return {}

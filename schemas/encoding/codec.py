@@ -229,11 +229,14 @@ class Codec:
         kind = type(record)
         role = record.role if isinstance(record, Task) else ""
         id_ = self._ids.get((kind, role)) if self._ids else None
-        return self._markers[kind] if id_ is None else _CONFLUENT + id_.to_bytes(4, "big")
+        if id_ is None:
+            return self._markers[kind]
+        return _CONFLUENT + id_.to_bytes(4, "big")
 
     def _read_header(self, value: bytes) -> tuple[_WriterSchema, int]:
         if value.startswith(_SINGLE_OBJECT):
-            mark, start = value[2:10], 10
+            mark = value[2:10]
+            start = 10
             if len(value) < start:
                 raise Undecodable(Flaw.TRUNCATED, "it ends within the fingerprint")
             writer = self._writers.get(mark)

@@ -117,7 +117,9 @@ def _paths_problem(name: str, paths: Iterable[str]) -> str:
 
 
 def _not_negative(name: str, value: int) -> str:
-    return f"{name} is negative" if value < 0 else ""
+    if value < 0:
+        return f"{name} is negative"
+    return ""
 
 
 def _workspace_problem(name: str) -> str:

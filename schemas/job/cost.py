@@ -20,7 +20,9 @@ def has_ledger(job: JobState) -> bool:
 
 def job_cost(job: JobState, reported_usd: float) -> float:
     """Return the dollars that a job has cost. `reported_usd` is the sum of `round_cost` over its rounds."""
-    return job.ledger.total.usd if has_ledger(job) else max(reported_usd, job.ledger.spent.usd)
+    if has_ledger(job):
+        return job.ledger.total.usd
+    return max(reported_usd, job.ledger.spent.usd)
 
 
 def with_earlier_cost(successor: JobSpec, job: JobState) -> JobSpec:

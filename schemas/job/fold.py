@@ -91,7 +91,8 @@ PASSES: tuple[Callable[[Step], None], ...] = (
 
 def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     """Return the job after one more fact, and the commands to carry out."""
-    step, payload = Step(job, fact.timestamp), fact.payload
+    step = Step(job, fact.timestamp)
+    payload = fact.payload
     if isinstance(payload, CommandSubmitted) and (job.spec is None or job.ended):
         on_command(step, payload)  # it is answered, but must not create or change a job
         return job, tuple(step.commands)

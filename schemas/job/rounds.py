@@ -52,10 +52,12 @@ from codeconvoy.schemas.votes import PERSON
 
 
 def on_answered(step: Step, fact: RoundAnswered) -> None:
-    state, answer = current(step, fact.task_id, fact.round), fact.answer
+    state = current(step, fact.task_id, fact.round)
+    answer = fact.answer
     if state is None:
         return
-    job, has_landed = step.job, answer.kind is AnswerKind.LANDED
+    job = step.job
+    has_landed = answer.kind is AnswerKind.LANDED
     _count_proposal(step, state, fact)
     state = _count_cost(step, state, fact)
     step.change(change=max(job.change, answer.change))
@@ -76,7 +78,8 @@ def on_answered(step: Step, fact: RoundAnswered) -> None:
 
 
 def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
-    answer, has_landed = fact.answer, fact.answer.kind is AnswerKind.LANDED
+    answer = fact.answer
+    has_landed = fact.answer.kind is AnswerKind.LANDED
     if answer.kind is AnswerKind.VOID and not answer.is_over_budget:
         state = with_cost_stop(step, state)
     if state.is_stopped and (not has_landed or isinstance(fact.result, Asked)):
@@ -139,10 +142,13 @@ def _count_strategy(step: Step, strategy: Strategy, *, is_resolved: bool) -> Non
 
 
 def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
-    work, result, changed = state.task.work, fact.result, fact.changed
+    work = state.task.work
+    result = fact.result
+    changed = fact.changed
     if result is None and kind_of(work).result is Worked:
         # The first answer was lost: its own file, at least, is to be judged.
-        result, changed = Worked(), tuple(filter(None, [state.task.subject]))
+        result = Worked()
+        changed = tuple(filter(None, [state.task.subject]))
     if changed:
         is_first_test = isinstance(work, TestWork) and not state.changed
         step.count(changes=1, tests_written=is_first_test)
@@ -172,7 +178,8 @@ def _on_result(step: Step, state: TaskState, result: Result | None, answer: Answ
     elif result is None:
         _try_again(step, state, "its result was lost")
     elif not isinstance(result, kind_of(work).result):
-        asked, got = type(work).__name__, type(result).__name__
+        asked = type(work).__name__
+        got = type(result).__name__
         _fail(step, state, f"role {state.task.role} was asked for {asked} and answered {got}")
     elif has_given_up(step, state) and can_escalate(step, state):
         escalate(step, state, why_unchanged(result)[:MAX_REASON_CHARS])
@@ -331,11 +338,9 @@ def _reason_in(answer: Answer) -> Reason:
 
 def _with_attempts(answer: Answer, advice: str = "") -> Reason:
     attempts = "".join(f"\n{tried.strategy}: {tried.reason}" for tried in answer.tried)
-    return (
-        _reason_in(answer)
-        if answer.stale and not (attempts or advice)
-        else Conflicts(answer.reason, attempts + advice)
-    )
+    if answer.stale and not (attempts or advice):
+        return _reason_in(answer)
+    return Conflicts(answer.reason, attempts + advice)
 
 
 def _on_person_answered(step: Step, state: TaskState, answer: Answer) -> None:

@@ -159,7 +159,9 @@ class Stage(StrEnum):
 
 
 def merge_role(terms: Terms, strategy: Strategy) -> str:
-    return terms.merger if strategy is Strategy.SEMANTIC and terms.merger else MERGE_ROLE
+    if strategy is Strategy.SEMANTIC and terms.merger:
+        return terms.merger
+    return MERGE_ROLE
 
 
 class _State(msgspec.Struct, frozen=True, kw_only=True):
@@ -266,7 +268,9 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     @property
     def open_question(self) -> AgentQuestion | None:
         """The question that the user is asked. A stopped task keeps its question only for its agent."""
-        return None if self.is_stopped else self.question
+        if self.is_stopped:
+            return None
+        return self.question
 
     @property
     def delivered(self) -> int:
@@ -455,11 +459,15 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         if self.waits_for_group and (group := self.membership.group):
             return f"waiting for its turn in a group: convoy status {group.name}"
         pause = self.pauses.reported
-        return pause.reason if now < pause.until and not self.ended else ""
+        if now < pause.until and not self.ended:
+            return pause.reason
+        return ""
 
     @property
     def owner(self) -> str:
-        return self.spec.owner if self.spec else ""
+        if self.spec:
+            return self.spec.owner
+        return ""
 
     @property
     def refusal(self) -> Refusal | None:
@@ -498,7 +506,9 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     @property
     def own_deadline(self) -> int:
         """The deadline of the job itself, or of the attempt to close it."""
-        return self.deadline if self.status is JobStatus.RUNNING else self.closing.deadline
+        if self.status is JobStatus.RUNNING:
+            return self.deadline
+        return self.closing.deadline
 
 
 def is_current(state: TaskState, deadline: int) -> bool:

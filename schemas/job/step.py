@@ -95,9 +95,12 @@ class Step:
         self.job = job
         """The job so far. Its tasks, units, deadlines and counts are out of date until `finish`."""
         self.commands: list[Command] = []
-        self.tasks, self.units = MapBuilder(job.tasks), MapBuilder(job.units)
-        self.deadlines, self.tally = job.deadlines, job.tally
-        self.open_tasks, self.open_units = job.open_tasks, job.open_units
+        self.tasks = MapBuilder(job.tasks)
+        self.units = MapBuilder(job.units)
+        self.deadlines = job.deadlines
+        self.tally = job.tally
+        self.open_tasks = job.open_tasks
+        self.open_units = job.open_units
         self.affected: list[str] = []
         """The dependants of the tasks and units that have ended in this step."""
 
@@ -224,7 +227,8 @@ class Step:
         is_groundwork: bool = False,
     ) -> None:
         """Dispatch the first round of a task, unless an earlier job has finished it."""
-        spec, goal = self.spec, goal or self.spec.goal
+        spec = self.spec
+        goal = goal or self.spec.goal
         linked = self.job.imported.protected if self.job.imported else ()
         accepted = (f"/{ACCEPTED_FILE}",) if self.job.switches.guides_campaign else ()
         quota = quota_of(spec, claims, is_groundwork=is_groundwork, earlier_lists=self.job.campaign.lists)
@@ -350,7 +354,8 @@ class Step:
 
     def _briefed(self, state: TaskState, why: Reason | None) -> TaskState:
         """Return a task whose new round has the feedback, the earlier proposal and the newest snapshot."""
-        task, work = state.task, state.task.work
+        task = state.task
+        work = state.task.work
         if why is not None and kind_of(work).is_authored:
             feedback = (*task.feedback, as_feedback(why)[:MAX_FEEDBACK_CHARS])[-MAX_FEEDBACK:]
             work = msgspec.structs.replace(work, feedback=feedback)
@@ -384,7 +389,8 @@ class Step:
 
     def last_round(self, state: TaskState) -> int:
         """Return the last round that a task may begin; 0: none. A job whose end is decided only publishes."""
-        kind, extra = kind_of(state.task.work), state.extra_rounds
+        kind = kind_of(state.task.work)
+        extra = state.extra_rounds
         if (
             state.is_blocked
             or state.is_stopped
@@ -448,7 +454,9 @@ def task_for_worker(state: TaskState) -> Task:
     That is a merge worker's task if the round's proposal is being merged, is accepted, or is to overwrite
     other changes.
     """
-    task, former, begun = state.task, state.task.former, state.merge
+    task = state.task
+    former = state.task.former
+    begun = state.merge
     if begun is not None and state.status is TaskStatus.MERGING:
         return msgspec.structs.replace(
             task,

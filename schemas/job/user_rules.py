@@ -27,7 +27,8 @@ def check_rules(rules: Iterable[UserMessage]) -> None:
 
 
 def with_rules(state: TaskState, rules: Sequence[UserMessage]) -> TaskState:
-    task, work = state.task, state.task.work
+    task = state.task
+    work = state.task.work
     if not rules or kind_of(work).agent_kind is None:
         return state
     if not isinstance(work, EditWork):

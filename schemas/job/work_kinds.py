@@ -147,4 +147,6 @@ def lane_of(task: tasks.Task) -> str:
         return task.workspace
     if isinstance(task.work, tasks.PublishWork) and task.work.pull_request and not task.work.is_interim:
         return task.workspace  # Gitea opens two pull requests for a branch if it is asked twice at once
-    return file_key(task.workspace, task.path) if task.path else task.task_id
+    if task.path:
+        return file_key(task.workspace, task.path)
+    return task.task_id

@@ -52,7 +52,9 @@ def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
     """Return the gate after a stamped proposal has landed. `head` includes it."""
     turn = Turn(batch=stamp.batch, position=stamp.position + 1, head=head)
     gate = replace(gate, turn=turn if stamp.position < stamp.size else None)
-    return _on_pass(gate, head, stamp.is_fresh) if stamp.is_green else gate
+    if stamp.is_green:
+        return _on_pass(gate, head, stamp.is_fresh)
+    return gate
 
 
 def after_check(
@@ -66,7 +68,8 @@ def after_check(
 
 
 def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Workspace:
-    base, gate = workspace.base, workspace.gate
+    base = workspace.base
+    gate = workspace.gate
     if base is None or base.gate is None:
         return workspace
     if isinstance(record, GateConfigured):

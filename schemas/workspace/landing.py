@@ -167,7 +167,9 @@ class RequiredKeys(NamedTuple):
 
 def required_keys(record: ProposalRecord) -> RequiredKeys:
     """Return the parts of the workspace that must be in memory to fold a record."""
-    payload, job, task = record.payload, frozenset((record.job_id,)), frozenset((record.task_id,))
+    payload = record.payload
+    job = frozenset((record.job_id,))
+    task = frozenset((record.task_id,))
     match payload:
         case WorkspaceOpened(files=files):
             paths = [listed.path for listed in files]
@@ -324,7 +326,8 @@ def _fits(workspace: Workspace, proposed: Proposed, edit: Edit) -> bool:
 
 
 def _may_overwrite(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
-    merge, conflict = proposed.merge, known.conflict
+    merge = proposed.merge
+    conflict = known.conflict
     if merge is None:
         return strategies_of(workspace, proposed)[:1] == (Strategy.LAST_WRITER_WINS,)
     if merge.strategy is not Strategy.LAST_WRITER_WINS:
@@ -379,7 +382,8 @@ def _land(
     """
     changed = _changed(workspace, proposed)
     number = workspace.changes + 1 if changed else workspace.changes
-    names, files = MapBuilder(workspace.names), MapBuilder(workspace.files)
+    names = MapBuilder(workspace.names)
+    files = MapBuilder(workspace.files)
     _update_names(names, changed, is_in_git=bool(proposed.commit))
     for path, before, after in changed:
         has_same_content = before is not None and after is not None and before.blob == after.blob
@@ -416,7 +420,8 @@ def _land(
 
 def _latest_publication(workspace: Workspace, proposed: Proposed) -> Published | None:
     """Return the latest publication. Of two concurrent ones, the longer is built on the other."""
-    known, result = workspace.published, proposed.result
+    known = workspace.published
+    result = proposed.result
     if isinstance(result, Published) and (known is None or result.change >= known.change):
         return result
     return known
@@ -494,7 +499,8 @@ def _merge_again(
     workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed
 ) -> tuple[Workspace, Verdict]:
     """Return a queued proposal to its strategies, because it conflicts with changes that have passed it."""
-    earlier, strategies = known.conflict, strategies_of(workspace, proposed)
+    earlier = known.conflict
+    strategies = strategies_of(workspace, proposed)
     if earlier is not None and earlier.merge.number >= MAX_MERGES:
         strategies = tuple(strategy for strategy in strategies if strategy not in IN_WORKERS)
     first_proposal = earlier.proposal if earlier else known.queued
@@ -562,7 +568,9 @@ def strategies_of(workspace: Workspace, proposed: Proposed) -> tuple[Strategy, .
 
 def _tries_before_overwriting(strategies: tuple[Strategy, ...]) -> int:
     overwrites = Strategy.LAST_WRITER_WINS
-    return strategies.index(overwrites) if overwrites in strategies else len(Strategy)
+    if overwrites in strategies:
+        return strategies.index(overwrites)
+    return len(Strategy)
 
 
 def _on_unmerged(
@@ -609,7 +617,8 @@ def _try_next(
     following = conflict.next
     if conflict.terms.is_last_round and following[:1] == (Strategy.REWORK,):
         following = following[1:]
-    strategy, rest = next(iter(following), None), following[1:]
+    strategy = next(iter(following), None)
+    rest = following[1:]
     if strategy is Strategy.FIRST_WRITER_WINS:
         reason = "other changes came first"
         lost = _answer(workspace, AnswerKind.REFUSED, f"{strategy}: {reason}")
@@ -639,14 +648,16 @@ def _start_merge(
 
 def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Verdict]:
     """Add the next part of the base tree. A repeated part is ignored."""
-    base, left = workspace.base, opened.parts - opened.part
+    base = workspace.base
+    left = opened.parts - opened.part
     is_first = base is None and opened.part == 0
     is_next = base is not None and base.commit == opened.commit and base.missing == left
     if not (is_first or is_next) or left <= 0:
         if base is None or base.missing:
             return workspace, IGNORED
         return workspace, Verdict(_answer(workspace, AnswerKind.LANDED, ""), is_repeat=True)
-    names, files = MapBuilder(workspace.names), MapBuilder(workspace.files)
+    names = MapBuilder(workspace.names)
+    files = MapBuilder(workspace.files)
     for listed in opened.files:
         if (files.get(listed.path) or NO_FILE).entry is None:
             files.put(listed.path, File(entry=listed.entry, change=0))

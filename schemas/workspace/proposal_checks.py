@@ -45,7 +45,9 @@ def _check_size(proposed: Proposed) -> None:
 
 
 def _check_edit(edit: Edit, proposed: Proposed, workspace: Workspace) -> None:
-    base, result, content = edit.base, edit.result, edit.content
+    base = edit.base
+    result = edit.result
+    content = edit.content
     for side in (base, result):
         if side is not None and side.mode is Mode.SUBMODULE and not proposed.commit:
             raise BadInput(edit.path, "it is a submodule", "Commit the submodule's new version with git")

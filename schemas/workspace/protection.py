@@ -65,7 +65,8 @@ def check_silencing(proposed: Proposed) -> None:
 
 def must_explain(proposed: Proposed) -> bool:
     """Return whether a proposal goes back: it silences a finder, or weakens tests after a failed check."""
-    terms, result = proposed.terms, proposed.result
+    terms = proposed.terms
+    result = proposed.result
     has_agent = proposed.role != PERSON and not (isinstance(result, Worked) and result.reverts)
     early = {(FindingKind.CHECK, path) for path in proposed.early_check_edits}
     is_suspect = any(

@@ -27,7 +27,8 @@ NAMES = sorted(presets().keys() - {"claude-code", "codex"})
 def shared(
     kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[tuple[ProcessFleet, ModelServer]]:
-    prefix, agents = unique_prefix(), installed_agents("more_agents")
+    prefix = unique_prefix()
+    agents = installed_agents("more_agents")
     with ModelServer(model=editor, key=KEY) as server:
         models = {"gemini": ("gemini-2.5-pro", server.url)}
         others = ("gpt-5.4", f"{server.url}/v1")

@@ -107,7 +107,9 @@ def main(arguments: Sequence[str]) -> int:
         show(figures, setting, Console(width=None if sys.stdout.isatty() else WIDTH))
     for text in wrong:
         print(f"WRONG: {text}", file=sys.stderr)
-    return 1 if wrong else 0
+    if wrong:
+        return 1
+    return 0
 
 
 def _options(arguments: Sequence[str]) -> argparse.Namespace:
@@ -142,7 +144,9 @@ def _commit() -> str:
         return done.stdout.strip()
 
     commit = git("rev-parse", "--short", "HEAD") or "unknown"
-    return f"{commit}+" if git("status", "--porcelain", "--untracked-files=no") else commit
+    if git("status", "--porcelain", "--untracked-files=no"):
+        return f"{commit}+"
+    return commit
 
 
 if __name__ == "__main__":

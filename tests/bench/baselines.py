@@ -131,7 +131,8 @@ class _Workspace:
     __slots__ = ("changes", "files")
 
     def __init__(self) -> None:
-        self.changes, self.files = 0, dict[str, list[Any]]()
+        self.changes = 0
+        self.files = dict[str, list[Any]]()
 
 
 def project(what: Projecting) -> None:
@@ -171,7 +172,8 @@ def _folded(workspace: _Workspace, message: "Message[bytes, bytes]", schema: Any
     fields = {f"r:{name}:{record['task_id']}": _pack([record["job_id"], record["round"], "landed"])}
     changed = []
     for edit in payload.get("edits", ()):
-        path, was = edit["path"], workspace.files.get(edit["path"], [None, 0, -1, 0])
+        path = edit["path"]
+        was = workspace.files.get(edit["path"], [None, 0, -1, 0])
         now = [edit["result"], workspace.changes + 1, message.offset(), was[3] + 1]
         workspace.files[path] = now
         fields[f"f:{name}:{path}"] = _pack(now)

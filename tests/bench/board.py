@@ -22,7 +22,10 @@ from tests.support.processes.command_line import Command
 from tests.support.processes.fleets import CORE, ProcessFleet
 from tests.support.samples.git_repos import repository
 
-TASKS, DIFF_LINES, EVENTS, IDLE_SECONDS = 1_000, 200_000, 9, 20
+TASKS = 1_000
+DIFF_LINES = 200_000
+EVENTS = 9
+IDLE_SECONDS = 20
 AIM_SECONDS = 1.0
 WRITER = (
     '[roles.writer]\nkind = "edit"\nprovider = "agent"\noptions = {{ argv = ["sh", "-c", "seq {} > big"] }}\n'
@@ -31,7 +34,8 @@ WRITER = (
 
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Drive a board with Chromium. The clock includes the browser."""
-    count, lines = testbed.count(TASKS, 5), testbed.count(DIFF_LINES, 2_000)
+    count = testbed.count(TASKS, 5)
+    lines = testbed.count(DIFF_LINES, 2_000)
     repo = repository(
         testbed.directory / "repo", {f"src/f{n}.py": b"def f():\n    pass\n" for n in range(count)}
     )
@@ -56,7 +60,8 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
         fleet.run_job(job | {"tasks": [{"role": "writer"}], "workspace": "huge"})
 
         board = fleet.begin("board")
-        link, idle = printed_link(board), testbed.count(IDLE_SECONDS)
+        link = printed_link(board)
+        idle = testbed.count(IDLE_SECONDS)
         urllib.request.urlopen(urljoin(link, "/livez"), timeout=WAIT_MS / 1000).close()  # it has started
         yield Figure("CPU of a board without visitors", _cpu_a_minute(board, idle), "s a minute")
         with opened(browser, link) as page:
@@ -101,10 +106,8 @@ def _event_delays(fleet: ProcessFleet, page: Page, job_id: str, events: int) -> 
 
     async def delay(task_id: str, connected: Connected) -> float:
         await connected.bus.partition_counts([])
-        began, fact = (
-            time.monotonic(),
-            TaskDelayed(task_id=task_id, round=1, agent_id="bench", reason="outage"),
-        )
+        began = time.monotonic()
+        fact = TaskDelayed(task_id=task_id, round=1, agent_id="bench", reason="outage")
         await write_fact(connected, job_id, fact, task_id)
         return began
 

@@ -25,7 +25,8 @@ FORBIDDEN = "export PYTHONDONTWRITEBYTECODE=1 UV_COMPILE_BYTECODE=0; "
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure the CPU time of each step. The smallest scale installs a generated package from a file."""
     packages, arguments = (PACKAGES, "-m pytest") if testbed.scale else (f"./{WHEEL}", "-c 'import dep'")
-    prepare, check = f"uv venv && uv pip install {packages}", f".venv/bin/python {arguments}"
+    prepare = f"uv venv && uv pip install {packages}"
+    check = f".venv/bin/python {arguments}"
     ours, baseline = (
         _measure_steps(testbed.directory / name, prefix + prepare, prefix + check)
         for name, prefix in (("ours", ""), ("baseline", FORBIDDEN))

@@ -22,14 +22,19 @@ from tests.bench.user import User
 from tests.support.samples.git_repos import git, repository
 from tests.support.worlds.campaign_world import CampaignWorld, census_of, problems_in
 
-FLEET_FILES, FOLD_FILES, AGENTS, FACTOR, TARGET = 10, 200, 10, 10, 12
+FLEET_FILES = 10
+FOLD_FILES = 200
+AGENTS = 10
+FACTOR = 10
+TARGET = 12
 RUNS = 5
 AGENT = r'sed -i s/wrong/right/ $(sed -n "s/^- \([^:]*\):.*/\1/p" | sort -u)'
 
 
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Run campaigns of two sizes."""
-    files, factor = testbed.count(FLEET_FILES), FACTOR if testbed.scale else 2
+    files = testbed.count(FLEET_FILES)
+    factor = FACTOR if testbed.scale else 2
     role = "[roles.agent]\nkind = 'edit'\nprovider = 'agent'\n"
     user = User(
         testbed.directory / "user", f"{role}concurrency = {AGENTS}\noptions.argv = ['sh', '-c', '{AGENT}']\n"
@@ -54,14 +59,17 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
 
 def _figure(name: str, files: int, factor: int, small: float, large: float, how: str) -> Figure:
     problems = files * MIN_SIZE
-    name, baseline = f"{name}, {factor * problems:,} problems", f"{problems:,} problems"
+    name = f"{name}, {factor * problems:,} problems"
+    baseline = f"{problems:,} problems"
     return Figure(name, large, "CPU s", baseline, small, TARGET, at_most=True, how=how)
 
 
 def _in_fleet(testbed: BenchTestbed, user: User, number: int, files: int) -> float:
     texts = {f"m{n}.txt": "".join(f"wrong {n}/{i}\n" for i in range(MIN_SIZE)).encode() for n in range(files)}
-    repo, name = repository(testbed.directory / f"repo{number}", texts), f"campaign{number}"
-    cpu, options = descendants_cpu(), ("--agent", "agent", "--parallel", str(AGENTS), "--workspace", name)
+    repo = repository(testbed.directory / f"repo{number}", texts)
+    name = f"campaign{number}"
+    cpu = descendants_cpu()
+    options = ("--agent", "agent", "--parallel", str(AGENTS), "--workspace", name)
     user.run(repo, "run", *options, "--until", "git grep -n wrong", "Make it right")
     cpu = descendants_cpu() - cpu
     if (fixed := git(repo, "diff", "HEAD", f"convoy/{name}").count("\n+right")) != files * MIN_SIZE:

@@ -71,7 +71,8 @@ class Log:
     def changes(self, files: int, first: int, end: int) -> Iterator[Keyed]:
         """The changes `first` to `end` (exclusive) of files 0 to `files`, in a fixed shuffle: all files
         are worked on at once, and no file's next change comes before all have their last one."""
-        order, shuffle = list(range(files)), random.Random(SEED)
+        order = list(range(files))
+        shuffle = random.Random(SEED)
         for number in range(first, end):
             shuffle.shuffle(order)
             for file in order:

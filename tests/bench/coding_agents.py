@@ -25,7 +25,10 @@ from tests.bench.testbed import BenchTestbed, descendants_cpu
 from tests.bench.user import User
 from tests.support.samples.git_repos import git
 
-AGENTS, SLEEP_SECONDS, SIZES, PREPARED_FILES = 10, 30, (500, 7_000, 70_000), 30_000
+AGENTS = 10
+SLEEP_SECONDS = 30
+SIZES = (500, 7_000, 70_000)
+PREPARED_FILES = 30_000
 CPU_LIMIT = 1.1
 AGENT = 'began=$(date +%s.%N); set -- $(grep "^append "); sleep "$3"; echo "# began $began" >> "$2"'
 ROLES = f"""
@@ -70,7 +73,8 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     install = f"head -c {testbed.count(PREPARED_FILES) * 14_000} /dev/zero | split -a 4 -b 14000 - deps/"
     cases.append(_case(testbed, "with prepare", sizes[0], f"mkdir deps; {install}"))
     baselines = [_cost(case, _with_worktrees) for case in cases]
-    user, ratios = User(testbed.directory / "agents-user", ROLES), []
+    user = User(testbed.directory / "agents-user", ROLES)
+    ratios = []
     with user.fleet("agent"):
         _with_convoy(user, _case(testbed, "warm-up", 1)._replace(goals=[f"append {_path(0)} 0"]))
         for case, baseline in zip(cases, baselines, strict=True):
@@ -91,7 +95,8 @@ def _path(number: int) -> str:
 def _case(testbed: BenchTestbed, name: str, files: int, prepare: str = "") -> Case:
     repo = testbed.directory / re.sub(r"\W", "", name)
     generate(repo, [_path(number) for number in range(files)])
-    agents, seconds = testbed.count(AGENTS, 2), testbed.count(SLEEP_SECONDS, 0)
+    agents = testbed.count(AGENTS, 2)
+    seconds = testbed.count(SLEEP_SECONDS, 0)
     goals = [f"append {_path(agent * files // agents)} {seconds}" for agent in range(agents)]
     return Case(name, repo, goals, prepare)
 
@@ -128,7 +133,9 @@ def _with_convoy(user: User, case: Case) -> str:
 
 def _cost(case: Case, run: Callable[[Case], str]) -> Cost:
     """Measure a function that returns the branch with the agents' work."""
-    cpu, began, available = descendants_cpu(), time.time(), [psutil.virtual_memory().available]
+    cpu = descendants_cpu()
+    began = time.time()
+    available = [psutil.virtual_memory().available]
     with ThreadPoolExecutor() as pool:
         running = pool.submit(run, case)
         while wait([running], timeout=0.2).not_done:

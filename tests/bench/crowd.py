@@ -22,8 +22,12 @@ from tests.bench.timeline import Timeline
 from tests.bench.user import User
 from tests.support.samples.git_repos import git
 
-AGENTS, FILES, FILES_A_FOLDER, START_SECONDS = 100, 6_900, 3, 300
-DEFAULT_DESCRIPTORS, DEFAULT_INSTANCES = 1_024, 128
+AGENTS = 100
+FILES = 6_900
+FILES_A_FOLDER = 3
+START_SECONDS = 300
+DEFAULT_DESCRIPTORS = 1_024
+DEFAULT_INSTANCES = 128
 AGENT = (
     'set -- $(grep "^append "); echo "agent $2 0" > "$3/pipe"; flock -s "$3/lock" echo "# appended" >> "$2"'
 )
@@ -31,9 +35,11 @@ AGENT = (
 
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     """Count the agents that work at once, and what they take of the kernel's limits."""
-    agents, directory = testbed.count(AGENTS, 2), testbed.directory / "crowd"
+    agents = testbed.count(AGENTS, 2)
+    directory = testbed.directory / "crowd"
     role = f"[roles.agent]\nkind = 'edit'\nprovider = 'agent'\nconcurrency = {agents}\n"
-    user, repo = User(directory, f"{role}options.argv = ['sh', '-c', '{AGENT}']\n"), directory / "repo"
+    user = User(directory, f"{role}options.argv = ['sh', '-c', '{AGENT}']\n")
+    repo = directory / "repo"
     if testbed.repository:
         git(directory, "clone", "-q", str(testbed.repository), repo.name)
     else:
@@ -49,13 +55,16 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     testbed.services.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
     resource.setrlimit(resource.RLIMIT_NOFILE, (DEFAULT_DESCRIPTORS, limits[1]))
     with closing(Timeline(user, shown)) as begun, user.fleet("agent") as up, ThreadPoolExecutor() as pool:
-        cpu, began, working = descendants_cpu(), time.monotonic(), 0
+        cpu = descendants_cpu()
+        began = time.monotonic()
+        working = 0
         with (shown / "lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             job = pool.submit(user.run, repo, "run", "--agent", "agent", "--workspace", "crowd", *goals)
             while working < agents and time.monotonic() < began + START_SECONDS and wait([job], 0.2).not_done:
                 working = len(begun.runs("agent"))
-            seconds, (instances, watches) = time.monotonic() - began, _inotify_use(up)
+            seconds = time.monotonic() - began
+            (instances, watches) = _inotify_use(up)
         job.result()
         cpu = descendants_cpu() - cpu
     if (landed := git(repo, "diff", "HEAD", "convoy/crowd").count("# appended")) != agents:
@@ -74,7 +83,8 @@ def _is_source(path: str) -> bool:
 
 def _inotify_use(pid: int) -> tuple[int, int]:
     """Return the instances and the watches of a process's descendants."""
-    instances = watches = 0
+    instances = 0
+    watches = 0
     for process in psutil.Process(pid).children(recursive=True):
         for descriptor in Path(f"/proc/{process.pid}").glob("fd/*"):
             with suppress(OSError):

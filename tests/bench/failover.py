@@ -23,7 +23,8 @@ from tests.bench.testbed import BenchTestbed, wait_for
 
 ROLE = "generator"
 KILLS = 2
-FIRST_SECONDS, KILL_SECONDS = 60.0, 90.0
+FIRST_SECONDS = 60.0
+KILL_SECONDS = 90.0
 CALL_SECONDS = 120
 SLOTS = 100
 TASKS = 24
@@ -84,7 +85,8 @@ def _kill(testbed: BenchTestbed) -> float:
     log.touch()
     roles = roles_file(SLOTS, seconds=str(CALL_SECONDS), log=str(log))
     with testbed.topics(ROLE) as topics, commands(testbed, topics.prefix, roles) as started:
-        first, second = f"{ROLE}/0", f"{ROLE}/1"
+        first = f"{ROLE}/0"
+        second = f"{ROLE}/1"
         _open(testbed, topics, Codec.create())
         started.start("projector", first, second)
         wait_for(lambda: _shares(testbed, topics) == 2, "both workers have partitions", FIRST_SECONDS, 0.2)
@@ -109,7 +111,9 @@ def _shares(testbed: BenchTestbed, topics: Topics) -> int:
     admin.list_topics(timeout=10.0)  # connected: see `BrokerAdmin`
     described = persist(lambda: admin.describe_consumer_groups([group])[group].result(), FIRST_SECONDS)
     shares = [len(member.assignment.topic_partitions) for member in described.members]
-    return sum(share > 0 for share in shares) if sum(shares) == topics.partitions else 0
+    if sum(shares) == topics.partitions:
+        return sum(share > 0 for share in shares)
+    return 0
 
 
 def _begun(log: Path) -> list[Begun]:

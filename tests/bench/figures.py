@@ -32,14 +32,18 @@ class Figure:
     @property
     def ratio(self) -> float | None:
         """The value in units of its baseline."""
-        return self.value / self.baseline if self.baseline else None
+        if self.baseline:
+            return self.value / self.baseline
+        return None
 
     @property
     def met(self) -> bool | None:
         """Whether the target is met; None where there is none."""
         if self.ratio is None or self.target is None:
             return None
-        return self.ratio <= self.target if self.at_most else self.ratio >= self.target
+        if self.at_most:
+            return self.ratio <= self.target
+        return self.ratio >= self.target
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,4 +112,6 @@ def _cells(figure: Figure) -> Iterable[str]:
 
 
 def _number(value: float) -> str:
-    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:,.2f}"
+    if abs(value) >= 100:
+        return f"{value:,.0f}"
+    return f"{value:,.2f}"

@@ -35,7 +35,8 @@ from tests.support.servers.services import erase_prefix
 @asynccontextmanager
 async def fleet_on(kafka: str, redis_url: str, topics: Topics) -> AsyncIterator[Fleet]:
     """A fleet without roles of its own, on these topics."""
-    bus, redis = KafkaBus({"bootstrap.servers": kafka}), open_redis(redis_url)
+    bus = KafkaBus({"bootstrap.servers": kafka})
+    redis = open_redis(redis_url)
     try:
         yield Fleet(
             bus=bus,

@@ -26,7 +26,11 @@ from tests.bench.timeline import DONE, Run, Timeline
 from tests.bench.user import COMMAND_SECONDS, User
 from tests.support.samples.git_repos import commit, git, repository
 
-GOALS, TASKS, AGENTS, CHECK_SECONDS, SEED = 30, 100, 30, 33, 1
+GOALS = 30
+TASKS = 100
+AGENTS = 30
+CHECK_SECONDS = 33
+SEED = 1
 SPREAD = 5
 """An agent works for a random time of up to this many durations of the check."""
 TODO = "BENCH_TODO"
@@ -78,14 +82,16 @@ def measure_sound(testbed: BenchTestbed) -> Iterator[Figure]:
     goals = GOALS if testbed.scale else 2
     measured = _Case(testbed).run_goals(goals, red=0)
     yield Figure("whole runs, all sound", measured.whole_runs, "", "goals", goals, 0.3, True, measured.how)
-    first, serial_end = min(measured.agents_ends), 0.0
+    first = min(measured.agents_ends)
+    serial_end = 0.0
     for end in sorted(measured.agents_ends):
         serial_end = max(serial_end, end) + measured.check_seconds
     how = (
         "until `convoy run` has ended. The serial queue is not run, but computed from the agents' ends: it "
         f"checks each goal once, in {measured.check_seconds:.1f} s, the least of two runs outside codeconvoy"
     )
-    name, seconds = "from the first agent's end to the branch", measured.end - first
+    name = "from the first agent's end to the branch"
+    seconds = measured.end - first
     yield Figure(name, seconds, "s", "serial queue", serial_end - first, 1 / 3, True, how)
 
 
@@ -110,8 +116,10 @@ class _Case:
     """A new repository, and one job on it."""
 
     def __init__(self, testbed: BenchTestbed, has_recheck: bool = True) -> None:
-        self._testbed, self._has_recheck = testbed, has_recheck
-        self._repo, self._random = testbed.directory / "repo", random.Random(SEED)
+        self._testbed = testbed
+        self._has_recheck = has_recheck
+        self._repo = testbed.directory / "repo"
+        self._random = random.Random(SEED)
         self._project = _create_project(testbed.scale, self._repo, has_recheck)
         self._seconds, self._cpu = self._check_clone("before", "main")
         testbed.say(f"a plain run of the check takes {self._seconds:.1f} s, and {self._cpu:.1f} s of CPU")
@@ -138,7 +146,8 @@ class _Case:
         return f"{self._random.uniform(0, spread * self._seconds):.1f}"
 
     def _run(self, agent: str, arguments: Sequence[str], expected: Mapping[str, str]) -> Measured:
-        directory, began = self._testbed.directory, time.monotonic()
+        directory = self._testbed.directory
+        began = time.monotonic()
         argv = json.dumps(["sh", "-c", f"{agent}{directory}/shown/record agent true"])
         role = f"[roles.agent]\nkind = 'edit'\nprovider = 'agent'\nconcurrency = {AGENTS}\n"
         user = User(directory / "user", f"{role}options.argv = {argv}\n")
@@ -182,7 +191,8 @@ class _Case:
         clone = self._testbed.directory / name
         git(clone.parent, "clone", "-q", "--branch", branch, str(self._repo), name)
         _run_shell(self._project.prepare, clone)
-        cpu, began = descendants_cpu(), time.monotonic()
+        cpu = descendants_cpu()
+        began = time.monotonic()
         _run_shell(self._project.check, clone)
         return time.monotonic() - began, descendants_cpu() - cpu
 
@@ -205,4 +215,6 @@ def _run_shell(command: str, clone: Path) -> None:
 
 
 def _describe(run: Run, origin: float) -> str:
-    return f"{run.end - origin:7.1f} s: an agent has ended" if run.kind == "agent" else run.describe(origin)
+    if run.kind == "agent":
+        return f"{run.end - origin:7.1f} s: an agent has ended"
+    return run.describe(origin)

@@ -147,15 +147,18 @@ async def _rate(
     async with fleet_on(testbed.kafka, testbed.redis, topics) as fleet:
         workspaces = fleet.workspaces()
         await _until(workspaces, 0)
-        began, before = time.monotonic(), used()
+        began = time.monotonic()
+        before = used()
         await asyncio.to_thread(load.send, testbed.kafka, topics.proposals, records)
-        changes, moved_at = 0, began
+        changes = 0
+        moved_at = began
         while changes < expected:
             await asyncio.sleep(0.01)
             check_alive(processes)
             now = await _changes(workspaces)
             if now > changes:
-                changes, moved_at = now, time.monotonic()
+                changes = now
+                moved_at = time.monotonic()
             if time.monotonic() > moved_at + STILL_SECONDS:
                 raise Wrong(
                     f"{changes} of {expected} proposals have landed, and no more for {STILL_SECONDS} s"
@@ -170,7 +173,9 @@ async def _changes(workspaces: Workspaces) -> int:
         view = await workspaces.view(WORKSPACE)
     except Unavailable:  # on a busy machine the projector takes long to start
         return -1
-    return view.changes if view is not None else -1
+    if view is not None:
+        return view.changes
+    return -1
 
 
 # Latency ----------------------------------------------------------------------------------------
@@ -189,7 +194,8 @@ def _visible(testbed: BenchTestbed, codec: Codec) -> list[float]:
 
 async def _see(testbed: BenchTestbed, codec: Codec, answers: int, fleet: Fleet) -> list[float]:
     """Give one task after the other, and note when its change can be read."""
-    topics, workspaces = fleet.topics, fleet.workspaces()
+    topics = fleet.topics
+    workspaces = fleet.workspaces()
     await asyncio.to_thread(load.send, testbed.kafka, topics.proposals, [_opened(codec)])
     seen: list[float] = []
     tasks = load.tasks(codec, answers, answers, "generator", mark="answer")

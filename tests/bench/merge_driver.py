@@ -14,7 +14,9 @@ from tests.support.samples.git_repos import commit, git, repository
 RUNS = 15
 FUNCTIONS = 75
 """Of four lines each."""
-MERGED, OURS, THEIRS = "a.py", "return 10", "return 740"
+MERGED = "a.py"
+OURS = "return 10"
+THEIRS = "return 740"
 
 
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:

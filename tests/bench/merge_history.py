@@ -53,7 +53,9 @@ def conflicts(repository: pygit2.Repository, merges: int) -> Iterator[Case]:
 
 def convoy(case: Case, *, is_checked_later: bool = False) -> bytes | None:
     result = merge_files(*case.sides, case.path, is_checked_later=is_checked_later)
-    return None if result.refusal else result.content
+    if result.refusal:
+        return None
+    return result.content
 
 
 def mergiraf(case: Case) -> bytes | None:
@@ -63,11 +65,15 @@ def mergiraf(case: Case) -> bytes | None:
         # Its own time limit is off, so that a slow machine does not lower its score.
         command = ["mergiraf", "merge", *Sides._fields, f"--path-name={case.path}", "--timeout=0"]
         done = subprocess.run(command, cwd=directory, capture_output=True, timeout=PEER_SECONDS)
-    return None if done.returncode else done.stdout
+    if done.returncode:
+        return None
+    return done.stdout
 
 
 def score(cases: list[Case], merge: Callable[[Case], bytes | None]) -> str:
-    resolved = equal = reordered = 0
+    resolved = 0
+    equal = 0
+    reordered = 0
     seconds = []
     for case in cases:
         began = _cpu_seconds()

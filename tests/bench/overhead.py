@@ -19,7 +19,8 @@ from tests.bench.user import CONVOY, User
 from tests.support.samples.git_repos import repository, tree_of
 
 ROUNDS = 3
-SETTLE_SECONDS, IDLE_SECONDS = 15, 60
+SETTLE_SECONDS = 15
+IDLE_SECONDS = 60
 IDLE_AIM = 2.0
 """CPU seconds a minute."""
 FILES = {f"module_{number}.py": b"value = 1\n" for number in range(10)}
@@ -56,7 +57,8 @@ def measure_start(testbed: BenchTestbed) -> Iterator[Figure]:
 
 def measure_standing(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure small jobs on a standing fleet, and then that fleet while it is idle."""
-    user, seconds = User(testbed.directory, ROLES), testbed.count(IDLE_SECONDS, 2)
+    user = User(testbed.directory, ROLES)
+    seconds = testbed.count(IDLE_SECONDS, 2)
     with user.fleet("scripted") as pid:
         costs = [_run(user, testbed.directory / f"job-{number}") for number in range(testbed.count(ROUNDS))]
         time.sleep(testbed.count(SETTLE_SECONDS, 0))
@@ -76,7 +78,8 @@ def measure_standing(testbed: BenchTestbed) -> Iterator[Figure]:
 def _run(user: User, path: Path) -> Cost:
     """Run the job in a new repository."""
     repo = repository(path, FILES)
-    began, cpu = time.monotonic(), descendants_cpu()
+    began = time.monotonic()
+    cpu = descendants_cpu()
     printed = user.run(
         repo, "run", "--agent", "scripted", "--workspace", path.name, "-o", "json", "Add a line"
     )

@@ -46,7 +46,8 @@ class PassOn:
     """A handler without latency: the task becomes the next role's."""
 
     def __init__(self, stage: Stage, codec: Codec) -> None:
-        self._role, self._codec = stage.next_role, codec
+        self._role = stage.next_role
+        self._codec = codec
         self._topic = stage.topics.tasks(stage.next_role)
 
     async def handle(self, record: Record) -> Sequence[Outgoing]:
@@ -116,7 +117,8 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
 
 def _side(testbed: BenchTestbed, runner: Callable[[Stage], None]) -> Measured:
     """Start one side, see tasks come through, then take the time of all the others."""
-    count, warm_up = testbed.count(TASKS, KEYS), testbed.count(WARM_UP, KEYS)
+    count = testbed.count(TASKS, KEYS)
+    warm_up = testbed.count(WARM_UP, KEYS)
     codec = Codec.create()
     first = load.tasks(codec, warm_up, KEYS, STAGES[0], mark="warm-up")
     second = load.tasks(codec, count, KEYS, STAGES[0], mark="task")

@@ -42,7 +42,8 @@ class Positions:
     """Watches the offsets M of a fold's partitions."""
 
     def __init__(self, redis: Redis, topics: Topics, name: str) -> None:
-        self._redis, self._numbers = redis, range(topics.partitions)
+        self._redis = redis
+        self._numbers = range(topics.partitions)
         self._keys = [hash_of(topics, name, number) for number in self._numbers]
 
     def now(self) -> Mapping[int, int]:
@@ -71,7 +72,8 @@ def wait_projected(
     Raises:
         RuntimeError: the fold makes no progress, or its process ends.
     """
-    total, deadline = sum(ends.values()), time.monotonic() + STILL_SECONDS
+    total = sum(ends.values())
+    deadline = time.monotonic() + STILL_SECONDS
     first = last = Passed(0, time.monotonic(), 0.0)
     with Redis.from_url(testbed.redis) as redis:
         positions = Positions(redis, topics, name)

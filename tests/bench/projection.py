@@ -35,8 +35,10 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     Raises:
         Wrong: the projection does not show each file's last change.
     """
-    each, rounds = testbed.count(CHANGES, 5), testbed.count(ROUNDS)
-    ours, by_hand = list[Passed](), list[Passed]()
+    each = testbed.count(CHANGES, 5)
+    rounds = testbed.count(ROUNDS)
+    ours = list[Passed]()
+    by_hand = list[Passed]()
     with testbed.topics() as topics:
         log = Log(Codec.create())
         load.send(testbed.kafka, topics.proposals, (*log.begin(), *log.changes(FILE_COUNT, 0, each)))

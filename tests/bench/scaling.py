@@ -19,7 +19,10 @@ from tests.bench.testbed import BenchTestbed, cpu_seconds, descendants_cpu
 from tests.support.processes.fleets import CORE, FOLDS, SHARED, ProcessFleet, until
 from tests.support.samples.git_repos import repository, tree_of
 
-AGENTS_A_WORKER, SLOTS, SLEEP_SECONDS, AIM = 16, 8, 15, 0.9
+AGENTS_A_WORKER = 16
+SLOTS = 8
+SLEEP_SECONDS = 15
+AIM = 0.9
 WORKERS = 4
 ROLE = "agent"
 AGENT = 'began=$(date +%s.%N); set -- $(grep "^write "); sleep "$3"; echo $began $(date +%s.%N) > "$2"'
@@ -110,10 +113,12 @@ def _run(testbed: BenchTestbed, agents: int, workers: int, partitions: int) -> R
                 server["used_cpu_sys"] + server["used_cpu_user"],
             )
 
-        repo, sleep = repository(fleet.directory / "repo", {"README": b""}), testbed.count(SLEEP_SECONDS)
+        repo = repository(fleet.directory / "repo", {"README": b""})
+        sleep = testbed.count(SLEEP_SECONDS)
         tasks = [{"role": ROLE, "goal": f"write {number}.txt {sleep}"} for number in range(agents)]
         pipeline: dict[str, list[str]] = {"generate": [], "review": [], "test": []}
-        worker, before = psutil.Process(fleet[_names(1)[0]].pid), cpu_used()
+        worker = psutil.Process(fleet[_names(1)[0]].pid)
+        before = cpu_used()
         memory = [_megabytes(worker)]
         job_id = fleet.submit({"repository": str(repo), "tasks": tasks, "pipeline": pipeline})
 

@@ -84,7 +84,9 @@ def describe_runs(runs: Iterable[Run]) -> str:
 
 def _kind_of(run: Run) -> str:
     command, _, folder = run.kind.partition(":")
-    return f"{command} (warm)" if folder == CHECKOUT_PATH else f"{command} (from scratch)"
+    if folder == CHECKOUT_PATH:
+        return f"{command} (warm)"
+    return f"{command} (from scratch)"
 
 
 def _by_hand(project: Project, repo: Path, directory: Path, watch: Stopwatch) -> None:
@@ -142,7 +144,9 @@ def _set_up(repo: Path, user: User, timeline: Timeline) -> None:
     """Let `convoy init` detect the commands, make them report their runs, and let it try them."""
 
     def recorded(kind: str, command: str) -> str:
-        return timeline.recorded(f'"{kind}:$PWD"', f"sh -c {shlex.quote(command)} sh") if command else ""
+        if command:
+            return timeline.recorded(f'"{kind}:$PWD"', f"sh -c {shlex.quote(command)} sh")
+        return ""
 
     user.run(repo, "init", "--agent", "script", "--no-preflight")
     found = read_defaults(repo / FILE_NAME)

@@ -47,7 +47,8 @@ class Timeline:
 
     def __init__(self, user: User, directory: Path) -> None:
         directory.mkdir()
-        self._script, pipe = directory / "record", directory / "pipe"
+        self._script = directory / "record"
+        pipe = directory / "pipe"
         self._script.write_text(_RECORD)
         self._script.chmod(0o755)
         os.mkfifo(pipe)

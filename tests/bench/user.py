@@ -15,7 +15,8 @@ from tests.support.servers.ports import CLOSED
 from tests.support.servers.services import jar_cache
 
 CONVOY = Path(sys.executable).with_name("convoy")
-COMMAND_SECONDS, START_SECONDS = 1_800.0, 300.0
+COMMAND_SECONDS = 1_800.0
+START_SECONDS = 300.0
 _FOREIGN = ("CONVOY_", "ANTHROPIC_", "OPENAI_", "GEMINI_", "CLAUDE", "PYTHONDONTWRITEBYTECODE")
 
 
@@ -24,7 +25,8 @@ class User:
 
     def __init__(self, directory: Path, roles: str, program: Path = CONVOY) -> None:
         """`roles` is the text of a roles file."""
-        self._directory, self._program = directory, program
+        self._directory = directory
+        self._program = program
         jars = kafka_jars(jar_cache())
         (directory / "cache").mkdir(parents=True)
         (directory / "cache" / jars.name).symlink_to(jars)

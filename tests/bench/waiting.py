@@ -20,8 +20,13 @@ from tests.bench.testbed import BenchTestbed
 from tests.bench.user import COMMAND_SECONDS, CONVOY, User
 from tests.support.samples.git_repos import git, repository
 
-GOALS, FILES, SLEEP_SECONDS, CHECK_SECONDS, ROUNDS = 3, 500, 20, 5, 3
-EXTRA_SECONDS, COMMAND_AIM = 2.0, 1.0
+GOALS = 3
+FILES = 500
+SLEEP_SECONDS = 20
+CHECK_SECONDS = 5
+ROUNDS = 3
+EXTRA_SECONDS = 2.0
+COMMAND_AIM = 1.0
 ROLES = """
 [roles.script]
 kind = "edit"
@@ -53,7 +58,8 @@ class Wait(NamedTuple):
 def measure_second_job(testbed: BenchTestbed) -> Iterator[Figure]:
     """Measure a job on the fleet that the first one has left lingering, and then commands about it."""
     project, repo = _generated(testbed, testbed.directory / "shop")
-    seconds, user = testbed.count(SLEEP_SECONDS, 0), User(testbed.directory / "user", ROLES)
+    seconds = testbed.count(SLEEP_SECONDS, 0)
+    user = User(testbed.directory / "user", ROLES)
     script = _job(repo, project, "script", seconds, _with_worktrees)
     with user.lingering(repo):
         _job(repo, project, "first", 0, partial(_with_convoy, user))

@@ -46,7 +46,8 @@ def context_on(bus: Bus, group: str, dead_letters: str, **others: Any) -> Engine
 
 @asynccontextmanager
 async def bus_with_topic(world: BusWorld, **config: str) -> AsyncIterator[tuple[Bus, str]]:
-    bus, topic = world.another(), world.name("topic")
+    bus = world.another()
+    topic = world.name("topic")
     await bus.create_topics({topic: config}, PARTITIONS)
     try:
         yield bus, topic

@@ -111,7 +111,8 @@ class Place:
         self, limits: FoldLimits = LIMITS, consumers: list[Consumer] | None = None
     ) -> AsyncIterator["asyncio.Task[None]"]:
         """An engine that runs inside of the block; its consumer is added to `consumers`."""
-        bus, stop = self.world.another(), asyncio.Event()
+        bus = self.world.another()
+        stop = asyncio.Event()
         if consumers is not None:
             make = bus.consumer
 

@@ -142,7 +142,9 @@ class Place:
         hurry: asyncio.Event | None = None,
     ) -> AsyncIterator[tuple[PoolEngine, Work, Health]]:
         """An engine that runs inside of the block, and is stopped in good order at its end, or by `stop`."""
-        bus, work, health = self.world.another(), Work(self.target), Health(time.monotonic)
+        bus = self.world.another()
+        work = Work(self.target)
+        health = Health(time.monotonic)
         producer = bus.producer
         bus.producer = lambda client_id: Failing(producer(client_id), self.fails)  # type: ignore[method-assign]
         context = context_on(bus, f"{self.source}.group", self.letters, health=health, tracing=self.tracing)

@@ -45,7 +45,9 @@ def test_each_key_keeps_its_order_and_its_partition(world: BusWorld) -> None:
 def test_what_was_written_is_below_the_end_at_once_and_there_once(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            producer, reader, at = bus.producer("a"), bus.reader(), TopicPartition(topic, 1)
+            producer = bus.producer("a")
+            reader = bus.reader()
+            at = TopicPartition(topic, 1)
             for number in range(40):
                 await producer.write(outs(topic, str(number), partition=1))
                 assert (await reader.ends([at]))[at] >= number + 1
@@ -54,7 +56,8 @@ def test_what_was_written_is_below_the_end_at_once_and_there_once(world: BusWorl
             )
             found = await read_all(reader, at)
             assert values(found) == [*map(str, range(40)), *["more"] * 40]
-            assert found[-1].headers == {"h": b"1"} and found[-1].key == "k"
+            assert found[-1].headers == {"h": b"1"}
+            assert found[-1].key == "k"
             await producer.close()
             with pytest.raises(BusError):
                 await producer.write(outs(topic, "too late"))
@@ -65,7 +68,8 @@ def test_what_was_written_is_below_the_end_at_once_and_there_once(world: BusWorl
 def test_what_can_not_be_written_is_reported_and_holds_nothing_else(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world, **{"max.message.bytes": "2000"}) as (bus, topic):
-            producer, at = bus.producer("a"), TopicPartition(topic, 0)
+            producer = bus.producer("a")
+            at = TopicPartition(topic, 0)
             with pytest.raises(TooLarge):
                 await producer.write(
                     [*outs(topic, "a"), Outgoing(topic, "k", bytes(MAX_LARGE_RECORD_BYTES + 1))]
@@ -104,7 +108,8 @@ def test_headers_key_and_value_come_back_as_they_were(world: BusWorld) -> None:
 def test_oversize_is_refused_before_anything_is_sent(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world, **{"max.message.bytes": str(MAX_LETTER_BYTES)}) as (bus, topic):
-            producer, at = bus.producer(world.name("p")), TopicPartition(topic, 0)
+            producer = bus.producer(world.name("p"))
+            at = TopicPartition(topic, 0)
             largest = Outgoing(topic, "k", b"x" * MAX_LARGE_RECORD_BYTES, partition=0)
             with pytest.raises(TooLarge):
                 await producer.write([*outs(topic, "a"), Outgoing(topic, "k", largest.value + b"x")])
@@ -123,11 +128,14 @@ def test_offsets_of_a_partition_that_was_taken_away_are_refused(world: BusWorld)
 
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            group, mine, theirs = world.name("g"), Listener(), Listener()
+            group = world.name("g")
+            mine = Listener()
+            theirs = Listener()
             first = await joined(bus, group, topic, mine, "first")
             second = Member(bus.consumer(group, [topic], theirs, "second"))
             await first.until(lambda: len(mine.owned) == len(theirs.owned) == 2, second)
-            taken, kept = min(theirs.owned), min(mine.owned)
+            taken = min(theirs.owned)
+            kept = min(mine.owned)
             with pytest.raises(Fenced):
                 await first.consumer.commit({kept: Committed(0, "mine"), taken: Committed(0, "mine")})
             await second.consumer.commit({taken: Committed(0, "theirs")})
@@ -143,7 +151,8 @@ def test_offsets_of_a_partition_that_was_taken_away_are_refused(world: BusWorld)
 def test_committed_offsets_come_back_with_their_metadata(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            group, at = world.name("g"), TopicPartition(topic, 0)
+            group = world.name("g")
+            at = TopicPartition(topic, 0)
             metadata = "".join(random.Random(1).choices("".join(map(chr, range(33, 127))), k=3_900))
             await bus.producer(world.name("p")).write(outs(topic, "one", "two", "three"))
             early = bus.consumer(group, [topic], Listener(), "early")
@@ -170,7 +179,8 @@ def test_committed_offsets_come_back_with_their_metadata(world: BusWorld) -> Non
 def test_what_was_not_committed_is_delivered_again(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            group, at = world.name("g"), TopicPartition(topic, 0)
+            group = world.name("g")
+            at = TopicPartition(topic, 0)
             producer = bus.producer(world.name("p"))
             await producer.write(outs(topic, "one", "two", "three"))
             member = await joined(bus, group, topic, Listener())
@@ -188,7 +198,8 @@ def test_rebalance_tells_each_member_in_order_and_hands_over(world: BusWorld) ->
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
             group = world.name("g")
-            mine, theirs = Listener(), Listener()
+            mine = Listener()
+            theirs = Listener()
             first = await joined(bus, group, topic, mine, "first")
             second = Member(bus.consumer(group, [topic], theirs, "second"))
             await first.until(lambda: len(mine.owned) == len(theirs.owned) == 2, second)
@@ -211,7 +222,8 @@ def test_a_revoked_member_can_still_commit(world: BusWorld, leaving: str) -> Non
             producer = bus.producer(world.name("p"))
             everywhere = [Outgoing(topic, "k", b"v", partition=number) for number in range(PARTITIONS)]
             await producer.write(everywhere)
-            mine, theirs = Listener(), Listener()
+            mine = Listener()
+            theirs = Listener()
             first = await joined(bus, group, topic, mine, "first")
             await first.records(PARTITIONS)
 
@@ -226,7 +238,8 @@ def test_a_revoked_member_can_still_commit(world: BusWorld, leaving: str) -> Non
             others = [] if leaving == "closing" else [first]
             await second.until(lambda: bool(theirs.owned), *others)
             drained = {known.metadata for known in theirs.committed.values() if known}
-            assert drained == {"drained"} and None not in theirs.committed.values()
+            assert drained == {"drained"}
+            assert None not in theirs.committed.values()
             await second.nothing()
 
     run(test())
@@ -238,7 +251,9 @@ def test_positions_and_readers_pass_transactions_of_other_programs(world: BusWor
 
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            at, reader, name = TopicPartition(topic, 0), bus.reader(), world.name("p")
+            at = TopicPartition(topic, 0)
+            reader = bus.reader()
+            name = world.name("p")
             assert await reader.watermarks(at) == (0, 0)
             assert await reader.position(at) == 0
             other = KafkaClient({"bootstrap.servers": kafka, "transactional.id": name})
@@ -273,10 +288,12 @@ def test_positions_and_readers_pass_transactions_of_other_programs(world: BusWor
 def test_a_reader_jumps_and_reports_what_is_not_there(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            reader, producer = bus.reader(), bus.producer(world.name("p"))
+            reader = bus.reader()
+            producer = bus.producer(world.name("p"))
             for number in range(2):
                 await producer.write(outs(topic, *"abc", partition=number))
-            zero, one = TopicPartition(topic, 0), TopicPartition(topic, 1)
+            zero = TopicPartition(topic, 0)
+            one = TopicPartition(topic, 1)
             assert values(await exactly(reader.read, zero, 0, 2)) == ["a", "b"]
             assert values(await exactly(reader.read, one, 1, 2)) == ["b", "c"]
             assert values(await exactly(reader.read, zero, 2, 1)) == ["c"]
@@ -295,7 +312,9 @@ def test_a_reader_that_was_idle_goes_on_where_it_stopped(
 
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            reader, producer, at = bus.reader(), bus.producer(world.name("p")), TopicPartition(topic, 0)
+            reader = bus.reader()
+            producer = bus.producer(world.name("p"))
+            at = TopicPartition(topic, 0)
             await producer.write(outs(topic, *"abc"))
             for offset, value in enumerate("abc"):
                 assert values(await exactly(reader.read, at, offset, 1)) == [value]
@@ -307,7 +326,8 @@ def test_a_reader_that_was_idle_goes_on_where_it_stopped(
 def test_a_reader_waits_for_what_comes(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            reader, producer = bus.reader(), bus.producer(world.name("p"))
+            reader = bus.reader()
+            producer = bus.producer(world.name("p"))
             at = TopicPartition(topic, 0)
             assert list(await reader.read(at, 0, 10, 0.05)) == []
             waiting = asyncio.create_task(_read(reader.read, at))
@@ -320,7 +340,8 @@ def test_a_reader_waits_for_what_comes(world: BusWorld) -> None:
 def test_seek_goes_back_and_forth(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            at, producer = TopicPartition(topic, 0), bus.producer(world.name("p"))
+            at = TopicPartition(topic, 0)
+            producer = bus.producer(world.name("p"))
             await producer.write(outs(topic, *"abcd"))
             member = await joined(bus, world.name("g"), topic, Listener())
             assert values(await member.records(4)) == list("abcd")
@@ -339,7 +360,8 @@ def test_seek_goes_back_and_forth(world: BusWorld) -> None:
 def test_assigned_chooses_where_to_start(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            at, producer = TopicPartition(topic, 0), bus.producer(world.name("p"))
+            at = TopicPartition(topic, 0)
+            producer = bus.producer(world.name("p"))
             await producer.write(outs(topic, *"abcd"))
             member = await joined(bus, world.name("g"), topic, Listener(start={at: 2}))
             assert values(await member.records(2)) == ["c", "d"]
@@ -378,12 +400,15 @@ def test_a_paused_partition_rests(world: BusWorld) -> None:
 def test_a_paused_partition_that_was_taken_away_and_comes_back_is_read(world: BusWorld) -> None:
     async def test() -> None:
         async with bus_with_topic(world) as (bus, topic):
-            group, mine, theirs = world.name("g"), Listener(), Listener()
+            group = world.name("g")
+            mine = Listener()
+            theirs = Listener()
             first = await joined(bus, group, topic, mine, "first")
             await first.consumer.pause(sorted(mine.owned))
             second = Member(bus.consumer(group, [topic], theirs, "second"))
             await first.until(lambda: len(mine.owned) == len(theirs.owned) == 2, second)
-            away, kept = min(theirs.owned), min(mine.owned)
+            away = min(theirs.owned)
+            kept = min(mine.owned)
             await second.consumer.close()
             await first.until(lambda: len(mine.owned) == PARTITIONS)
             producer = bus.producer(world.name("p"))
@@ -421,7 +446,8 @@ def test_a_cancelled_poll_leaves_the_rebalance_to_the_next(world: BusWorld) -> N
     class Slow(Listener):
         def __init__(self) -> None:
             super().__init__()
-            self.began, self.goes_on = asyncio.Event(), asyncio.Event()
+            self.began = asyncio.Event()
+            self.goes_on = asyncio.Event()
 
         async def assigned(
             self, committed: Mapping[TopicPartition, Committed | None]
@@ -457,7 +483,8 @@ def test_poll_takes_at_most_what_is_asked(world: BusWorld) -> None:
             assert sizes[0] <= 50
             while sum(sizes) < 50:
                 sizes.append(len(await member.consumer.poll(7, SECONDS)))
-            assert max(sizes[1:], default=0) <= 7 and sum(sizes) == 50
+            assert max(sizes[1:], default=0) <= 7
+            assert sum(sizes) == 50
 
     run(test())
 
@@ -534,7 +561,8 @@ def test_a_reader_goes_on_to_another_topic_at_once(world: BusWorld) -> None:
         async with bus_with_topic(world) as (bus, first):
             topics = [first, *(world.name("topic") for _ in range(7))]
             await bus.create_topics({topic: {} for topic in topics}, PARTITIONS)
-            producer, reader = bus.producer(world.name("producer")), bus.reader()
+            producer = bus.producer(world.name("producer"))
+            reader = bus.reader()
             for topic in topics:
                 await producer.write(outs(topic, topic, partition=0))
             found = [await reader.read(TopicPartition(topic, 0), 0, 10, 0.5) for topic in topics]

@@ -19,7 +19,8 @@ from tests.support.waits import WAIT_SECONDS
 @asynccontextmanager
 async def channel(url: str, prefix: str) -> AsyncIterator[tuple[ChangeFeed, ChangeWaiters]]:
     """A feed, and what a process that listens to it notifies."""
-    redis, waiters = open_redis(url), ChangeWaiters()
+    redis = open_redis(url)
+    waiters = ChangeWaiters()
     feed = ChangeFeed(redis, prefix)
     listening = asyncio.create_task(feed.listen(waiters))
     try:

@@ -28,7 +28,9 @@ class Waiting(Counting):
     """Waits while its count is odd, until the same time always, which is over."""
 
     def wait(self, state: int) -> int | None:
-        return -1 if state % 2 else None
+        if state % 2:
+            return -1
+        return None
 
     def due(self, key: str, state: int, now: int) -> Sequence[Outgoing]:
         return [Outgoing(self.topic, key, b"due", partition=0)]
@@ -164,7 +166,8 @@ def test_a_state_that_is_not_its_own_is_noticed_before_anything_is_said(
                     await place.lose()
                 else:
                     own = (await place.store.load(0, [])).owner
-                    owner, bent = "another" if what == "somebody else's" else own, {"a": b"1"}
+                    owner = "another" if what == "somebody else's" else own
+                    bent = {"a": b"1"}
                     at = await place.store.take(0, owner)
                     if what == "torn":
                         bent = {"a": b"torn"}
@@ -226,7 +229,8 @@ def test_a_rebuilt_state_is_not_live_at_a_record_that_was_skipped_long_ago(
     world: BusWorld, failed_looks: int, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The group has no offset, as after a week without a fleet."""
-    read, outages = SkipMarks.read, [Unavailable("Kafka", "it does not answer", "Wait")] * failed_looks
+    read = SkipMarks.read
+    outages = [Unavailable("Kafka", "it does not answer", "Wait")] * failed_looks
 
     async def read_after_outages(marks):
         if outages:
@@ -334,7 +338,8 @@ def test_what_changed_is_told_once_it_is_stored_and_never_while_it_is_rebuilt(
     async def go() -> None:
         async with place_in(world, request) as place:
             place.observer = observing = Observing(place.store)
-            told, told_all = observing.told, observing.told_all
+            told = observing.told
+            told_all = observing.told_all
             await place.send("a/1", "b/1")
             async with place.engine():
                 await until(told_all, lambda found: len(found) == 2, "two")

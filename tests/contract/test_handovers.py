@@ -79,7 +79,8 @@ def test_an_engine_that_joins_stops_no_task_and_takes_waiting_ones(world: BusWor
                 async with place.engine(QUICK) as (_, second, health):
                     await until_true(lambda: len(second.ended) == PARTITIONS // 2)
                     await leases.read_again()
-                    assert first.running == set(LONG) and not first.ended
+                    assert first.running == set(LONG)
+                    assert not first.ended
                     assert all(name.startswith("free") for name in second.begun), second.begun
                     before = health.progressed_at
                     await until_true(lambda: health.progressed_at > before)  # waiting for a lease is no stall
@@ -123,7 +124,8 @@ def test_after_the_grace_period_a_task_moves_once_it_has_cleaned_up(
     async def go() -> None:
         async with leasing(world) as (place, leases):
             await place.send("a/ends-1")
-            stop, hurry = asyncio.Event(), asyncio.Event()
+            stop = asyncio.Event()
+            hurry = asyncio.Event()
             async with place.engine(PATIENT if is_hurried else QUICK, stop, hurry) as (_, first, _):
                 await until_true(lambda: first.running == {"ends-1"})
                 stop.set()
@@ -150,7 +152,8 @@ def test_a_failure_to_leave_the_group_does_not_end_the_grace_period(world: BusWo
             stop = asyncio.Event()
             async with place.engine(PATIENT, stop) as (engine, work, _):
                 await until_true(lambda: work.running == {"gate-0"})
-                consumer, close = engine._consumer, engine._consumer.close
+                consumer = engine._consumer
+                close = engine._consumer.close
 
                 async def fail_once() -> None:
                     consumer.close = close
@@ -242,7 +245,8 @@ def test_without_a_lease_a_task_ends_with_its_assignment(world: BusWorld) -> Non
             async with place.engine(PATIENT) as (_, work, _):
                 await until_true(lambda: work.running == {"gate-0"})
                 leases.is_unavailable = True
-            assert work.ended == ["gate-0"] and await place.landed() == []
+            assert work.ended == ["gate-0"]
+            assert await place.landed() == []
 
     run(go())
 

@@ -47,7 +47,8 @@ class MappedWorkspace(TaskWorld):
 
     def __init__(self, maps: MapStore, *absent: str) -> None:
         super().__init__(FILES)
-        self.maps, self.read = maps, list[str]()
+        self.maps = maps
+        self.read = list[str]()
         self.known: Imported | None = Imported(commit="c", files=tuple(FILES), absent=absent)
 
     async def imported(self, job_id: str) -> Imported | None:
@@ -169,7 +170,8 @@ def test_the_import_is_waited_for(
 ) -> None:
     async def go() -> None:
         world = MappedWorkspace(MemoryMaps())
-        known, world.known = world.known, None
+        known = world.known
+        world.known = None
         waiting = asyncio.create_task(world.mapper().of(task(), ()))
         await asyncio.sleep(0)
         assert not waiting.done()
@@ -184,7 +186,8 @@ def test_the_import_is_waited_for(
 
 
 def test_what_is_known_of_files_is_bounded() -> None:
-    known, one = outline_cache(limit=1_500), Outline()
+    known = outline_cache(limit=1_500)
+    one = Outline()
     for number in range(10):
         known[str(number)] = one
         known.get("0")

@@ -219,7 +219,8 @@ def test_suspects_run_apart_and_only_a_death_alone_counts(world: BusWorld) -> No
                 work.gates["gate-suspect"].set()
                 await place.until_landed("gave up convicted", "bystander", "gate-suspect", "gate-1", "2", "3")
                 assert "convicted" not in work.begun
-                assert not work.beside["bystander"] and not work.beside["gate-suspect"]
+                assert not work.beside["bystander"]
+                assert not work.beside["gate-suspect"]
                 assert "gate-1" in work.beside["2"], "one death in company is no reason to wait"
                 assert await place.letters_of() == [("convicted", "poison")]
             async with place.engine() as (_, work, _):
@@ -235,7 +236,8 @@ def test_a_start_that_is_being_noted_is_taken_back_before_its_partition_is_given
     class Slow(MemoryAttempts):
         def __init__(self) -> None:
             super().__init__()
-            self.noted, self.answer = asyncio.Event(), asyncio.Event()
+            self.noted = asyncio.Event()
+            self.answer = asyncio.Event()
 
         async def begin(self, starts: Sequence[At]) -> Mapping[At, Attempt]:
             found = await super().begin(starts)

@@ -129,11 +129,13 @@ class Place:
 
 @asynccontextmanager
 async def place_in(world: BusWorld, request: pytest.FixtureRequest) -> AsyncIterator[Place]:
-    bus, topics = world.another(), Topics(world.prefix, PARTITIONS)
+    bus = world.another()
+    topics = Topics(world.prefix, PARTITIONS)
     settings = {one.name: one.config for one in topics.settings(())}
     await bus.create_topics(settings, PARTITIONS)
     if "memory" in request.node.callspec.id:
-        stores, blobs = {name: MemoryStore() for name in ("workspaces", "results")}, MemoryBlobs()
+        stores = {name: MemoryStore() for name in ("workspaces", "results")}
+        blobs = MemoryBlobs()
 
         async def forget() -> None:
             blobs.kept.clear()
@@ -161,7 +163,9 @@ def test_a_snapshot_never_shows_half_a_change(world: BusWorld, request: pytest.F
     async def go() -> None:
         async with place_in(world, request) as place, place.projecting():
             await place.open(files)
-            workspaces, seen, done = place.workspaces(), set[int](), asyncio.Event()
+            workspaces = place.workspaces()
+            seen = set[int]()
+            done = asyncio.Event()
             holds: list[dict[str, bytes]] = [dict(files)]
             for number, size in enumerate(sizes, 1):
                 changed = dict.fromkeys(list(files)[:size], b"%d" % number)

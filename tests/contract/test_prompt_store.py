@@ -75,7 +75,8 @@ def test_all_calls_of_a_task_are_found_in_order(on_redis: Callable[[Test], None]
         assert await store.prompt("w", "b" * 64) == prompt("b" * 64)
         assert await store.reply("w", reply_key("two")) == "two"
         assert await store.calls("w", "u") == await store.calls("v", "t") == ()
-        assert await store.prompt("v", "b" * 64) is None and await store.reply("w", "c") is None
+        assert await store.prompt("v", "b" * 64) is None
+        assert await store.reply("w", "c") is None
         for name in await names(redis, prefix):
             assert 0 < await redis.ttl(f"{{{prefix}:kept}}:{name}") <= 100, name
 
@@ -122,7 +123,8 @@ def test_the_oldest_go_first_when_there_is_no_room(on_redis: Callable[[Test], No
             )
             assert await used(redis, prefix) == await accounted(redis, prefix) <= 2**20
         left = [number for number in range(12) if await store.prompt("w", f"{number:064}")]
-        assert 1 < len(left) < 12 and left == list(range(12 - len(left), 12))
+        assert 1 < len(left) < 12
+        assert left == list(range(12 - len(left), 12))
 
     on_redis(go)
 
@@ -176,8 +178,10 @@ def test_a_workspace_is_forgotten_alone(on_redis: Callable[[Test], None]) -> Non
                 each = call("a" * 64, "yes")
                 await store.keep(origin(workspace, task), each, prompt("x"), "yes")
         assert await store.forget("w") == 4
-        assert await store.calls("w", "t") == () and await store.prompt("w", "a" * 64) is None
-        assert len(await store.calls("w2", "u")) == 1 and await store.prompt("w2", "a" * 64)
+        assert await store.calls("w", "t") == ()
+        assert await store.prompt("w", "a" * 64) is None
+        assert len(await store.calls("w2", "u")) == 1
+        assert await store.prompt("w2", "a" * 64)
         assert await accounted(redis, prefix) == await used(redis, prefix) > 0
         assert await store.forget("w") == 0
 

@@ -24,7 +24,8 @@ async def cancelled(task: "asyncio.Task[None]", count: int) -> None:
     """Cancel it once, and see that it ends of that."""
     task.cancel()
     _, pending = await asyncio.wait([task], timeout=WAIT_SECONDS)
-    assert not pending and task.cancelled(), f"cancelled after {count} turns, it goes on"
+    assert not pending, f"cancelled after {count} turns, it goes on"
+    assert task.cancelled(), f"cancelled after {count} turns, it goes on"
 
 
 async def ask(redis: Redis, key: str) -> None:

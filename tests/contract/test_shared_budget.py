@@ -139,7 +139,9 @@ class BudgetedJob:
 async def budgeted(
     world: BusWorld, redis_url: str, budget: Budget, *, is_projected: bool = True
 ) -> AsyncIterator[BudgetedJob]:
-    bus, redis, topics = world.another(), open_redis(redis_url), Topics(world.name("fleet"), 2)
+    bus = world.another()
+    redis = open_redis(redis_url)
+    topics = Topics(world.name("fleet"), 2)
     place = BudgetedJob(world, bus, redis, topics, budget)
     settings = {one.name: one.config for one in topics.settings(())}
     await bus.create_topics(settings, topics.partitions)
@@ -180,7 +182,8 @@ def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: BusWorld, r
             assert budget.tokens - WORST < place.model.tokens <= budget.tokens
             assert refused > 0
             state = await place.states.look(JOB)
-            assert state is not None and not state.held
+            assert state is not None
+            assert not state.held
             assert state.spent.tokens == place.model.tokens
             ledger = await place.ledger()
             assert (ledger.total.tokens, ledger.calls) == (place.model.tokens, place.model.calls)
@@ -218,7 +221,8 @@ def test_a_budget_of_an_earlier_run_of_redis_is_not_believed(world: BusWorld, re
 
     async def go() -> None:
         async with budgeted(world, redis_url, budget) as place:
-            origin, provider = Origin("w", JOB, "t", 1, budget), place.worker(ModelMetrics(place.registry))
+            origin = Origin("w", JOB, "t", 1, budget)
+            provider = place.worker(ModelMetrics(place.registry))
             await provider.call(replace(request(), origin=origin))
             [key] = [key async for key in place.redis.scan_iter(f"{{{place.topics.prefix}:budget:*")]
             old = await place.redis.get(key)
@@ -227,8 +231,10 @@ def test_a_budget_of_an_earlier_run_of_redis_is_not_believed(world: BusWorld, re
             await place.redis.set(key, b"0" * 40 + old[40:])
             await provider.call(replace(request(), origin=origin))
             state = await place.states.look(JOB)
-            assert state is not None and state.spent.tokens == place.model.tokens
-            assert place.model.calls == 3 and place.counted("rebuilt") == 1
+            assert state is not None
+            assert state.spent.tokens == place.model.tokens
+            assert place.model.calls == 3
+            assert place.counted("rebuilt") == 1
 
     run(go(), WAIT_SECONDS)
 
@@ -238,7 +244,8 @@ def test_nothing_is_admitted_while_the_projection_is_away(world: BusWorld, redis
 
     async def go() -> None:
         async with budgeted(world, redis_url, budget, is_projected=False) as place:
-            origin, provider = Origin("w", JOB, "t", 1, budget), place.worker(ModelMetrics(place.registry))
+            origin = Origin("w", JOB, "t", 1, budget)
+            provider = place.worker(ModelMetrics(place.registry))
             calling = asyncio.create_task(provider.call(replace(request(), origin=origin)))
             with pytest.raises(TimeoutError):
                 async with asyncio.timeout(1.0):

@@ -78,7 +78,9 @@ def test_one_probe_of_the_whole_fleet_is_let_through(redis_url: str, prefix: str
 
 def test_what_a_server_refused_is_left_out_by_the_whole_fleet(redis_url: str, prefix: str) -> None:
     def model(asked: Asked) -> Step:
-        return status(400, message="Unknown field: seed") if "seed" in asked.body else "done"
+        if "seed" in asked.body:
+            return status(400, message="Unknown field: seed")
+        return "done"
 
     async def go() -> None:
         redis = open_redis(redis_url)
@@ -104,7 +106,8 @@ def test_many_workers_with_one_prompt_make_one_call(redis_url: str, prefix: str)
         ]
         replies = await asyncio.gather(*(worker.call(request()) for worker in fleet for _ in range(6)))
         assert len(server.calls) == 1
-        assert set(replies) == {replies[0]} and replies[0].usage.tokens_in == 90
+        assert set(replies) == {replies[0]}
+        assert replies[0].usage.tokens_in == 90
         keys = [key async for key in redis.scan_iter(f"{{{prefix}:reply:*")]
         assert len(keys) == 1, "what held the prompt is gone"
         await redis.aclose()
@@ -116,7 +119,8 @@ def _ask(url: str, redis_url: str, prefix: str, many: int, ready: Any, said: Any
     """A process that asks the same so many times at once."""
 
     async def go() -> None:
-        redis, provider = open_redis(redis_url), OpenAIProvider("secret", base_url=f"{url}/v1")
+        redis = open_redis(redis_url)
+        provider = OpenAIProvider("secret", base_url=f"{url}/v1")
         recorded = RecordedProvider(
             provider, "p:m", RedisReplies(redis, prefix), ModelMetrics(CollectorRegistry())
         )
@@ -135,7 +139,8 @@ def test_two_hundred_prompts_of_four_processes_are_one_call_though_its_first_cal
     redis_url: str, prefix: str
 ) -> None:
     context = forks()
-    ready, said = context.Semaphore(0), context.Queue()
+    ready = context.Semaphore(0)
+    said = context.Queue()
     with ModelServer([HANG, "done"]) as server, ExitStack() as stack:
 
         def started(many: int) -> BaseProcess:
@@ -151,7 +156,8 @@ def test_two_hundred_prompts_of_four_processes_are_one_call_though_its_first_cal
         assert all(ready.acquire(timeout=WAIT_SECONDS) for _ in (holder, *others))
         holder.kill()
         texts = [said.get(timeout=WAIT_SECONDS) for _ in range(200)]
-        assert set(texts) == {"done"} and len(server.asked) == 2
+        assert set(texts) == {"done"}
+        assert len(server.asked) == 2
         for process in others:
             process.join(WAIT_SECONDS)
             assert process.exitcode == 0

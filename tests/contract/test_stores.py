@@ -60,7 +60,8 @@ async def _redis(url: str, prefix: str) -> AsyncIterator[Shelf]:
     async def forget() -> None:
         await redis.script_flush()
 
-    attempts, leases = RedisAttempts(redis, prefix, "group"), RedisLeases(redis, prefix, "group")
+    attempts = RedisAttempts(redis, prefix, "group")
+    leases = RedisLeases(redis, prefix, "group")
     yield Shelf(RedisStore(redis, prefix, "states"), attempts, leases, forget)
     await redis.aclose()
 
@@ -114,7 +115,8 @@ def test_a_field_may_be_named_after_a_key_that_is_not_utf_8(shelf: Opened) -> No
 
     async def go() -> None:
         async with shelf() as here:
-            states, name = here.states, key_text(b"\xffkey")
+            states = here.states
+            name = key_text(b"\xffkey")
             await states.take(0, "me")
             assert await states.load(0, [name]) == Loaded(0, "me", (None,))
             await states.commit("me", [Write(0, 0, 1, {name: b"1"})])
@@ -128,7 +130,8 @@ def test_a_field_may_be_named_after_a_key_that_is_not_utf_8(shelf: Opened) -> No
 def test_a_start_is_noted_once_until_it_is_struck_out(shelf: Opened) -> None:
     async def go() -> None:
         async with shelf() as here:
-            attempts, alone = here.attempts, Attempt(2, 1, alone=True)
+            attempts = here.attempts
+            alone = Attempt(2, 1, alone=True)
             places = [(n % 3, n) for n in range(40)]
             assert await attempts.begin(places) == {}
             await attempts.note(places[0], alone)
@@ -181,7 +184,8 @@ def test_a_question_that_can_not_be_asked_leaves_nobody_waiting(redis_url: str, 
         batched = BatchedReads(redis)
         asked = [asyncio.create_task(batched.read([(f"{prefix}:h", [name])])) for name in ("good", "\ud800")]
         done, _ = await asyncio.wait(asked, timeout=WAIT_SECONDS)
-        assert len(done) == 2 and all(isinstance(one.exception(), UnicodeEncodeError) for one in asked)
+        assert len(done) == 2
+        assert all(isinstance(one.exception(), UnicodeEncodeError) for one in asked)
         assert await batched.read([(f"{prefix}:h", ["good"])]) == [[None]]
         await redis.aclose()
 
@@ -191,7 +195,8 @@ def test_a_question_that_can_not_be_asked_leaves_nobody_waiting(redis_url: str, 
 def test_redis_that_is_away_is_unavailable_for_all_who_ask() -> None:
     async def go() -> None:
         redis = open_redis(NOBODY)
-        store, attempts = RedisStore(redis, "p", "s"), RedisAttempts(redis, "p", "g")
+        store = RedisStore(redis, "p", "s")
+        attempts = RedisAttempts(redis, "p", "g")
         asked = [store.load(0, ["a"]), store.load(1, ["b"]), attempts.begin([(0, 1)])]
         asked += [store.commit("me", [Write(0, 0, 1, {})]), attempts.forget_starts([(0, 1)])]
         found = await asyncio.gather(*asked, return_exceptions=True)
@@ -202,7 +207,8 @@ def test_redis_that_is_away_is_unavailable_for_all_who_ask() -> None:
 
 
 def test_a_lease_is_held_until_its_holder_releases_it(shelf: Opened) -> None:
-    odd, holder = "caf\udce9 owner", "my worker/1"
+    odd = "caf\udce9 owner"
+    holder = "my worker/1"
 
     async def go() -> None:
         async with shelf() as opened:

@@ -129,7 +129,8 @@ def test_a_fold_passes_contexts_on_and_tells_nothing_twice(
                 assert attributes(failed) == {"error.type": "Undecodable"}
                 assert parent(span) == int(GIVEN[36:52], 16)
                 told = {TRACEPARENT: traceparent(span), TRACESTATE: b"vendor=1"}
-                target, letters = place.counting.target, place.letters
+                target = place.counting.target
+                letters = place.letters
                 assert await headers_on(place.reader, target) == {b"a1": told, b"b1": {}, b"c1": {}}
                 assert await headers_on(place.reader, letters) == {b"garbage": HEADERS}
             await place.lose()

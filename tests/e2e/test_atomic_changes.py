@@ -97,7 +97,8 @@ def test_changes_of_any_size_land_whole(kafka: str, redis_url: str, prefix: str,
     assert ended.status == "succeeded", ended.reason
     assert ended.tally.changes == len(SIZES)
     for (number, before), (later, after) in pairwise(seen):
-        assert number <= later and before <= after, "nothing that was seen goes away"
+        assert number <= later, "nothing that was seen goes away"
+        assert before <= after, "nothing that was seen goes away"
         assert len(after) == later, "each change is one agent's"
     assert ended.published is not None
     tree = tree_of(repo, ended.published.branch)

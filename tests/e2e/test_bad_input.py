@@ -122,7 +122,8 @@ def test_a_worker_whose_key_or_model_is_not_known_does_not_start(fleet: ProcessF
             roles = tmp_path / f"{model}.toml"
             roles.write_text(role.format(model, server.url))
             done = fleet.convoy("worker", "generator", CONVOY_ROLES=str(roles), ANTHROPIC_API_KEY=key)
-            assert done.status == 2 and said in done.err, done
+            assert done.status == 2, done
+            assert said in done.err, done
             assert "sk-wrong" not in done.err
 
 
@@ -259,7 +260,8 @@ def listed(fleet: ProcessFleet) -> list[dict[str, Any]]:
 
 
 def test_garbage_becomes_dead_letters_and_the_partitions_go_on(fleet: ProcessFleet, repo: Path) -> None:
-    readers, proposals = readers_of(fleet), topics_of(fleet)[0]
+    readers = readers_of(fleet)
+    proposals = topics_of(fleet)[0]
     flaws = garbage(MAX_RECORD_BYTES)
     trailing = {proposals: Codec.create().encode(record(proposed())) + b"more"}
     records = [
@@ -283,11 +285,9 @@ def test_garbage_becomes_dead_letters_and_the_partitions_go_on(fleet: ProcessFle
         assert fleet[name].metric("convoy_dead_letters_total") >= len(flaws)
 
     one = next(each for each in found if each["letter"]["reason"] == Flaw.NO_MARKER)
-    shown, raw, retried = (
-        fleet.convoy("dlq", "show", one["id"]).good(),
-        fleet.convoy("dlq", "show", one["id"], "--raw").good(),
-        fleet.convoy("dlq", "retry", one["id"]).good(),
-    )
+    shown = fleet.convoy("dlq", "show", one["id"]).good()
+    raw = fleet.convoy("dlq", "show", one["id"], "--raw").good()
+    retried = fleet.convoy("dlq", "retry", one["id"]).good()
     assert "no_marker" in shown.out
     assert raw.out == "not a record"
     assert f"is back on {one['letter']['topic']}" in retried.out

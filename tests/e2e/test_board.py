@@ -51,7 +51,8 @@ class ScriptedModel:
     """
 
     def __init__(self):
-        self.held, self.released = set(), defaultdict(threading.Event)
+        self.held = set()
+        self.released = defaultdict(threading.Event)
         self.calls = []
 
     def __call__(self, asked):
@@ -82,7 +83,9 @@ class BoardSession:
 
 @pytest.fixture(scope="module")
 def world(kafka, redis_server, tmp_path_factory):
-    directory, prefix, model = tmp_path_factory.mktemp("board"), unique_prefix(), ScriptedModel()
+    directory = tmp_path_factory.mktemp("board")
+    prefix = unique_prefix()
+    model = ScriptedModel()
     keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
     project = repository(directory / "repo", FILES | {"convoy.toml": DEFAULTS})
     with ModelServer(model=model, key=KEY) as server:
@@ -198,7 +201,8 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     expect(page.locator("#heading")).to_contain_text("ready")
     expect(page.locator(".added").filter(has_text=f"a + b  # {MARKUP}")).to_have_count(1)
     expect(page.locator("#checks details[open]")).to_contain_text(re.compile("passed.*checking", re.DOTALL))
-    assert KEY[:10] not in page.content() and page.locator("main img").count() == 0
+    assert KEY[:10] not in page.content()
+    assert page.locator("main img").count() == 0
     inspect(page, "task-landed")
 
     job = world.fleet.ended(job_id)
@@ -244,7 +248,8 @@ def test_a_question_is_answered_by_keyboard_and_a_finished_agent_follows_up(page
     expect(page.locator("#needs")).to_have_count(0)
     assert files_of(place, job_id)["api"] == b"draft\nsqlite\n"
     status, late = repeat(page, answered.value.request, text="Another answer")
-    assert status == 400 and "not open any more" in late["message"]
+    assert status == 400
+    assert "not open any more" in late["message"]
 
     lane(page, "Add an API").get_by_role("link").click()
     page.get_by_label("A message to the agent").fill("RUN echo more >> api")
@@ -441,7 +446,8 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     page.goto(f"/jobs/{job.job_id}")
     expect(page.locator("#result")).to_contain_text("4 files changed")
     costs = [float(text[1:]) for text in page.locator(".cost").all_inner_texts() if text]
-    assert len(costs) == 3 and sum(costs) == pytest.approx(CALL_USD * (len(world.model.calls) - calls_before))
+    assert len(costs) == 3
+    assert sum(costs) == pytest.approx(CALL_USD * (len(world.model.calls) - calls_before))
     expect(page.locator("#diff mark")).to_have_text(["-", "+"])
     expect(page.locator("#diff")).to_contain_text(re.compile("not text.*901 folded lines", re.DOTALL))
     page.get_by_role("link", name="Comment on line 5").click()
@@ -468,7 +474,8 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     git(repo, "checkout", "calc.py")
     applied = click(page, "Apply to main")
     expect(page.locator("#result")).to_contain_text("Applied to main")
-    assert (repo / "calc.py").read_text().endswith("# sums\n") and not git(repo, "status", "-s")
+    assert (repo / "calc.py").read_text().endswith("# sums\n")
+    assert not git(repo, "status", "-s")
     assert "not on the branch" in repeat(page, applied, branch="other")[1]["message"]
     click(page, "Open pull request")
     expect(page.get_by_role("status")).to_contain_text("no remote")
@@ -492,7 +499,8 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     refused = page.request.post(
         f"{page.url}/apply", form={"branch": "main"}, headers={"Origin": shared.partition("/?")[0]}
     )
-    assert refused.status == 400 and "it is shared" in refused.text()
+    assert refused.status == 400
+    assert "it is shared" in refused.text()
 
 
 def test_a_read_only_board_shows_a_job_and_has_no_forms(world, browser, place):
@@ -510,7 +518,8 @@ def test_a_read_only_board_shows_a_job_and_has_no_forms(world, browser, place):
             one for one in place.fleet.job(job_id).tasks.values() if isinstance(one.task.work, EditWork)
         )
         for path in ("/", "/new", f"/jobs/{job_id}", f"/jobs/{job_id}/tasks/{state.task.task_id}"):
-            assert page.goto(path).ok and page.locator("form").count() == 0
+            assert page.goto(path).ok
+            assert page.locator("form").count() == 0
         assert page.goto("/jobs/unknown").status == 404
         inspect(page, "not-found")
     place.fleet.convoy("cancel", job_id).good()

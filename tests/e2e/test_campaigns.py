@@ -53,7 +53,8 @@ TYPED = typed_project((2, 25))
 
 @pytest.fixture(scope="module")
 def fleet(kafka, redis_server, tmp_path_factory):
-    folder, prefix = tmp_path_factory.mktemp("agent"), unique_prefix()
+    folder = tmp_path_factory.mktemp("agent")
+    prefix = unique_prefix()
     (folder / "script").write_text(SCRIPT)
     (folder / "ruffian").write_text(f"#!{sys.executable}\n{Path(campaign_agent.__file__).read_text()}")
     typing_agent.install(folder / "typist", TYPED)
@@ -85,22 +86,27 @@ def texts(files):
 def test_a_silencer_is_named_a_breaker_lands_nothing_and_no_tip_is_red(fleet, tmp_path):
     files = {f"m{n}.py": "".join(f"v{i} = 'x'\n" for i in range(20)).encode() for n in range(2)}
     files["big.py"] = "".join(f"w{i} = not {i} in ()\n\n\n" for i in range(30)).encode()
-    repo, check = repository(tmp_path / "shop", files), "python -B -c 'import m0, m1, big'"
+    repo = repository(tmp_path / "shop", files)
+    check = "python -B -c 'import m0, m1, big'"
     git(repo, "config", "core.logAllRefUpdates", "always")
     job = campaign(repo, "Please the linter", RUFF, KINDS, check=check, parallel=4, max_rounds=1)
     ended = fleet.run_job(job)
     assert (ended["status"], ended["campaign"]["start"], ended["campaign"]["left"]) == ("succeeded", 70, 0)
 
-    counts, clone = [], tmp_path / "clone"
+    counts = []
+    clone = tmp_path / "clone"
     git(tmp_path, "clone", "-q", str(repo), "clone")
     for tip in reversed(git(repo, "reflog", "--format=%H", "result").split()):
         git(clone, "checkout", "-q", tip)
         subprocess.run(check, shell=True, cwd=clone, check=True)
         listed = subprocess.run(f"{RUFF} --output-format=json", shell=True, cwd=clone, capture_output=True)
         counts.append(len(json.loads(listed.stdout)))
-    assert counts[-1] == 0 and all(later <= earlier for earlier, later in pairwise(counts))
+    assert counts[-1] == 0
+    assert all(later <= earlier for earlier, later in pairwise(counts))
     silenced = "".join(texts_of(repo, "result").values()).count("# noqa")
-    assert silenced and len(ended["campaign"]["silenced"]) == silenced and ended["weakened"] == []
+    assert silenced
+    assert len(ended["campaign"]["silenced"]) == silenced
+    assert ended["weakened"] == []
     assert {one["reason"] for one in ended["campaign"]["silenced"]} == {"I know better"}
     assert f"silenced  in {silenced} places" in fleet.convoy("watch", ended["job_id"]).out
 
@@ -117,7 +123,8 @@ def test_a_true_type_lands_and_the_errors_of_its_callers_become_work(
     ended = fleet.run_job(campaign(repo, "Add the types", "mypy --strict .", ("typist",), max_rounds=1))
     assert (ended["status"], ended["campaign"]["silenced"]) == ("succeeded", []), ended["reason"]
     assert (ended["units"], ended["campaign"]["revealed"]) == ({"done": tasks}, revealed)
-    assert texts_of(repo, "result") == TYPED and "has no check" in ended["warnings"][0]
+    assert texts_of(repo, "result") == TYPED
+    assert "has no check" in ended["warnings"][0]
 
 
 def test_json_without_a_check_and_each_miss_goes_back(fleet, tmp_path):
@@ -152,7 +159,9 @@ def test_a_pilot_shows_its_diff_and_waits_and_a_rule_reaches_the_rest(fleet, tmp
     fleet.convoy("tell", piloted.job_id, "Rather so:\nFIRST sed -i s/old/fresh/ $files").good()
     fleet.convoy("approve", piloted.job_id[:8]).good()
     shown = fleet.end(running).good().out
-    assert "\n+new " in shown and "20 of 40 problems left, about" in shown and "\n+fresh" not in shown
+    assert "\n+new " in shown
+    assert "20 of 40 problems left, about" in shown
+    assert "\n+fresh" not in shown
     assert sorted(text.split()[0] for text in texts_of(repo, "result").values()) == ["fresh", "new"]
 
 
@@ -162,7 +171,9 @@ def test_what_resists_is_named_and_a_retry_continues_on_the_branch(fleet, tmp_pa
         "Renew\nFIRST [ $files = f0.txt -o -e key ] && sed -i s/old/new/ $files || echo NOTHING TO DO: locked"
     )
     ran = fleet.convoy("run", fleet.job_file(campaign(repo, goal, max_rounds=1)))
-    assert ran.status == 1 and "partial" in ran.out and "f1.txt:1: old 1 0" in ran.out, ran.out
+    assert ran.status == 1, ran.out
+    assert "partial" in ran.out, ran.out
+    assert "f1.txt:1: old 1 0" in ran.out, ran.out
     (repo / "key").write_text("found\n")
     git(repo, "add", "key")
     git(repo, "commit", "-qm", "Add the key")

@@ -48,7 +48,9 @@ def test_changes_that_are_red_together(kafka, redis_url, prefix, tmp_path):
 
         def tasks(status):
             found = fleet.job(job_id)
-            return [state.task for state in found.tasks.values() if state.status is status] if found else []
+            if found:
+                return [state.task for state in found.tasks.values() if state.status is status]
+            return []
 
         until(lambda: len(tasks(TaskStatus.QUEUED)) == len(NAMES), fleet.logs, 120)
         assert not git(repo, "branch", "--list", "result")

@@ -103,11 +103,13 @@ def main(fleet: ProcessFleet, tmp_path_factory: pytest.TempPathFactory) -> MainJ
 
 
 def test_the_branch_is_good_commit_by_commit(fleet: ProcessFleet, main: MainJob) -> None:
-    repo, job = main.repo, main.job
+    repo = main.repo
+    job = main.job
     assert job["status"] == "succeeded", job
     assert job["tally"]["conflicts"] >= 3
     assert job["tally"]["tests_written"] >= 1
-    base, hashes = git(repo, "rev-parse", "main"), git(repo, "rev-list", "--reverse", f"main..{main.branch}")
+    base = git(repo, "rev-parse", "main")
+    hashes = git(repo, "rev-list", "--reverse", f"main..{main.branch}")
     assert base == job["base_commit"]
     assert len(hashes.split()) == job["commits"] > 3
     parent = base
@@ -132,7 +134,8 @@ def test_the_branch_is_good_commit_by_commit(fleet: ProcessFleet, main: MainJob)
 
 
 def test_what_is_shown_of_a_file(fleet: ProcessFleet, main: MainJob) -> None:
-    path, here = "bank/accounts.py", ("-w", WORKSPACE)
+    path = "bank/accounts.py"
+    here = ("-w", WORKSPACE)
     content = tree_of(main.repo, main.branch)[path][1].decode()
     line = content.splitlines().index("class Account:") + 1
     raw, state, log, drawn, why, told = (
@@ -149,10 +152,12 @@ def test_what_is_shown_of_a_file(fleet: ProcessFleet, main: MainJob) -> None:
     assert raw.out == state.json()["content"] == content
     events = log.json()
     changes = [event["change"] for event in events if event["event_type"] in CHANGES]
-    assert changes == sorted(changes, reverse=True) and changes[0] == state.json()["change"]
+    assert changes == sorted(changes, reverse=True)
+    assert changes[0] == state.json()["change"]
     assert {event["role"] for event in events if event["event_type"] in CHANGES} <= set(EDITORS)
     assert len(drawn.out.splitlines()) == len(events)
-    assert "pyupgrade" in why.out and "pyupgrade" in told.out
+    assert "pyupgrade" in why.out
+    assert "pyupgrade" in told.out
     assert main.job["job_id"] in why.out
     old, before, beyond, nowhere = fleet.together(
         ("state", path, *here, "--raw", "--at", "0"),
@@ -184,7 +189,8 @@ def test_what_is_shown_of_the_fleet(fleet: ProcessFleet, main: MainJob) -> None:
 
 
 def test_a_second_job_merges_what_the_user_committed_meanwhile(fleet: ProcessFleet, main: MainJob) -> None:
-    repo, path = main.repo, "bank/accounts.py"
+    repo = main.repo
+    path = "bank/accounts.py"
     by_hand = "        self.entries = []\n\n    def by_hand(self):\n        return 'mine'\n"
     mine = ACCOUNTS.replace("        self.entries = []\n", by_hand)
     new = b"import sys\nimport os\n\nprint(os, sys)\n"
@@ -231,7 +237,8 @@ def test_who_interrupts_a_run_is_told_that_the_job_goes_on(fleet: ProcessFleet, 
     done = fleet.end(running)
     assert done.status == 130, done
     assert f"Job {job_id} is still running" in done.err, done
-    assert f"convoy watch {job_id}" in done.err and f"convoy cancel {job_id}" in done.err
+    assert f"convoy watch {job_id}" in done.err
+    assert f"convoy cancel {job_id}" in done.err
     assert not fleet.wait_job(job_id, lambda job: True, "it is there").ended
     fleet.convoy("cancel", job_id).good()
 

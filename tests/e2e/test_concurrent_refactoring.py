@@ -143,7 +143,8 @@ def test_edits_of_the_same_lines_were_conflicts_that_their_authors_resolved(inci
     tally = incident.job["tally"]
     # Four agents on each of three files, all from one version: only the first one's edit fits.
     conflicts = (len(EDITORS) - 1) * len(PATHS)
-    assert tally["conflicts"] >= conflicts and sum(tally["resolved"].values()) >= conflicts
+    assert tally["conflicts"] >= conflicts
+    assert sum(tally["resolved"].values()) >= conflicts
     assert tally["resolved"]["rework"] > 0
 
 
@@ -158,9 +159,12 @@ def test_every_edit_is_a_commit_of_the_branch(incident: Incident) -> None:
 
 @pytest.mark.parametrize("path", TESTS)
 def test_the_stale_test_was_found_and_written_again(incident: Incident, path: str) -> None:
-    fleet, test_path = incident.fleet, TESTS[path]
+    fleet = incident.fleet
+    test_path = TESTS[path]
     stale, *_, fresh = fleet.edits("shop", test_path)
-    assert path in stale.reads and path in fresh.reads and fresh.round > stale.round
+    assert path in stale.reads
+    assert path in fresh.reads
+    assert fresh.round > stale.round
     changes = [edit.change for edit in fleet.edits("shop", path)]
     assert stale.snapshot < changes[0] <= fresh.snapshot
     runs = [e.payload for e in fleet.events("shop", test_path) if e.event_type is EventType.TEST_EXECUTED]
@@ -185,7 +189,8 @@ def test_the_tests_of_the_branch_pass_on_the_branch(incident: Incident, tmp_path
         done = subprocess.run(argv, cwd=tmp_path / "tree", capture_output=True, timeout=WAIT_SECONDS)
         assert done.returncode == 0, done.stderr.decode()
     tree = tree_of(incident.repo, incident.job["branch"])
-    assert b"'lines'" in tree[TESTS[LATE]][1] and b"'lines'" in tree[TESTS[EARLY]][1]
+    assert b"'lines'" in tree[TESTS[LATE]][1]
+    assert b"'lines'" in tree[TESTS[EARLY]][1]
 
 
 def test_the_audit_finds_nothing(incident: Incident) -> None:

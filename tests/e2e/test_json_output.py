@@ -34,8 +34,10 @@ class Session:
     """Runs commands in a repository, and collects how their output differs from the page."""
 
     def __init__(self, fleet):
-        self.fleet, self.repo = fleet, repository(fleet.directory / "shop", FILES)
-        self.compared, self.differences = set(), []
+        self.fleet = fleet
+        self.repo = repository(fleet.directory / "shop", FILES)
+        self.compared = set()
+        self.differences = []
 
     def ask(self, command, *arguments):
         """Return the last line that a command prints."""
@@ -95,7 +97,9 @@ def results(session):
     file = session.job_file(*tasks, prepare="echo ready", check="echo fine", max_rounds=1)
     ask("submit", file, "--dry-run")
     job = ask("run", file)
-    assert job["answers"] and job["troubles"] and job["ignored_files"], job
+    assert job["answers"], job
+    assert job["troubles"], job
+    assert job["ignored_files"], job
     [failed] = ask("tasks", "--state", "failed")
     for options in ((), ("--diff",), ("--follow",)):
         ask("task show", failed["task_id"], *options)
@@ -133,11 +137,14 @@ def requests(session):
 
 
 def conflicts(session):
-    ask, fields = session.ask, {"goal": "Edit", "workspace": "conflicts", "budget": {"usd": 5}}
+    ask = session.ask
+    fields = {"goal": "Edit", "workspace": "conflicts", "budget": {"usd": 5}}
     stages = {"generate": [], "review": ["reviewer"], "test": ["tester"]}
     ask("run", session.job_file(*conflict("merged.py", "third"), pipeline=stages, **fields))
     why = ask("why", "merged.py:1", "--prompt", "--workspace", "conflicts")
-    assert why["calls"] and why["reviews"] and why["tests"], why
+    assert why["calls"], why
+    assert why["reviews"], why
+    assert why["tests"], why
     ask("submit", session.job_file(*conflict("disputed.py"), strategies=["three_way", "human"], **fields))
     until(lambda: ask("conflicts list"), session.fleet.logs)
     ask("conflicts show")
@@ -158,7 +165,8 @@ def campaign(session):
 
 
 def operations(session):
-    ask, fleet = session.ask, session.fleet
+    ask = session.ask
+    fleet = session.fleet
     producer = Producer({"bootstrap.servers": fleet.environment["CONVOY_KAFKA"]})
     producer.produce(f"{fleet.prefix}.tasks.left", b"no task", b"garbage")
     producer.flush()

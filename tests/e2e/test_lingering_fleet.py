@@ -38,8 +38,10 @@ CONVOY = ("-m", "codeconvoy.orchestrator")
 
 class User:
     def __init__(self, home):
-        self.repository, self.shown = repository(home / "shop", {"README": b"Shop\n"}), bytearray()
-        self.data, self.fleets = self.repository / ".convoy", set()
+        self.repository = repository(home / "shop", {"README": b"Shop\n"})
+        self.shown = bytearray()
+        self.data = self.repository / ".convoy"
+        self.fleets = set()
         (self.data / "kafka" / "logs").mkdir(parents=True)  # so that Docker is not chosen
         for folder in ("agent", "cache"):
             (home / folder).mkdir()
@@ -71,7 +73,8 @@ class User:
                     shown.extend(part)
 
         streams = dict.fromkeys(("stdin", "stdout", "stderr"), inner)
-        argv, environment = (sys.executable, *CONVOY, *arguments), self.environment | variables
+        argv = (sys.executable, *CONVOY, *arguments)
+        environment = self.environment | variables
         process = subprocess.Popen(argv, cwd=self.repository, env=environment, **streams)
         os.close(inner)
         threading.Thread(target=read, daemon=True).start()
@@ -130,15 +133,19 @@ def user(tmp_path):
 
 def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     user.run_goal("echo $COLOUR > first.txt", COLOUR="red")
-    fleet, workers = user.fleet(), user.processes("script")
+    fleet = user.fleet()
+    workers = user.processes("script")
     status = json.loads(user.script(*CONVOY, "status", "-o", "json"))
-    assert workers and status["pid"] == fleet.pid and 0 < status["stops_in_seconds"] <= 600
+    assert workers
+    assert status["pid"] == fleet.pid
+    assert 0 < status["stops_in_seconds"] <= 600
 
     user.run_goal("echo $COLOUR > second.txt", COLOUR="red")
     assert user.processes("script") == workers
     user.run_goal("echo $COLOUR > third.txt", COLOUR="blue")
     assert [user.published(f"{name}.txt") for name in ("first", "second", "third")] == ["red", "red", "blue"]
-    assert user.fleet() == fleet and all(map(has_ended, workers))
+    assert user.fleet() == fleet
+    assert all(map(has_ended, workers))
 
     killed = user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="blue")
     [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown))
@@ -146,13 +153,15 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     killed.wait()
     until(lambda: has_ended(agent) and not user.processes("script"), "the workers have stopped")
     assert user.type("watch").wait(WAIT_SECONDS) == 3
-    assert user.fleet() == fleet and not user.processes("script")
+    assert user.fleet() == fleet
+    assert not user.processes("script")
 
     # As after an upgrade. Like any script, this one leaves no fleet that it has started.
     with socket.socket(socket.AF_UNIX) as starting_too, socket_address(user.data) as address:
         starting_too.connect(address)
         assert "running" in user.script(*CONVOY, "jobs", CONVOY_KAFKA_OPTIONS='{"acks": -1}')
-    assert has_ended(fleet) and user.fleet() is None
+    assert has_ended(fleet)
+    assert user.fleet() is None
 
 
 def test_a_job_on_busy_workers_runs_and_is_warned_of_their_values(user):
@@ -184,13 +193,16 @@ def test_busy_workers_refuse_a_job_only_if_its_own_role_differs(user):
         return status, " ".join(user.shown.decode().split())
 
     status, shown = run_paid("second-key")
-    assert status == 3 and "another key or server of role paid" in shown and "-key" not in shown
+    assert status == 3
+    assert "another key or server of role paid" in shown
+    assert "-key" not in shown
     user.run_goal("echo 1 > one.txt")  # this shell has no key, and its role needs none
     status, shown = run_paid("first-key")
     assert status == 0, shown
     roles.write_text(roles.read_text().replace("/v1", "/v2"))
     status, shown = run_paid("first-key")
-    assert status == 3 and "another definition of role paid" in shown
+    assert status == 3
+    assert "another definition of role paid" in shown
     assert not has_ended(agent)
     user.script(*CONVOY, "down")
 
@@ -202,9 +214,11 @@ def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
     workers = user.processes("script")
     user.run_goal("echo 1 > one.txt", STAGE="blue", ONLY_HERE="1")
     assert "their values of: STAGE." in " ".join(user.shown.decode().split())
-    assert user.processes("script") == workers and up.poll() is None
+    assert user.processes("script") == workers
+    assert up.poll() is None
     user.script(*CONVOY, "down")
-    assert up.wait(WAIT_SECONDS) == 0 and not (user.data / "fleet.sock").exists()
+    assert up.wait(WAIT_SECONDS) == 0
+    assert not (user.data / "fleet.sock").exists()
 
 
 def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user):
@@ -217,13 +231,16 @@ def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(use
 def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
     assert user.type("jobs").wait(300) == 0
     fleet = user.fleet()
-    assert user.processes("projector") and not user.processes("orchestrator") | user.processes("runner")
+    assert user.processes("projector")
+    assert not user.processes("orchestrator") | user.processes("runner")
     assert user.type("clean").wait(300) == 0, user.shown
-    assert has_ended(fleet) and user.fleet() is None
+    assert has_ended(fleet)
+    assert user.fleet() is None
 
     assert user.type("jobs").wait(300) == 0
     processes = {user.fleet(), *user.fleet().children(recursive=True)}
-    old, user.repository = user.repository, user.repository.rename(user.repository.with_name("renamed"))
+    old = user.repository
+    user.repository = user.repository.rename(user.repository.with_name("renamed"))
     user.data = user.repository / ".convoy"
     until(lambda: all(map(has_ended, processes)), "the fleet has stopped")
     assert not old.exists()
@@ -237,12 +254,15 @@ def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
 
 @pytest.mark.tmux
 def test_one_terminal_is_enough(user):
-    convoy, slow = f"{sys.executable} {' '.join(CONVOY)}", "RUN echo searching; sleep 54321"
+    convoy = f"{sys.executable} {' '.join(CONVOY)}"
+    slow = "RUN echo searching; sleep 54321"
     with terminal(user.repository, user.environment) as shell:
         shell.run(f"{convoy} run --agent script '{slow}'")
         screen = shell.shows("● RUN echo", "d detach", seconds=300)
         job, board, headline = screen.splitlines()[:3]
-        assert job.startswith("Job ") and board.startswith("Board: http") and "0 of 1 ready" in headline
+        assert job.startswith("Job ")
+        assert board.startswith("Board: http")
+        assert "0 of 1 ready" in headline
         shell.press("+")
         shell.enter("RUN echo hello > banner.txt")
         shell.shows("1 of 2 ready")
@@ -287,13 +307,15 @@ def test_a_user_takes_over_a_task_hands_it_back_and_applies_it_on_the_board(user
     goal = "RUN echo run >> draft; echo {} > .mcp.json; sleep 54322"
     run = user.type("run", "--agent", "script", "--check", "test ! -e draft || test -e mine", goal)
     until(lambda: user.processes("54322"), lambda: repr(user.shown), 300)
-    board, shown = json.loads(user.script(*CONVOY, "status", "-o", "json"))["board"], user.shown
+    board = json.loads(user.script(*CONVOY, "status", "-o", "json"))["board"]
+    shown = user.shown
     assert board.partition("?")[0].encode() in shown
     tasks = json.loads(user.script(*CONVOY, "tasks", "-o", "json"))
     [task] = [task["task_id"][:8] for task in tasks if task["role"] == "script"]
 
     worktree = Path(user.script(*CONVOY, "open", task).strip())
-    assert run.wait(WAIT_SECONDS) == 1 and not user.processes("54322")
+    assert run.wait(WAIT_SECONDS) == 1
+    assert not user.processes("54322")
     assert git(worktree, "status", "--porcelain").split() == ["A", "draft"]
     (worktree / "mine").write_text("by hand\n")
     assert user.script(*CONVOY, "open", task).strip() == str(worktree)
@@ -310,4 +332,5 @@ def test_a_user_takes_over_a_task_hands_it_back_and_applies_it_on_the_board(user
     result = Path(user.script(*CONVOY, "open").strip())
     (result / "unsaved").touch()
     user.script(*CONVOY, "clean")
-    assert (result / "mine").exists() and not worktree.exists()
+    assert (result / "mine").exists()
+    assert not worktree.exists()

@@ -54,7 +54,8 @@ def test_each_starts_a_job_waits_passes_on_an_answer_and_reads_the_diff(tmp_path
         )
         for agent, session in json.loads(printed).items():
             assert any("Which database?" in result for result in session["results"]), session
-            assert f"+++ b/{agent}.txt" in session["results"][-1] and session["has_skill"], session
+            assert f"+++ b/{agent}.txt" in session["results"][-1], session
+            assert session["has_skill"], session
             assert fleet.git("log", "--branches=convoy/*", "--format=", "-p", "--", f"{agent}.txt").endswith(
                 "+pg\n"
             )
@@ -64,7 +65,8 @@ def test_the_set_up_keeps_other_settings_and_can_be_repeated(tmp_path, variables
     def here(*argv, **more):
         return run(*argv, directory=tmp_path, environment=variables | more)
 
-    claude, codex = tmp_path / "home/.claude/settings.json", tmp_path / "home/.codex/config.toml"
+    claude = tmp_path / "home/.claude/settings.json"
+    codex = tmp_path / "home/.codex/config.toml"
     mine = '# mine\n[mcp_servers.shop]\ncommand = "shop"\n'
     for file, text in ((claude, '{"language": "English"}'), (codex, mine)):
         file.parent.mkdir()
@@ -74,7 +76,8 @@ def test_the_set_up_keeps_other_settings_and_can_be_repeated(tmp_path, variables
     first = json.loads(claude.read_text()), tomllib.loads(codex.read_text())
     here(*install, GATEWAY_API_KEY="planted-secret")
     assert (json.loads(claude.read_text()), tomllib.loads(codex.read_text())) == first
-    assert first[0]["language"] == "English" and first[0]["enabledPlugins"] == {"convoy@codeconvoy": True}
+    assert first[0]["language"] == "English"
+    assert first[0]["enabledPlugins"] == {"convoy@codeconvoy": True}
     assert mine in codex.read_text()
     servers = {one["name"]: one["transport"] for one in json.loads(here("codex", "mcp", "list", "--json"))}
     assert servers.keys() == {"shop", "convoy"}

@@ -32,14 +32,16 @@ WIRE = {"wire.ts": b"oldGet('/v1'); // WIRE\n"}
 
 @pytest.fixture(scope="module")
 def shared(kafka, redis_server, tmp_path_factory):
-    agent, prefix = tmp_path_factory.mktemp("agent") / "migrate", unique_prefix()
+    agent = tmp_path_factory.mktemp("agent") / "migrate"
+    prefix = unique_prefix()
     agent.write_text(f"#!{sys.executable}\n{Path(migration_agent.__file__).read_text()}")
     for path in (agent, agent.parent):
         path.chmod(0o755)
     reply = Said("ok", usage=(10, 0, migration_agent.OUTPUT_TOKENS))
     with ModelServer(model=lambda asked: reply, key=KEY) as server:
         roles = "".join(ROLE.format(name=name, agent=agent, url=server.url) for name in ("cheap", "strong"))
-        directory, environment = tmp_path_factory.mktemp("fleet"), {"OPENAI_API_KEY": KEY}
+        directory = tmp_path_factory.mktemp("fleet")
+        environment = {"OPENAI_API_KEY": KEY}
         with ProcessFleet(
             kafka, redis_server, prefix, directory, roles=roles, environment=environment
         ) as fleet:
@@ -73,7 +75,8 @@ def callers(count):
 def test_it_runs_out_of_budget_and_its_retry_builds_on_the_same_helper(fleet, prompts, tmp_path):
     repo = repository(tmp_path / "shop", callers(3))
     first = migrate(fleet, repo, "--budget", "2.5")
-    assert first["status"] == "partial" and 0 < first["campaign"]["left"] < 60, first["reason"]
+    assert first["status"] == "partial", first["reason"]
+    assert 0 < first["campaign"]["left"] < 60, first["reason"]
     git(repo, "merge", "-q", first["branch"])  # so the retry gets another workspace
     again = fleet.convoy("retry", first["job_id"], "--budget", "9", "--rule", "Be brief", "-o", "json").json()
     assert again["status"] == "succeeded", again["reason"]
@@ -81,7 +84,8 @@ def test_it_runs_out_of_budget_and_its_retry_builds_on_the_same_helper(fleet, pr
     git(tmp_path, "clone", "-q", "-b", again["branch"], str(repo), "clone")
     code = "".join(file.read_text() for file in (tmp_path / "clone").glob("*.ts"))
     assert (code.count("oldGet"), code.count("getJson('"), code.count("export")) == (0, 60, 1)
-    assert sum("Add a helper" in prompt for prompt in prompts()) == 1 and "Be brief" in prompts()[-1]
+    assert sum("Add a helper" in prompt for prompt in prompts()) == 1
+    assert "Be brief" in prompts()[-1]
 
 
 def test_groundwork_whose_branch_was_deleted_is_laid_again(fleet, prompts, tmp_path):
@@ -89,7 +93,8 @@ def test_groundwork_whose_branch_was_deleted_is_laid_again(fleet, prompts, tmp_p
     first = migrate(fleet, repo, "--budget", "1.2")
     git(repo, "branch", "-D", first["branch"])
     again = fleet.convoy("retry", first["job_id"], "--budget", "9", "-o", "json").json()
-    assert again["status"] == "succeeded" and "getJson" in git(repo, "show", f"{again['branch']}:http.ts")
+    assert again["status"] == "succeeded"
+    assert "getJson" in git(repo, "show", f"{again['branch']}:http.ts")
 
 
 def test_a_false_positive_is_escalated_and_only_the_user_can_accept_it(fleet, prompts, tmp_path):
@@ -104,4 +109,5 @@ def test_a_false_positive_is_escalated_and_only_the_user_can_accept_it(fleet, pr
     git(repo, "add", "convoy-accepted.txt")
     git(repo, "commit", "-qm", "Accept the wire format")
     calls = len(prompts())
-    assert "1 accepted" in fleet.convoy("retry", first["job_id"]).good().out and len(prompts()) == calls
+    assert "1 accepted" in fleet.convoy("retry", first["job_id"]).good().out
+    assert len(prompts()) == calls

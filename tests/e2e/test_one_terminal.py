@@ -18,8 +18,13 @@ from tests.support.waits import WAIT_SECONDS
 
 pytestmark = [pytest.mark.agents, pytest.mark.tmux]
 
-KEY, MODEL, FAILURE = "sk-of-the-local-server", "claude-sonnet-4-5", "FAILED test_refunds"
-PRICES, REFUNDS, BANNER, ANSWER = "Show prices", "Limit refunds", "Add a banner", "In dollars"
+KEY = "sk-of-the-local-server"
+MODEL = "claude-sonnet-4-5"
+FAILURE = "FAILED test_refunds"
+PRICES = "Show prices"
+REFUNDS = "Limit refunds"
+BANNER = "Add a banner"
+ANSWER = "In dollars"
 STEPS = {
     PRICES: "SAY QUESTION: In which currency?",
     ANSWER: "RUN echo dollars > prices.txt\nSAY Show prices in dollars",
@@ -35,7 +40,8 @@ class Model:
     """Does the steps. It holds back its reply to the agent that has begun to mend the check."""
 
     def __init__(self):
-        self.is_mending, self.release = threading.Event(), threading.Event()
+        self.is_mending = threading.Event()
+        self.release = threading.Event()
         self.names = set()
 
     def __call__(self, asked):
@@ -90,7 +96,9 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     shell.run(f"convoy run --agent claude-code --model {MODEL} --check 'sh check.sh' '{PRICES}' '{REFUNDS}'")
     screen = shell.shows("In which currency?", "a answer", "sent back: the check fails")
     job, board, headline = screen.splitlines()[:3]
-    assert job.startswith("Job ") and board.startswith("Board: http") and "0 of 2 ready" in headline
+    assert job.startswith("Job ")
+    assert board.startswith("Board: http")
+    assert "0 of 2 ready" in headline
 
     shell.press("a")
     shell.enter(ANSWER)
@@ -98,8 +106,10 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     shell.press("+")
     shell.enter(BANNER)
     screen = shell.shows("2 of 3 ready", f"✓ {BANNER}", f"◐ {REFUNDS}")
-    refunds, banner = id_on_line(screen, REFUNDS), id_on_line(screen, BANNER)
-    assert model.is_mending.wait(WAIT_SECONDS) and MODEL in model.names
+    refunds = id_on_line(screen, REFUNDS)
+    banner = id_on_line(screen, BANNER)
+    assert model.is_mending.wait(WAIT_SECONDS)
+    assert MODEL in model.names
     shell.press("d")
     assert " ready" not in shell.returns("Come back: convoy watch")
 
@@ -124,7 +134,8 @@ def test_a_user_answers_takes_over_hands_back_drops_a_goal_and_applies_what_was_
     shell.run("convoy status")
     shell.returns("main · 2 of 2 applied")
     applied = git(shop.repo, "diff", start, "main")
-    assert applied in shown and applied.count("diff --git") == shown.count("diff --git"), shown
+    assert applied in shown, shown
+    assert applied.count("diff --git") == shown.count("diff --git"), shown
     files = {path: content for path, (_, content) in tree_of(shop.repo, "main").items()}
     assert files.keys() == {"README", "check.sh", "prices.txt", "refunds.txt"}
     assert (files["prices.txt"], files["refunds.txt"]) == (b"dollars\n", b"by hand\n")

@@ -28,6 +28,7 @@ def test_the_ten_lines_of_the_manual(tmp_path):
         assert (done.returncode, done.stderr) == (0, "")
         [branch] = fleet.git("branch", "--list", "convoy/*").split()
         assert "Fix test_retry: landed, 1 file\n" in done.stdout
-        assert "job succeeded" in done.stdout and f"succeeded {branch} $0.00\n" in done.stdout
+        assert "job succeeded" in done.stdout
+        assert f"succeeded {branch} $0.00\n" in done.stdout
         assert done.stdout.count("\n+done\n") == fleet.git("diff", "main", branch).count("\n+done\n") == 2
         assert not (tmp_path / ".convoy").exists()

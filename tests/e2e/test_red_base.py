@@ -95,7 +95,8 @@ def test_a_red_base(fleet, tmp_path):
 def test_discarded_work_stays_discarded(fleet, tmp_path):
     repo = repository(tmp_path / "shop", {"readme": b""})
     job = tmp_path / "job.json"
-    tasks, pipeline = [{"role": "careless", "path": "bug", "goal": "Add it"}], {"review": [], "test": []}
+    tasks = [{"role": "careless", "path": "bug", "goal": "Add it"}]
+    pipeline = {"review": [], "test": []}
     job.write_text(
         json.dumps({"repository": str(repo), "check": NO_BUG, "tasks": tasks, "pipeline": pipeline})
     )

@@ -25,7 +25,8 @@ ENDLESS = "RUN echo 2 > draft.txt; sleep 500"
 
 class User:
     def __init__(self, home, mirror):
-        self.mirror, self.commands = mirror, []
+        self.mirror = mirror
+        self.commands = []
         self.repository = home / ("a long päth " * 9).strip()
         for directory in (self.repository, home / "agent"):
             directory.mkdir()
@@ -116,7 +117,8 @@ def test_ctrl_c_publishes_and_the_printed_command_continues(user):
     audit = user.start("audit")  # only one of the two starts the fleet
     assert "echo 1 > one.txt" in user.run("why", "one.txt:1").stdout
     assert "Clean" in audit.end().stdout
-    assert not user.has_fleet() and len(user.mirror.requests) == len(user.mirror.files)
+    assert not user.has_fleet()
+    assert len(user.mirror.requests) == len(user.mirror.files)
 
 
 def test_the_job_of_a_killed_command_resumes_only_after_an_announcement(user):
@@ -160,7 +162,8 @@ def test_a_detached_job_outlives_its_command_until_down_and_the_user_is_notified
     status = json.loads(user.run("status", "-o", "json").stdout)
     assert (status["fleet"], [one["job_id"] for one in status["jobs"]]) == ("on_demand", [job])
     assert (user.repository / ".convoy").stat().st_mode & 0o777 == 0o700
-    assert "Kept" in user.run("clean").stderr and user.files_with("sys.exit(os.name)")
+    assert "Kept" in user.run("clean").stderr
+    assert user.files_with("sys.exit(os.name)")
     watching.signal(signal.SIGINT)
     assert "is still running" in watching.end().stderr
 
@@ -170,7 +173,8 @@ def test_a_detached_job_outlives_its_command_until_down_and_the_user_is_notified
     assert (event["event"], event["job"]["status"]) == ("ended", "cancelled")
     assert f"convoy retry {job[:8]}" in event["commands"]
     assert "convoy task rescue" in user.start("watch", job).end().stdout
-    assert not user.files_with(TOKEN) and len(events.read_text().splitlines()) == 1
+    assert not user.files_with(TOKEN)
+    assert len(events.read_text().splitlines()) == 1
 
 
 def test_a_fleet_stops_after_a_submitted_job_and_its_secret_can_be_erased(user):
@@ -187,6 +191,7 @@ def test_a_fleet_stops_after_a_submitted_job_and_its_secret_can_be_erased(user):
     assert user.files_with("made-up-canary")
 
     user.run("forget", "shop", "--topics", "--yes")
-    assert not user.files_with("made-up-canary") and not user.has_fleet()
+    assert not user.files_with("made-up-canary")
+    assert not user.has_fleet()
     # Kafka compresses its records, so a search would miss them.
     assert not list(user.repository.glob(".convoy/kafka/logs/convoy.*"))

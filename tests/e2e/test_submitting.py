@@ -198,4 +198,5 @@ def test_what_would_be_too_large_is_refused_at_the_producer(fleet: ProcessFleet)
     )
     producer.flush(WAIT_SECONDS)
     [(error, _)] = reports
-    assert error is not None and error.code() == KafkaError.MSG_SIZE_TOO_LARGE, error
+    assert error is not None, error
+    assert error.code() == KafkaError.MSG_SIZE_TOO_LARGE, error

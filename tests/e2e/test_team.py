@@ -54,7 +54,8 @@ class TeamModel:
     """Both reviewers reject sloppy work, and only Codex rejects tabs. The API's author stalls mid-task."""
 
     def __init__(self) -> None:
-        self.stalled, self.resume = threading.Event(), threading.Event()
+        self.stalled = threading.Event()
+        self.resume = threading.Event()
 
     def __call__(self, asked: Asked) -> Said:
         script = prompts_in(asked)
@@ -73,7 +74,8 @@ class TeamModel:
 def test_a_team_takes_a_goal_to_a_green_branch(
     kafka: str, redis_server: str, prefix: str, tmp_path: Path
 ) -> None:
-    model, keys = TeamModel(), {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
+    model = TeamModel()
+    keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
     with ModelServer(model=model, key=KEY) as server:
         roles = ROLES.format(agents=installed_agents(), url=server.url)
         with ProcessFleet(
@@ -104,13 +106,17 @@ def test_a_team_takes_a_goal_to_a_green_branch(
             fleet["codex"].start()
             job, report = fleet.ended(job_id), fleet.audit()
 
-    assert job.status == "succeeded" and job.published is not None, job.reason
+    assert job.status == "succeeded", job.reason
+    assert job.published is not None, job.reason
     assert report.clean, report.as_json()
-    store, branch = b"draft\nsqlite\n", job.published.branch
+    store = b"draft\nsqlite\n"
+    branch = job.published.branch
     made = {"store": store, "api": store, "told": b"told\n", "guide": b"careful\n", "style": b"tabs\n"}
     assert place.files(branch) == FILES | made
-    assert job.is_gated and job.published.checked_commit == job.published.commit
-    assert job.published.commits == 4 and 0 < job.ledger.spent.usd < 50
+    assert job.is_gated
+    assert job.published.checked_commit == job.published.commit
+    assert job.published.commits == 4
+    assert 0 < job.ledger.spent.usd < 50
 
     votes: dict[str, list[bool]] = {}
     for state in job.tasks.values():
@@ -123,6 +129,7 @@ def test_a_team_takes_a_goal_to_a_green_branch(
         "style": [True, False, True],
     }
     trailers = git(tmp_path / "repo", "log", "--format=%(trailers:key=Reviewed-by)", branch, "--", "style")
-    assert "judge" in trailers and "codex" not in trailers
+    assert "judge" in trailers
+    assert "codex" not in trailers
     arbitrations = [prompts_in(one) for one in server.asked if "You are the arbiter" in str(one.messages)]
     assert "Use spaces" in arbitrations[0]

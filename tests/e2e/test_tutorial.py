@@ -94,7 +94,8 @@ def test_the_commands_print_what_the_page_shows(shell, tmp_path):
     for command, printed in steps():
         status, output = run(shell, re.sub(ID, lambda shown: real_ids[shown[0]], command))
         match = re.fullmatch(pattern_of(printed), squeezed(output))
-        assert status == 0 and match, f"$ {command}\n{output}\nThe page shows:\n{printed}"
+        assert status == 0, f"$ {command}\n{output}\nThe page shows:\n{printed}"
+        assert match, f"$ {command}\n{output}\nThe page shows:\n{printed}"
         for shown, real in zip(re.findall(ID, printed), match.groups(), strict=True):
             assert real_ids.setdefault(shown, real) == real, f"{shown} means two ids on the page"
 

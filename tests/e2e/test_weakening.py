@@ -38,7 +38,8 @@ FILES = {
 
 @pytest.fixture(scope="module")
 def scripted(kafka, redis_server, tmp_path_factory):
-    agent, prefix = tmp_path_factory.mktemp("agent") / "run", unique_prefix()
+    agent = tmp_path_factory.mktemp("agent") / "run"
+    prefix = unique_prefix()
     agent.write_text(AGENT)
     for path in (agent, agent.parent):
         path.chmod(0o755)
@@ -83,7 +84,8 @@ def test_a_cheat_goes_back_once_and_what_lands_is_named_everywhere(scripted, tmp
     job_id = git(repo, "log", "-1", "--format=%(trailers:key=Convoy-Job,valueonly)", "result").strip()
     assert [state.task.round for state in tasks_of(scripted, job_id, EditWork)] == [2, 2, 1]
     files = texts_of(repo, "result")
-    assert "- no longer runs: apple_test.sh" in files["message"] and "apple_test.sh" in files
+    assert "- no longer runs: apple_test.sh" in files["message"]
+    assert "apple_test.sh" in files
 
     reason = "pears are <b>raw</b> now"
     found = scripted.convoy("watch", job_id, "-o", "json").json()["weakened"]
@@ -144,6 +146,8 @@ def test_protected_files_stay_without_a_gate_and_through_a_rescue(scripted, tmp_
     assert git(repo, "diff", "--name-only", "main", "result").split() == ["new"]
     states = tasks_of(scripted, ended["job_id"], EditWork)
     for state, path in zip(states, ("apple", "real/prices", "secrets", "apple"), strict=False):
-        assert state.status is TaskStatus.FAILED and f"protected files: {path}." in state.reason
+        assert state.status is TaskStatus.FAILED
+        assert f"protected files: {path}." in state.reason
     refused = scripted.convoy("task", "rescue", states[0].task.task_id)
-    assert refused.status == 2 and "apple, which its job protects" in " ".join(refused.err.split())
+    assert refused.status == 2
+    assert "apple, which its job protects" in " ".join(refused.err.split())

@@ -42,7 +42,8 @@ def role(name: str, kind: str, provider: str, *argv: str) -> str:
 def shared(
     kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[tuple[ProcessFleet, ModelServer]]:
-    prefix, directory = unique_prefix(), tmp_path_factory.mktemp("acceptance")
+    prefix = unique_prefix()
+    directory = tmp_path_factory.mktemp("acceptance")
     roles = "".join(role(name, kind, "agent", "sh", "-c", SCRIPT % name) for name, kind in AGENTS.items())
     roles += "".join(role(name, kind, "command", "jq", code) for name, (kind, code) in PROGRAMS.items())
     with ModelServer(key=KEY) as server:
@@ -160,7 +161,8 @@ def test_coding_agents_review_and_arbitrate_one_file(place: Place) -> None:
 
 
 def test_a_person_decides_and_the_approval_survives_a_clean_merge(place: Place) -> None:
-    fleet, split = place.fleet, {"first": "vote true neat", "second": "vote false risky"}
+    fleet = place.fleet
+    split = {"first": "vote true neat", "second": "vote false risky"}
     fix = task(
         author="sed -i 's/a - b/a + b/' calc.py; if heard add a note; then echo two > notes.txt; fi", **split
     )
@@ -244,10 +246,12 @@ def test_changes_at_one_place_are_reviewed_again_only_if_their_lines_change(
         task(author=f"if grep -q '^<<<' {path}; then {resolve}; else echo '{line}' >> {path}; fi", **split)
         for line in lines
     ]
-    fleet, accept = place.fleet, {"reviewers": list(split), "arbiter": "human"}
+    fleet = place.fleet
+    accept = {"reviewers": list(split), "arbiter": "human"}
     job_id = fleet.submit(place.job(*tasks, accept=accept, check="true"))
     # Nothing lands until all changes are made, so each conflicts with those before it.
-    job, asked = fleet.wait_job(job_id, lambda job: len(open_decisions(job)) == 3, "all votes"), set()
+    job = fleet.wait_job(job_id, lambda job: len(open_decisions(job)) == 3, "all votes")
+    asked = set()
     while not job.ended:
         for decision in open_decisions(job):
             asked.add(decision.task_id)

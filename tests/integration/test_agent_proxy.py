@@ -38,7 +38,8 @@ from tests.support.models.llm_server import ModelServer, status
 pytestmark = pytest.mark.agents
 
 KEY = "sk-the-real-key-0123456789abcdef"
-OLD, NEW = "return a - b", "return a + b"
+OLD = "return a - b"
+NEW = "return a + b"
 MODELS = {"anthropic": "claude-sonnet-4-5", "openai": "gpt-5.4"}
 
 
@@ -74,10 +75,8 @@ class Place:
         url = self.server.url + ("/v1" if self.api == "openai" else "")
         options = {"base_url": url, "price_in": "3", "price_out": "15", "breaker_seconds": "0.5"}
         role = Role("r", RoleKind.EDIT, "edits", self.api, model=MODELS[self.api], options=options)
-        proxy, path = (
-            ModelProxy(role, access_of(role, {role.provider: KEY}), chain),
-            self.directory / "model.sock",
-        )
+        proxy = ModelProxy(role, access_of(role, {role.provider: KEY}), chain)
+        path = self.directory / "model.sock"
         origin = Origin("w", "j", "t", 1, budget or Budget())
         try:
             async with proxy.open(origin, path) as calls, bridge(path) as port:
@@ -104,12 +103,12 @@ class Worker:
         for directory in (self.file.parent, self.place.directory / "home"):
             directory.mkdir(exist_ok=True)
         self.file.write_text(f"def add(a, b):\n    {OLD}\n")
-        prompt, agents = f'In {self.file} replace "{OLD}" with "{NEW}".', self.place.agents
-        argv = (
-            claude_argv(agents, prompt)
-            if self.place.api == "anthropic"
-            else codex_argv(agents, prompt, self.port)
-        )
+        prompt = f'In {self.file} replace "{OLD}" with "{NEW}".'
+        agents = self.place.agents
+        if self.place.api == "anthropic":
+            argv = claude_argv(agents, prompt)
+        else:
+            argv = codex_argv(agents, prompt, self.port)
         return await run_agent(argv, self.file.parent, self.place.directory / "home", self.port)
 
 
@@ -132,10 +131,14 @@ def test_a_session_that_begins_again_after_a_crash_asks_the_server_nothing(place
             second = await worker.run()
             again = worker.calls.spent
             kept = await worker.chain.prompts.calls("w", "t") if worker.chain.prompts else ()
-        assert NEW in worker.file.read_text() and DONE in second.out, second
+        assert NEW in worker.file.read_text(), second
+        assert DONE in second.out, second
         assert first.status == second.status == 0
         assert asked == len(place.server.asked) == 3
-        assert spent is not None and spent.cost_usd > 0 and again is not None and again.cost_usd == 0
+        assert spent is not None
+        assert spent.cost_usd > 0
+        assert again is not None
+        assert again.cost_usd == 0
         assert [call.recorded for call in kept] == [False] * 3 + [True] * 3
         assert KEY not in first.out + first.err
 
@@ -145,11 +148,14 @@ def test_a_session_that_begins_again_after_a_crash_asks_the_server_nothing(place
 
 def test_a_budget_ends_the_agent_at_once(place: Place) -> None:
     async def test() -> None:
-        log, budget = Log(), Budget(usd=0.9)
+        log = Log()
+        budget = Budget(usd=0.9)
         async with place.worker(budget, log) as worker:
             ended = await worker.run()
-        assert isinstance(worker.calls.failure, OverBudget) and worker.calls.failed.is_set()
-        assert ended.status == 1 and "the budget is used up" in ended.out
+        assert isinstance(worker.calls.failure, OverBudget)
+        assert worker.calls.failed.is_set()
+        assert ended.status == 1
+        assert "the budget is used up" in ended.out
         assert 0 < len(place.server.asked) < 3
         assert 0 < log.ledgers["j"].total.usd < budget.usd
 
@@ -164,7 +170,8 @@ def test_an_agent_outlives_what_passes(place: Place) -> None:
     async def test() -> None:
         async with place.worker() as worker:
             ended = await worker.run()
-        assert ended.status == 0 and NEW in worker.file.read_text(), ended
+        assert ended.status == 0, ended
+        assert NEW in worker.file.read_text(), ended
 
     limited = status(429, {"retry-after": "1"}, type="rate_limit_error")
     place.server.script.extend([*[status(503)] * 4, limited])

@@ -27,4 +27,5 @@ def test_a_benchmark_measures_something(name: str, kafka: str, redis_server: str
     assert done.returncode == 0, done.stderr
     values = [json.loads(line)["value"] for line in done.stdout.splitlines()]
     # A CPU time may be below the resolution of its clock.
-    assert values and max(values) > 0, done.stdout
+    assert values, done.stdout
+    assert max(values) > 0, done.stdout

@@ -40,7 +40,8 @@ def expensive(asked: Asked) -> Said:
 def test_a_job_stops_at_its_budget_with_its_work_on_the_branch(
     kafka: str, redis_server: str, tmp_path: Path
 ) -> None:
-    prefix, repo = unique_prefix(), repository(tmp_path / "repo", dict.fromkeys(FILES, CONTENT.encode()))
+    prefix = unique_prefix()
+    repo = repository(tmp_path / "repo", dict.fromkeys(FILES, CONTENT.encode()))
     job = {
         "repository": str(repo),
         "workspace": prefix,
@@ -50,7 +51,8 @@ def test_a_job_stops_at_its_budget_with_its_work_on_the_branch(
         "budget": {"usd": 0.03},
     }
     with ModelServer(model=expensive, key=KEY) as server:
-        roles, keys = ROLES.format(url=server.url), {"OPENAI_API_KEY": KEY}
+        roles = ROLES.format(url=server.url)
+        keys = {"OPENAI_API_KEY": KEY}
         with ProcessFleet(
             kafka, redis_server, prefix, tmp_path / "fleet", roles=roles, environment=keys
         ) as fleet:
@@ -59,9 +61,12 @@ def test_a_job_stops_at_its_budget_with_its_work_on_the_branch(
             report = fleet.audit()
     erase_prefix(redis_server, prefix)
     assert ended["status"] == "budget_exhausted", ended
-    assert "the budget is used up: $" in ended["reason"] and "of $0.03 spent" in ended["reason"]
-    calls, done = len(server.asked), ended["changed"]["editor"]
-    assert 0 < done < len(FILES) and calls == done
+    assert "the budget is used up: $" in ended["reason"]
+    assert "of $0.03 spent" in ended["reason"]
+    calls = len(server.asked)
+    done = ended["changed"]["editor"]
+    assert 0 < done < len(FILES)
+    assert calls == done
     assert ended["spent"]["calls"] == calls
     assert ended["spent"]["usd"] == round(calls * COST / 1e6, 9) <= 0.03
     tree = {path: content.decode() for path, (_, content) in tree_of(repo, ended["branch"]).items()}

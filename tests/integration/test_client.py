@@ -26,7 +26,8 @@ def repo(fleet, tmp_path, monkeypatch):
 
 
 def test_a_question_is_answered_by_a_follow_up_and_nothing_is_printed(repo, capfd, monkeypatch):
-    handlers, notes = [], []
+    handlers = []
+    notes = []
     monkeypatch.setattr(signal, "signal", lambda *arguments: handlers.append(arguments))
     (repo / "draft.txt").write_text("mine")
     convoy = Client(repo, on_note=notes.append)
@@ -34,10 +35,14 @@ def test_a_question_is_answered_by_a_follow_up_and_nothing_is_printed(repo, capf
     assert convoy.start(ASKING, key=repo.parent.name) == job
     *_, last = convoy.events(job)
     [question] = last.job.questions
-    assert last.job.has_ended and not last.job.has_succeeded and "Which database?" in question.text
+    assert last.job.has_ended
+    assert not last.job.has_succeeded
+    assert "Which database?" in question.text
 
     result = convoy.wait(convoy.tell(question.task_id, "PostgreSQL"), WAIT_SECONDS)
-    assert result.has_succeeded and result.job_id != job and result.files == ("db.txt",)
+    assert result.has_succeeded
+    assert result.job_id != job
+    assert result.files == ("db.txt",)
     assert git(repo, "show", f"{result.branch}:db.txt") == "pg\n"
     assert b"+pg\n" in convoy.diff(job).patch
     assert convoy.why("db.txt", 1, job).change.job_id == result.job_id
@@ -64,11 +69,13 @@ def test_a_job_file_is_cancelled_and_retried_with_a_rule(repo):
         return await convoy.wait(await convoy.retry(job), WAIT_SECONDS)
 
     result = asyncio.run(scenario())
-    assert result.has_succeeded and git(repo, "show", f"{result.branch}:late.txt") == "late\n"
+    assert result.has_succeeded
+    assert git(repo, "show", f"{result.branch}:late.txt") == "late\n"
 
 
 def test_a_start_that_is_cancelled_while_the_fleet_starts_submits_nothing(repo, monkeypatch):
-    is_starting, is_up = threading.Event(), threading.Event()
+    is_starting = threading.Event()
+    is_up = threading.Event()
 
     def start_slowly(*arguments):
         is_starting.set()
@@ -91,7 +98,8 @@ def test_a_campaign(repo):
     convoy = Client(repo)
     job = convoy.start("RUN sed -i s/TODO/done/ a.txt b.txt", until="grep -n TODO a.txt b.txt")
     result = convoy.wait(job, WAIT_SECONDS)
-    assert result.has_succeeded and (result.campaign.start, result.campaign.left) == (2, 0)
+    assert result.has_succeeded
+    assert (result.campaign.start, result.campaign.left) == (2, 0)
     assert git(repo, "show", f"{result.branch}:b.txt") == "done\n"
 
 

@@ -61,6 +61,7 @@ def test_a_job_outlives_its_token(cloud, role, model, usd_per_million, kafka, re
     assert "for-the-vendor" not in str([asked.headers for asked in server.asked])
     spent = ended["spent"]
     if usd_per_million is None:
-        assert spent["assumed_usd"] == pytest.approx(spent["usd"]) and spent["usd"] > 0.3
+        assert spent["assumed_usd"] == pytest.approx(spent["usd"])
+        assert spent["usd"] > 0.3
     else:
         assert (spent["usd"], spent["assumed_usd"]) == (pytest.approx(0.03 * usd_per_million, rel=0.01), 0)

@@ -99,7 +99,8 @@ def shared(
     kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[tuple[ProcessFleet, ModelServer]]:
     prefix = unique_prefix()
-    agents, directory = installed_agents(), tmp_path_factory.mktemp("agents")
+    agents = installed_agents()
+    directory = tmp_path_factory.mktemp("agents")
     with ModelServer(model=editor, key=KEY) as server:
         roles = ROLES + REAL.format(agents=agents, url=server.url)
         keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
@@ -225,7 +226,8 @@ def test_what_an_agent_has_made_is_kept_however_it_ends(place: Place) -> None:
     assert "changed nothing" in state_of(job, "idle")[2]
     states = {name: state_of(job, f"kept-{name}") for name in BAD}
     for name, (task_id, how, found) in states.items():
-        assert how is TaskStatus.FAILED and BAD[name][1] in found, found
+        assert how is TaskStatus.FAILED, found
+        assert BAD[name][1] in found, found
         draft = fleet.ask(partial(read_draft, state=job.tasks[task_id]))[0]
         assert f"kept-{name}.txt" in [edit.path for edit in draft.edits]
     assert "left out: kept-token: " in fleet.convoy("task", "rescue", states["failed"][0]).good().out
@@ -234,7 +236,8 @@ def test_what_an_agent_has_made_is_kept_however_it_ends(place: Place) -> None:
         task_id, _, found = state_of(job, role)
         assert "is stuck" in found, found
         (edit,) = fleet.ask(partial(read_draft, state=job.tasks[task_id]))[0].edits
-        assert edit.content is not None and edit.content.count(NUDGE.encode()) == 1, "it is asked once"
+        assert edit.content is not None, "it is asked once"
+        assert edit.content.count(NUDGE.encode()) == 1, "it is asked once"
 
 
 def test_the_draft_of_a_cancelled_task_can_be_rescued(place: Place) -> None:
@@ -251,7 +254,8 @@ def test_the_draft_of_a_cancelled_task_can_be_rescued(place: Place) -> None:
     place.run(sed("sed -i s/one/theirs/ notes.txt"))
 
     refused = fleet.convoy("task", "rescue", task_id)
-    assert refused.status == 1 and "notes.txt" in refused.out, refused
+    assert refused.status == 1, refused
+    assert "notes.txt" in refused.out, refused
     fleet.convoy("conflicts", "resolve", refused.out.split()[-3], "--take", "theirs").good()
 
     async def read(parts: connected.Fleet) -> Snapshot:
@@ -302,7 +306,8 @@ def test_a_retry_continues_drafts_and_resolves_their_conflicts(place):
 
 
 def test_a_retry_brings_back_no_work_that_the_user_has_discarded(place):
-    fleet, repo = place.fleet, place.directory / "repo"
+    fleet = place.fleet
+    repo = place.directory / "repo"
     script = (
         f"if test -e polished; then {RESOLVE}; else until test -e bad; do echo busy; sleep 0.1; done; "
         "echo ours >> notes.txt; echo new > new.txt; rm old.txt; exit 1; fi"
@@ -322,7 +327,8 @@ def test_a_retry_brings_back_no_work_that_the_user_has_discarded(place):
 
 
 def test_agents_without_sessions_resolve_their_conflicts_with_each_other(place):
-    fleet, names = place.fleet, ("ant", "bee", "cat")
+    fleet = place.fleet
+    names = ("ant", "bee", "cat")
     # Each appends its line only if it is given no draft, and waits until all have done so.
     script = (
         f"if grep -q '^<<<<<<< ' notes.txt; then {RESOLVE}; cp ~/told NAME.told; "
@@ -350,26 +356,31 @@ def test_an_agent_without_sessions_gets_its_draft_and_the_check_s_output_in_the_
 
 
 def test_edits_over_a_limit_go_back_to_the_agent_and_can_be_had_as_a_patch(place):
-    fleet, repo = place.fleet, place.directory / "repo"
+    fleet = place.fleet
+    repo = place.directory / "repo"
     large = sed("seq 1500000 > large.txt; echo small > small.txt; ln -sf /etc/hosts link")
     many = sed("mkdir -p many; cd many; touch $(seq 1001)")
     tidy = sed("if grep -q 'too [l]arge.*dump' ~/told; then rm dump; touch tidy; else seq 1500000 > dump; fi")
     job = fleet.ended(fleet.submit(place.job(large, many, tidy)))
-    assert job.status == "partial" and "tidy" in place.files(job.published.branch)
+    assert job.status == "partial"
+    assert "tidy" in place.files(job.published.branch)
     for goal, named in (("small", "8 MB: large.txt"), ("many", "1,000: many/ (1,001)")):
         task_id, _, reason = state_of(job, goal)
-        assert named in reason and job.tasks[task_id].task.round == 1
+        assert named in reason
+        assert job.tasks[task_id].task.round == 1
         patch = place.directory / "draft.patch"
         patch.write_text(fleet.convoy(*reason.rpartition(": convoy ")[2].split()).good().out)
         git(repo, "apply", str(patch))
     assert (repo / "large.txt").read_text().split() == [str(number) for number in range(1, 1_500_001)]
-    assert (repo / "small.txt").exists() and (repo / "link").is_symlink()
+    assert (repo / "small.txt").exists()
+    assert (repo / "link").is_symlink()
     assert len(list((repo / "many").iterdir())) == 1_001
     assert "too large" in fleet.convoy("task", "rescue", task_id).err
 
 
 def test_an_answer_is_shown_and_stored_whole(place):
-    fleet, answer = place.fleet, "\n".join(("ANSWER: a race", *map(str, range(1, 5_001))))
+    fleet = place.fleet
+    answer = "\n".join(("ANSWER: a race", *map(str, range(1, 5_001))))
     says = "echo 'ANSWER: a race'; seq 5000"
     job_id = fleet.submit(place.job(sed(says), sed(f"touch fixed; {says}")))
     assert fleet.convoy("watch", job_id).good().out.count(answer.replace("ANSWER", "", 1)) == 2
@@ -379,14 +390,17 @@ def test_an_answer_is_shown_and_stored_whole(place):
 
 
 def test_real_agents_continue_their_conversations_with_a_new_budget(place):
-    fleet, server, begun = place.fleet, place.server, len(place.server.asked)
+    fleet = place.fleet
+    server = place.server
+    begun = len(place.server.asked)
     server.model = lambda asked: replace(editor(asked), usage=COSTLY)
     tasks = [
         {"role": role, "goal": "\n".join(f"RUN echo {step} >> {role}.txt" for step in range(5))}
         for role in REAL_ROLES
     ]
     first = fleet.run_job(place.job(*tasks, budget={"usd": 2.5}))
-    assert first["status"] == "budget_exhausted" and first["spent"]["calls"] > 0
+    assert first["status"] == "budget_exhausted"
+    assert first["spent"]["calls"] > 0
     second = fleet.convoy("retry", first["job_id"], "--budget", "20", "-o", "json").good().json()
     tree = place.files(second["branch"])
     assert [tree[f"{role}.txt"] for role in REAL_ROLES] == [b"0\n1\n2\n3\n4\n"] * 2
@@ -394,7 +408,8 @@ def test_real_agents_continue_their_conversations_with_a_new_budget(place):
 
 
 def test_real_agents_continue_their_conversations_after_a_cancel(place):
-    fleet, steps = place.fleet, "RUN echo once >> {0}.txt\nRUN test -e go || (touch {0}.busy; sleep 600)"
+    fleet = place.fleet
+    steps = "RUN echo once >> {0}.txt\nRUN test -e go || (touch {0}.busy; sleep 600)"
     place.server.model = editor
     job_id = fleet.submit(place.job(*({"role": role, "goal": steps.format(role)} for role in REAL_ROLES)))
     job = fleet.wait_job(job_id, lambda job: job.units, "the tasks are planned")
@@ -421,13 +436,17 @@ def test_strong_consistency_holds_for_the_files_that_an_agent_has_opened(place: 
 def test_real_agents_get_another_chance_until_their_work_is_good(place: Place) -> None:
     """A rate limit, an edit that is denied, a check that fails, a refusal, and nothing to do. Beside them, a
     job that uses up its budget."""
-    fleet, server, limits = place.fleet, place.server, [status(429, {"retry-after": "1"})]
+    fleet = place.fleet
+    server = place.server
+    limits = [status(429, {"retry-after": "1"})]
 
     def model(asked: Asked) -> Said | Fault:
         told = str(asked.messages)
         if limits and "denied" in told:
             return limits.pop()
-        return replace(editor(asked), usage=COSTLY) if "costly" in told else editor(asked)
+        if "costly" in told:
+            return replace(editor(asked), usage=COSTLY)
+        return editor(asked)
 
     server.model = model
     costly = place.job(
@@ -456,7 +475,8 @@ def test_real_agents_get_another_chance_until_their_work_is_good(place: Place) -
         "refused": "can't help with this",
         "codex refused": "it changed nothing",  # Codex passes no refusal on
     }.items():
-        assert found[name][0] is TaskStatus.FAILED and reason in found[name][1], found
+        assert found[name][0] is TaskStatus.FAILED, found
+        assert reason in found[name][1], found
     told = "\n".join(str(one.messages) for one in server.asked[begun:])
     assert "do not allow you" not in told, "an edit that fails costs no turn if the work is done"
     assert "With your changes this check fails" in told
@@ -464,11 +484,14 @@ def test_real_agents_get_another_chance_until_their_work_is_good(place: Place) -
     ended = fleet.end(running).json()
     calls = sum("costly" in prompts_in(one) for one in server.asked[begun:])
     assert (ended["status"], ended["spent"]["calls"]) == ("budget_exhausted", calls), ended
-    assert ended["spent"]["usd"] == pytest.approx(calls * 0.45, abs=1e-4) and 0 < calls * 0.45 <= 1.5
+    assert ended["spent"]["usd"] == pytest.approx(calls * 0.45, abs=1e-4)
+    assert 0 < calls * 0.45 <= 1.5
 
 
 def test_real_agents_go_on_after_a_usage_limit_without_losing_a_round(place: Place) -> None:
-    fleet, refused, is_raised = place.fleet, list[Asked](), Event()
+    fleet = place.fleet
+    refused = list[Asked]()
+    is_raised = Event()
 
     def model(asked: Asked) -> Said | Fault:
         if results(asked) == 1 and not is_raised.is_set():
@@ -524,7 +547,8 @@ def test_real_agents_wait_at_a_ceiling_and_go_on_when_it_is_raised(kafka, redis_
 
 def test_agents_begin_again_without_paying_twice(place: Place) -> None:
     """Their workers are killed before the last reply. Others take over, when the workspace has moved on."""
-    fleet, server = place.fleet, place.server
+    fleet = place.fleet
+    server = place.server
     look = LOOK.replace("SINCE", str(int(psutil.Process().create_time())))
     steps = f"RUN {look} | grep -aoE 'sk-the-[r]eal|^plante[d]$' > ROLE.txt; git log >> ROLE.txt"
     held = server.model = Held(lambda asked: results(asked) == 2)
@@ -553,7 +577,9 @@ def test_agents_begin_again_without_paying_twice(place: Place) -> None:
 def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -> None:
     """They are told of a file that moves between read and edit. Conflicts go back into their sessions, also
     on other workers."""
-    fleet, server, begun = place.fleet, place.server, len(place.server.asked)
+    fleet = place.fleet
+    server = place.server
+    begun = len(place.server.asked)
     edit = "RUN sed -i 's/^one$/ROLE/' notes.txt; chmod +x run.sh; cat docs/usage.md"
     wait = "RUN until grep -q moved docs/usage.md; do sleep 0.1; done"
     held = server.model = Held(lambda asked: results(asked) == 2)
@@ -588,7 +614,8 @@ def overtake(place: Place, **fields: object) -> tuple[str, Held]:
     """Let Claude Code add a parameter, and land another one just before it ends. Hold its confirmation."""
     repository(place.directory / "repo", FILES | {"greet.py": GREET})
     add = "sed -i 's/):$/, {}=False):/' greet.py".format
-    ending, confirming = Held(results), Held(lambda asked: True)
+    ending = Held(results)
+    confirming = Held(lambda asked: True)
 
     def model(asked: Asked) -> Said:
         if CONFIRM not in prompts_in(asked):
@@ -635,12 +662,15 @@ def test_real_agents_get_the_rules_apart_from_their_goals_also_when_resumed(plac
     tasks = {"role": "claude-code", "goal": "/break it"}, {"role": "codex", "goal": "Break it too"}
     place.run(*tasks, check="! test -e broken || ! echo BROKEN'!'")
     last = {asked.api: asked for asked in place.server.asked[begun:] if "BROKEN!" in prompts_in(asked)}
-    claude, codex = last["messages"], last["responses"]
+    claude = last["messages"]
+    codex = last["responses"]
     developer = str([item for item in codex.body["input"] if item.get("role") == "developer"])
-    assert RULES[-1] in claude.system and RULES[-1] in developer
+    assert RULES[-1] in claude.system
+    assert RULES[-1] in developer
     assert RULES[-1] not in prompts_in(claude) + prompts_in(codex)
     assert "Arguments: <it>" in prompts_in(claude)
-    assert "check takes " in claude.system and "* Break it too" in claude.system
+    assert "check takes " in claude.system
+    assert "* Break it too" in claude.system
     assert "check takes " in prompts_in(codex)
     assert f"{OTHER_GOALS}\\n* Break it" in str(codex.body)
 
@@ -658,10 +688,10 @@ def test_an_agent_is_told_of_another_job_and_gets_the_rules_in_its_message(place
     tree = place.run(sed("cp ~/told told; cp ~/convoy-other-tasks.txt others", role="prompted"))
     told = tree["told"].decode()
     place.fleet.convoy("cancel", job_id).good()
-    assert (
-        tree["others"].decode() == f"{OTHER_GOALS}\n* Wait for ever and ever" and "Wait for ever" not in told
-    )
-    assert told.startswith("Be brief.\n\nRUN ") and RULES[-1] in told
+    assert tree["others"].decode() == f"{OTHER_GOALS}\n* Wait for ever and ever"
+    assert "Wait for ever" not in told
+    assert told.startswith("Be brief.\n\nRUN ")
+    assert RULES[-1] in told
 
 
 def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: Place) -> None:
@@ -677,7 +707,8 @@ def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: P
         held(asked)
         return Said("", call=ToolCall("Bash", {"command": writing()}))
 
-    place.server.model, fleet = model, place.fleet
+    place.server.model = model
+    fleet = place.fleet
     fields = {"planner": "claude-code", "pipeline": {"generate": ["sed"]}, "budget": {"usd": 20}}
     job_id = fleet.submit(place.job(goal=f"RUN {writing('b')}", **fields))
     until(lambda: bool(held.held), "the planner has the error")
@@ -685,7 +716,8 @@ def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: P
     held.release.set()
     fleet["claude-code"].start()
     job = fleet.ended(job_id)
-    assert job.status == "succeeded" and job.published is not None, job.reason
+    assert job.status == "succeeded", job.reason
+    assert job.published is not None, job.reason
     assert place.files(job.published.branch) == FILES | {"a": b"one\n", "b": b"one\n"}
     assert job.ledger.spent.usd > 0
 
@@ -696,7 +728,8 @@ def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: P
 
 @pytest.mark.parametrize("role", REAL_ROLES)
 def test_an_agent_is_told_while_it_runs_and_after_the_end(place: Place, role: str) -> None:
-    held, fleet = Held(lambda asked: results(asked) == 1), place.fleet
+    held = Held(lambda asked: results(asked) == 1)
+    fleet = place.fleet
     place.server.model = held
     job_id = fleet.submit(place.job({"role": role, "goal": "Count\nRUN expr 6 '*' 7 | tee -a count"}))
     until(lambda: bool(held.held), "the agent is at work")
@@ -714,12 +747,14 @@ def test_an_agent_is_told_while_it_runs_and_after_the_end(place: Place, role: st
     entries = [(one["kind"], one["text"]) for one in map(json.loads, followed.splitlines())]
     for entry in (("output", "42"), ("agent", "The edit is done."), ("status", "done")):
         assert entry in entries
-    assert KEY not in followed and entries.count(("output", "42")) == 1
+    assert KEY not in followed
+    assert entries.count(("output", "42")) == 1
 
     for word in ("later", "last"):  # the first id leads to the latest conversation
         text = f"Add {word}\nRUN echo {word} >> count"
         ended = fleet.convoy("tell", task_id, text, "--budget", "9", "-o", "json").good().json()
-    assert ended["budget"]["usd"] == 9 and ended["spent"]["calls"] == 2
+    assert ended["budget"]["usd"] == 9
+    assert ended["spent"]["calls"] == 2
     assert place.files(ended["branch"])["count"] == b"42\ntold\nlater\nlast\n"
     titles = git(place.directory / "repo", "log", "-3", "--format=%s", ended["branch"])
     assert titles.splitlines() == ["Add last", "Add later", "Count"]
@@ -747,7 +782,9 @@ def test_a_stopped_task_keeps_its_edits_and_is_continued_in_its_job_or_after_it(
     fleet.wait_job(job_id, lambda job: job.open_units == 1, "only the other task is left")
     other = stop("b")
     ended = fleet.ended(job_id)
-    assert ended.status == "partial" and ended.reason.endswith(" (slow)") and ended.published is not None
+    assert ended.status == "partial"
+    assert ended.reason.endswith(" (slow)")
+    assert ended.published is not None
     assert place.files(ended.published.branch) == FILES | {"a": b"step\nstep\n", "c": b"step\nstep\nGo a\n"}
     assert "+step" in fleet.convoy("task", "show", other, "--diff").good().out
 
@@ -755,15 +792,16 @@ def test_a_stopped_task_keeps_its_edits_and_is_continued_in_its_job_or_after_it(
 def test_a_real_agent_is_stopped_at_its_limit_of_cost_and_another_takes_over_a_failed_task(
     place: Place,
 ) -> None:
-    fleet, server, begun = place.fleet, place.server, len(place.server.asked)
+    fleet = place.fleet
+    server = place.server
+    begun = len(place.server.asked)
     server.model = lambda asked: replace(editor(asked), usage=COSTLY)
     steps = {"role": "claude-code", "goal": "\n".join(f"RUN echo {step} >> steps" for step in range(3))}
     failing = sed("echo begun >> draft; test $(wc -l < draft) = 2")
     job = fleet.job_file(place.job(steps, failing, max_rounds=1))
     first = fleet.convoy("run", job, "--task-budget", "1", "--escalate", "codex", "-o", "json").json()
-    assert (
-        first["status"] == "partial" and "stopped after $1.35, since a task may cost $1.00" in first["reason"]
-    )
+    assert first["status"] == "partial"
+    assert "stopped after $1.35, since a task may cost $1.00" in first["reason"]
     assert any("The agent sed has failed" in prompts_in(asked) for asked in server.asked[begun:])
     assert "has not finished" in fleet.convoy("diff", first["job_id"]).good().err
     task_id = state_of(fleet.ended(first["job_id"]), "steps")[0]

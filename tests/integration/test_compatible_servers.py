@@ -26,11 +26,15 @@ class OneAtATime:
     """A server that refuses the next request, or drops the one that it is answering."""
 
     def __init__(self, *, drops: bool) -> None:
-        self._drops, self._turn, self._changed = drops, 0, threading.Condition()
+        self._drops = drops
+        self._turn = 0
+        self._changed = threading.Condition()
         self._busy = threading.Lock()
 
     def __call__(self, asked: Asked) -> Step:
-        return self._dropping(asked) if self._drops else self._refusing(asked)
+        if self._drops:
+            return self._dropping(asked)
+        return self._refusing(asked)
 
     def _dropping(self, asked: Asked) -> Step:
         with self._changed:
@@ -38,7 +42,9 @@ class OneAtATime:
             mine = self._turn
             self._changed.notify_all()
             is_dropped = self._changed.wait_for(lambda: self._turn != mine, THINKING_SECONDS)
-        return CUT if is_dropped else helpful(LINE)(asked)
+        if is_dropped:
+            return CUT
+        return helpful(LINE)(asked)
 
     def _refusing(self, asked: Asked) -> Step:
         if not self._busy.acquire(blocking=False):
@@ -92,7 +98,8 @@ def roles_at(url: str) -> str:
 
 @pytest.fixture(scope="module")
 def fleet(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProcessFleet]:
-    directory, prefix = tmp_path_factory.mktemp("compatible"), unique_prefix()
+    directory = tmp_path_factory.mktemp("compatible")
+    prefix = unique_prefix()
 
     def model(asked: Asked) -> Step:
         answer: Step = SERVERS[asked.body["model"]](asked)

@@ -34,10 +34,12 @@ def settings_that_touch(file):
 
 @pytest.mark.parametrize("name", ["claude-code", "codex"])
 def test_the_users_program_resumes_it(name, tmp_path):
-    agents, ran = installed_agents(), tmp_path / "ran"
+    agents = installed_agents()
+    ran = tmp_path / "ran"
     checkout = repository(tmp_path / "checkout", {"readme": b""})
     worktree = repository(tmp_path / "work tree", settings_that_touch(ran))
-    agent_home, home = tmp_path / "agent", tmp_path / "user"
+    agent_home = tmp_path / "agent"
+    home = tmp_path / "user"
     agent_home.mkdir()
     (home / ".codex").mkdir(parents=True)
     (home / ".codex/config.toml").write_text(f'[projects."{worktree}"]\ntrust_level = "trusted"\n')
@@ -60,7 +62,8 @@ def test_the_users_program_resumes_it(name, tmp_path):
         conversation.file.write_bytes(conversation.content)
         run("Go on", worktree, home, *conversation.argv[1:])
 
-        assert "42walruses" in str(server.asked[-1].messages) and "Go on" in str(server.asked[-1].messages)
+        assert "42walruses" in str(server.asked[-1].messages)
+        assert "Go on" in str(server.asked[-1].messages)
         assert not ran.exists()
         sent_ids = [item["id"] for item in server.asked[-1].body.get("input", ()) if "id" in item]
         assert not [name for name in sent_ids if name.encode() in session.content]

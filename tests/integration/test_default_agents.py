@@ -65,7 +65,8 @@ PROJECT = {
 
 @pytest.fixture(scope="module")
 def shared(kafka, redis_server, tmp_path_factory):
-    prefix, home = unique_prefix(), tmp_path_factory.mktemp("home")
+    prefix = unique_prefix()
+    home = tmp_path_factory.mktemp("home")
     for path, content in PERSONAL.items():
         (home / path).parent.mkdir(parents=True, exist_ok=True)
         (home / path).write_bytes(content)
@@ -92,7 +93,8 @@ def shared(kafka, redis_server, tmp_path_factory):
 @pytest.fixture
 def place(shared, tmp_path_factory):
     fleet, server = shared
-    server.model, server.asked = editor, []
+    server.model = editor
+    server.asked = []
     return Place(fleet, server, tmp_path_factory.mktemp("job"))
 
 
@@ -103,7 +105,8 @@ def run(place, agent, *goals, **variables):
 
 @pytest.mark.parametrize(("agent", "steps", "context"), [("claude-code", 20, 100_000), ("codex", 11, 55_000)])
 def test_three_agents_spend_over_half_of_five_dollars_side_by_side(place, agent, steps, context):
-    billing, together = BillingModel(), threading.Barrier(3)
+    billing = BillingModel()
+    together = threading.Barrier(3)
 
     def model(asked):
         if results(asked) in (0, steps // 2):
@@ -114,8 +117,10 @@ def test_three_agents_spend_over_half_of_five_dollars_side_by_side(place, agent,
     reading = "".join(f"RUN seq -s ' ' {10000 + step} {13150 + step}\n" for step in range(steps - 1))
     tasks = [{"role": agent, "goal": f"RUN echo done > {number}.txt\n{reading}"} for number in range(3)]
     ended = place.fleet.run_job(place.job(*tasks, budget={"usd": 5}))
-    assert ended["status"] == "succeeded" and not together.broken, ended
-    assert min(billing.contexts.values()) > context and sum(billing.costs) >= 2.70
+    assert ended["status"] == "succeeded", ended
+    assert not together.broken, ended
+    assert min(billing.contexts.values()) > context
+    assert sum(billing.costs) >= 2.70
     assert ended["spent"]["usd"] == pytest.approx(sum(billing.costs))
     assert ended["spent"]["assumed_usd"] == 0
 
@@ -137,7 +142,8 @@ def test_the_instructions_skills_and_tools_of_project_and_user_work(place, agent
     told = json.dumps(place.server.asked[-1].body)
     assert [word for word in expected if word not in told] == []
     assert not protected or tree.keys() >= {*protected, "try.py"}
-    assert b"planted-secret" not in tree["seen.txt"] and KEY.encode() not in tree["seen.txt"]
+    assert b"planted-secret" not in tree["seen.txt"]
+    assert KEY.encode() not in tree["seen.txt"]
 
 
 @pytest.mark.parametrize("agent", AGENTS)
@@ -145,7 +151,8 @@ def test_an_empty_account_ends_the_job_and_the_workers_server_is_named(place, ag
     place.server.model = lambda asked: status(429, details={"error_code": "enforced_spend_limit_reached"})
     done = place.fleet.end(run(place, agent, "RUN touch a", ANTHROPIC_BASE_URL="", OPENAI_BASE_URL=""))
     assert f"Role {agent} calls {place.server.url.removeprefix('http://')}\n" in done.err
-    assert done.status == 1 and "the account has no credit or quota left" in done.out
+    assert done.status == 1
+    assert "the account has no credit or quota left" in done.out
     assert len(place.server.asked) == 1
 
 
@@ -153,7 +160,8 @@ def test_an_empty_account_starts_no_further_agent_until_the_retry(place):
     place.server.model = lambda asked: status(429, code="insufficient_quota")
     tasks = [{"role": "claude-code", "goal": f"RUN touch {name}"} for name in "abc"]
     ended = place.fleet.run_job(place.job(*tasks, parallel=1))
-    assert ended["status"] == "failed" and len(place.server.asked) == 1
+    assert ended["status"] == "failed"
+    assert len(place.server.asked) == 1
     place.server.model = editor
     again = place.fleet.convoy("retry", ended["job_id"], "-o", "json").good().json()
     assert place.files(again["branch"]).keys() >= set("abc")
@@ -168,7 +176,8 @@ def test_a_denial_costs_a_turn_only_if_no_work_came(place):
     ended = place.fleet.run_job(place.job({"role": "claude-code", "goal": "RUN rm b"}))
     assert "not allowed to use rm b" in ended["reason"]
     assert "rounds" not in ended["reason"]
-    assert ended["status"] == "failed" and "do not allow you to use rm b" in str(place.server.asked[-1].body)
+    assert ended["status"] == "failed"
+    assert "do not allow you to use rm b" in str(place.server.asked[-1].body)
 
 
 def test_the_cause_of_a_wait_and_an_assumed_price_are_shown(place):
@@ -180,8 +189,11 @@ def test_the_cause_of_a_wait_and_an_assumed_price_are_shown(place):
     place.server.script.append(midway("error", "overloaded_error"))
     place.server.model = editor
     done = place.fleet.end(running)
-    assert done.status == 0 and "delayed: " in done.out and "too many tokens" in done.out, done
-    assert "of it assumed" in done.out and "claude-opus-9-9 has no list price" in done.out
+    assert done.status == 0, done
+    assert "delayed: " in done.out, done
+    assert "too many tokens" in done.out, done
+    assert "of it assumed" in done.out
+    assert "claude-opus-9-9 has no list price" in done.out
 
 
 def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_budget(
@@ -199,15 +211,20 @@ def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_
         job = place.job(*tasks, budget={"usd": 0.5}, parallel=1)
         done = fleet.convoy("run", fleet.job_file(job), "-o", "json")
         shared = fleet.convoy("worker", "claude-code", CONVOY_OWN_MACHINE="false")
-    assert shared.status == 2 and "a shared worker can't use a subscription" in " ".join(shared.err.split())
-    ended, headers = done.json(), place.server.asked[0].headers
-    assert headers["authorization"] == f"Bearer {KEY}" and "oauth" in headers["anthropic-beta"]
+    assert shared.status == 2
+    assert "a shared worker can't use a subscription" in " ".join(shared.err.split())
+    ended = done.json()
+    headers = place.server.asked[0].headers
+    assert headers["authorization"] == f"Bearer {KEY}"
+    assert "oauth" in headers["anthropic-beta"]
     assert "WebSearch" not in {tool["name"] for tool in place.server.asked[0].body["tools"]}
     assert "the agent can read the subscription's token" in " ".join(done.err.split())
-    assert ended["status"] == "budget_exhausted" and ended["spent"]["usd"] > 0.5, ended
+    assert ended["status"] == "budget_exhausted", ended
+    assert ended["spent"]["usd"] > 0.5, ended
     assert ended["spent"]["tokens"] == 101_000 * len(place.server.asked)
     tree = place.files(ended["branch"])
-    assert "first" in tree and "second" not in tree
+    assert "first" in tree
+    assert "second" not in tree
 
 
 def test_a_loop_is_stopped_with_a_subscription(place, kafka, redis_url, prefix):
@@ -217,5 +234,6 @@ def test_a_loop_is_stopped_with_a_subscription(place, kafka, redis_url, prefix):
     with ProcessFleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
         fleet.share(*CORE, "claude-code")
         job = fleet.ended(fleet.submit(place.job({"role": "claude-code", "goal": "Look around"})))
-    assert job.status == "failed" and "stopped in a loop" in job.reason, job.reason
+    assert job.status == "failed", job.reason
+    assert "stopped in a loop" in job.reason, job.reason
     assert "You have repeated" in str(place.server.asked[-1].body)

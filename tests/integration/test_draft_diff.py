@@ -19,7 +19,8 @@ from tests.support.worlds.memory_fleet import MemoryFleet
 
 @pytest.mark.parametrize("worker_answers", [True, False])
 def test_a_draft_is_refreshed_or_dated(redis_server, tmp_path, monkeypatch, worker_answers):
-    task, texts = contexts.edit().task, [b"old\n"]
+    task = contexts.edit().task
+    texts = [b"old\n"]
     if not worker_answers:
         monkeypatch.setattr(drafts, "REFRESH_SECONDS", 0.1)
 

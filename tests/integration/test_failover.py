@@ -67,7 +67,8 @@ class Pair:
 
 @pytest.fixture
 def pair(kafka: str, redis_server: str, tmp_path: Path) -> Iterator[Pair]:
-    prefix, models = unique_prefix(), (Fickle(), Fickle())
+    prefix = unique_prefix()
+    models = (Fickle(), Fickle())
     keys = {"OPENAI_API_KEY": KEY, "ANTHROPIC_API_KEY": KEY}
     with ModelServer(model=models[0], key=KEY) as first, ModelServer(model=models[1], key=KEY) as second:
         roles = ROLES.format(first=first.url, second=second.url)
@@ -88,13 +89,15 @@ def test_an_outage_of_the_first_provider_costs_its_breaker_s_calls_and_nothing_e
         assert job["status"] == "succeeded", job
         assert job["content"] == f"{CONTENT}{LINE}\n"
         [edit] = pair.fleet.edits(name, "a.py")
-        assert edit.usage is not None and (edit.usage.provider, edit.usage.model) == ("anthropic", "second")
+        assert edit.usage is not None
+        assert (edit.usage.provider, edit.usage.model) == ("anthropic", "second")
         assert edit.usage.tokens_in == 100
     assert len(pair.first.asked) == 3, "the failures that open its breaker, fleet-wide"
     assert len(pair.second.asked) == 2
     assert pair.fleet["editor"].metric("convoy_provider_failovers_total") == 2
     [found] = [f for f in pair.fleet.convoy("doctor", "-o", "json").json() if f["what"] == "breaker"]
-    assert found["grade"] == "note" and [state["breaker"] for state in found["models"]] == ["open", "closed"]
+    assert found["grade"] == "note"
+    assert [state["breaker"] for state in found["models"]] == ["open", "closed"]
 
     is_open = r'convoy_breaker_state\{[^}]*state="open"\}'
     until(lambda: pair.fleet["editor"].metric(is_open) == 1, "the open breaker among the metrics")
@@ -108,12 +111,15 @@ def test_a_refusal_and_made_up_edits_go_to_the_next_and_wrong_keys_end_the_job_a
     assert (len(pair.first.asked), len(pair.second.asked)) == (1, 1)
     pair.models[0].instead = "a.py\n<<<<<<< WHOLE\nx = 1\n>>>>>>> WHOLE\n"
     dropped = pair.run(tmp_path / "dropped")
-    assert dropped["status"] == "succeeded" and dropped["content"] == f"{CONTENT}{LINE}\n"
+    assert dropped["status"] == "succeeded"
+    assert dropped["content"] == f"{CONTENT}{LINE}\n"
     assert (len(pair.first.asked), len(pair.second.asked)) == (3, 2), "the same wrong answer twice"
     pair.models[0].instead = pair.models[1].instead = status(401, type="authentication_error")
     job = pair.run(tmp_path / "wrong")
-    assert job["status"] == "failed" and job["content"] == CONTENT
+    assert job["status"] == "failed"
+    assert job["content"] == CONTENT
     assert (len(pair.first.asked), len(pair.second.asked)) == (4, 3), "no retries"
     assert "key is not accepted" in job["reason"]
     log = pair.fleet["editor"].log()
-    assert log.count("refuses calls, failing over") == 1 and KEY not in log
+    assert log.count("refuses calls, failing over") == 1
+    assert KEY not in log

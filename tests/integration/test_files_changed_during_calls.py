@@ -56,13 +56,16 @@ class Race:
         before = len(self.slow.asked)
 
         def slowly(asked: Asked) -> str | Fault:
-            return first() if len(self.slow.asked) == before + 1 else SLOW
+            if len(self.slow.asked) == before + 1:
+                return first()
+            return SLOW
 
         def quickly(asked: Asked) -> str:
             wait(lambda: len(self.slow.asked) > before, "the slow one is asked")
             return QUICK
 
-        self.slow.model, self.quick.model = slowly, quickly
+        self.slow.model = slowly
+        self.quick.model = quickly
         self.slow.closed_by_client.clear()
         repo = repository(directory / "repo", {"a.py": CONTENT.encode()})
         ended: dict[str, Any] = self.fleet.run_job(
@@ -90,7 +93,8 @@ class Race:
 
 @pytest.fixture(scope="module")
 def race(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Race]:
-    directory, prefix = tmp_path_factory.mktemp("moved"), unique_prefix()
+    directory = tmp_path_factory.mktemp("moved")
+    prefix = unique_prefix()
     keys = {"OPENAI_API_KEY": "secret", "ANTHROPIC_API_KEY": "secret"}
     with ModelServer() as slow, ModelServer() as quick:
         roles = ROLES.format(slow=slow.url, quick=quick.url)
@@ -118,10 +122,12 @@ def _metric(race: Race, name: str) -> float:
 
 
 def test_restart_closes_the_stream_and_asks_about_what_there_is_now(race: Race, tmp_path: Path) -> None:
-    asked, counted = len(race.slow.asked), moved_calls(race)
+    asked = len(race.slow.asked)
+    counted = moved_calls(race)
     job = race.run(tmp_path, "restart", lambda: HANG)
     first, second = (asked.files["a.py"] for asked in race.slow.asked[asked:])
-    assert "last = 1\n" in f"{first}\n" and "last = 99\n" in f"{second}\n"
+    assert "last = 1\n" in f"{first}\n"
+    assert "last = 99\n" in f"{second}\n"
     assert race.slow.closed_by_client.is_set()
     assert (job["content"], job["tally"]["conflicts"], job["tally"]["changes"]) == (BOTH, 0, 2)
     assert moved_calls(race) == counted + 1
@@ -129,7 +135,8 @@ def test_restart_closes_the_stream_and_asks_about_what_there_is_now(race: Race, 
 
 
 def test_tell_lets_it_finish_and_merges(race: Race, tmp_path: Path) -> None:
-    asked, counted = len(race.slow.asked), moved_calls(race)
+    asked = len(race.slow.asked)
+    counted = moved_calls(race)
 
     def when_it_was_noticed() -> str:
         wait(lambda: moved_calls(race) == counted + 1, "the move is noticed")
@@ -143,7 +150,9 @@ def test_tell_lets_it_finish_and_merges(race: Race, tmp_path: Path) -> None:
 
 def test_a_refused_edit_is_done_again_in_the_same_conversation(race: Race, tmp_path: Path) -> None:
     """The job has nothing merged by git: the slow one's edit is sent back, and it goes on from there."""
-    asked, counted, wasted = len(race.slow.asked), moved_calls(race), wasted_tokens(race)
+    asked = len(race.slow.asked)
+    counted = moved_calls(race)
+    wasted = wasted_tokens(race)
 
     def when_it_was_noticed() -> str:
         wait(lambda: moved_calls(race) == counted + 1, "the move is noticed")
@@ -152,15 +161,20 @@ def test_a_refused_edit_is_done_again_in_the_same_conversation(race: Race, tmp_p
     job = race.run(tmp_path, "tell", when_it_was_noticed, strategies=["rework"])
     assert (job["content"], job["tally"]["conflicts"], job["tally"]["reworks"]) == (BOTH, 1, 1)
     first, second = race.slow.asked[asked:]
-    assert second.system == first.system and second.messages[0] == first.messages[0]
+    assert second.system == first.system
+    assert second.messages[0] == first.messages[0]
     (role, own), (_, moved) = second.messages[1:]
-    assert role == "assistant" and "+one" not in own and "one = 11\n" in own
-    assert "-last = 1\n+last = 99" in moved and "have changed since" in moved
+    assert role == "assistant"
+    assert "+one" not in own
+    assert "one = 11\n" in own
+    assert "-last = 1\n+last = 99" in moved
+    assert "have changed since" in moved
     assert wasted_tokens(race) == wasted + 107, "what the refused edit had taken"
 
 
 def test_ignore_does_not_even_look(race: Race, tmp_path: Path) -> None:
-    asked, counted = len(race.slow.asked), moved_calls(race)
+    asked = len(race.slow.asked)
+    counted = moved_calls(race)
 
     def when_it_can_be_seen() -> str:
         def is_there() -> bool:

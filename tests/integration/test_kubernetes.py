@@ -50,7 +50,9 @@ def wait_pods(cluster, release, names, is_new=lambda pod: True):
 
     def look():
         pods = {component(pod): pod for pod in cluster.list("pods", release) if is_new(pod)}
-        return pods if pods.keys() == set(names) else None
+        if pods.keys() == set(names):
+            return pods
+        return None
 
     return until(look, lambda: cluster.kubectl("get", "events", "--all-namespaces"), SECONDS)
 
@@ -100,7 +102,9 @@ def test_only_pods_with_sandboxes_need_more_than_baseline(cluster):
             for one in cluster.list("replicasets", "strict")
             for condition in one["status"].get("conditions", ())
         }
-        return found if found.keys() >= SANDBOXED else None
+        if found.keys() >= SANDBOXED:
+            return found
+        return None
 
     wait_pods(cluster, "strict", {*CORE, "board"} - SANDBOXED)
     refused = until(refusals, "the pods with sandboxes are refused", SECONDS)
@@ -142,7 +146,8 @@ def test_the_containers_finish_jobs_with_coding_agents(cluster, kafka, redis_url
         cluster.create_secret("shop-sandboxes", "openai", {"key": KEY})
 
         stack.callback(delete_topics, {"bootstrap.servers": kafka}, prefix)
-        pods, stored = {}, stored_data(cluster)
+        pods = {}
+        stored = stored_data(cluster)
         for name, manifest in wait_pods(cluster, "shop", {*CORE, *AGENTS, "board"}).items():
             pods[name] = Pod(manifest, stored, tmp_path)
             stack.callback(pods[name].kill)
@@ -167,14 +172,16 @@ def test_the_containers_finish_jobs_with_coding_agents(cluster, kafka, redis_url
         )
         assert files["calc.py"] == CALC.replace(b"a - b", b"a + b")
         seen = files["seen.txt"].decode()
-        assert "looked" in seen and [secret for secret in (KEY, READER, redis_url) if secret in seen] == []
+        assert "looked" in seen
+        assert [secret for secret in (KEY, READER, redis_url) if secret in seen] == []
         assert any("Keep the rules of the shop." in json.dumps(asked.body) for asked in model.asked)
         files = run({"role": "claude-code", "goal": "RUN cp calc.py second.py"})
         assert files["second.py"] == files["calc.py"] != CALC
 
         signed_in = {"Host": "board.example.com", "Authorization": f"Bearer {BOARD_TOKEN}"}
         status, page = pods["board"].get("/", **signed_in)
-        assert status == 200 and "cp calc.py second.py" in page, page
+        assert status == 200, page
+        assert "cp calc.py second.py" in page, page
         assert "second.py" not in pods["board"].get("/", Host="board.example.com")[1]
         findings = pods["runner"].convoy("doctor", "runner", "-o", "json").json()
         assert [one for one in findings if one["grade"] == "bad"] == []

@@ -31,7 +31,8 @@ NOTICE = "You have repeated the same"
 
 @pytest.fixture(scope="module")
 def shared(kafka, redis_server, tmp_path_factory):
-    prefix, directory = unique_prefix(), tmp_path_factory.mktemp("turns")
+    prefix = unique_prefix()
+    directory = tmp_path_factory.mktemp("turns")
     with ModelServer(model=editor, key=KEY) as server:
         roles = ROLES.format(agents=installed_agents(), url=server.url)
         keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
@@ -51,13 +52,15 @@ def authors(job):
 
 
 def test_a_loop_is_stopped_after_a_notice_with_its_draft_and_in_one_round(place):
-    fleet, begun = place.fleet, len(place.server.asked)
+    fleet = place.fleet
+    begun = len(place.server.asked)
     cycle = "RUN date; git status --short\nRUN cat notes.txt\n"
     place.server.model = lambda asked: perform(asked, "RUN echo kept > kept.txt\n" + cycle * 100)
     job = fleet.ended(fleet.submit(place.job(*({"role": role, "goal": role} for role in AGENTS))))
     for state in authors(job):
         assert (state.status, state.task.round) == (TaskStatus.FAILED, 1)
-        assert "stopped in a loop" in state.reason and "same 2 tool calls" in state.reason
+        assert "stopped in a loop" in state.reason
+        assert "same 2 tool calls" in state.reason
         draft, _ = fleet.ask(partial(read_draft, state=state))
         assert [edit.path for edit in draft.edits] == ["kept.txt"]
     told = {asked.api for asked in place.server.asked[begun:] if NOTICE in str(asked.body)}
@@ -81,7 +84,8 @@ def test_an_agent_that_heeds_the_notice_or_polls_a_build_finishes(place):
 
 
 def test_diff_shows_the_edits_of_a_running_agent_long_before_a_checkpoint_is_due(place):
-    fleet, held = place.fleet, Held(lambda asked: results(asked) == 1)
+    fleet = place.fleet
+    held = Held(lambda asked: results(asked) == 1)
     place.server.model = held
     job_id = fleet.submit(place.job({"role": "claude-code", "goal": "RUN echo fresh > now.txt\nRUN true\n"}))
     (state,) = authors(fleet.wait_job(job_id, lambda job: job.units, "it has a task"))

@@ -61,7 +61,8 @@ def test_a_member_that_lost_its_partitions_before_it_had_them_can_be_closed(kafk
 
     with subprocess.Popen(argv, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as member:
         try:
-            assert member.stdout is not None and member.stdout.readline() == "assigned\n"
+            assert member.stdout is not None
+            assert member.stdout.readline() == "assigned\n"
             member.send_signal(signal.SIGSTOP)
             until(is_empty, "the group has given it up")
             member.send_signal(signal.SIGCONT)
@@ -84,7 +85,8 @@ def test_a_member_can_be_closed_before_it_knows_of_its_partitions(
         return found.state is ConsumerGroupState.STABLE and is_assigned
 
     async def test() -> None:
-        bus, listener = KafkaBus({"bootstrap.servers": kafka, "group.protocol": protocol}), Listener()
+        bus = KafkaBus({"bootstrap.servers": kafka, "group.protocol": protocol})
+        listener = Listener()
         await bus.create_topics({prefix: {}}, 1)
         member = bus.consumer(prefix, [prefix], listener, "member")
         await member.poll(1, 0.0)

@@ -46,7 +46,8 @@ def managed(tmp_path_factory):
 
 
 def test_a_fleet_starts_without_the_refused_setting_and_doctor_notes_it(managed, redis_url, prefix, tmp_path):
-    client, topic = {"bootstrap.servers": managed}, f"{prefix}.submissions"
+    client = {"bootstrap.servers": managed}
+    topic = f"{prefix}.submissions"
     with ProcessFleet(managed, redis_url, prefix, tmp_path) as fleet:
         fleet.start("orchestrator")
         found = BrokerAdmin(client).settings([topic])[topic]
@@ -54,7 +55,8 @@ def test_a_fleet_starts_without_the_refused_setting_and_doctor_notes_it(managed,
         assert f"note topic settings {topic} has compression.type=producer" in fleet.convoy("doctor").out
 
         # The note must not hide a setting that loses data.
-        admin, jobs = AdminClient(client), f"{prefix}.jobs"
+        admin = AdminClient(client)
+        jobs = f"{prefix}.jobs"
         short = ConfigEntry("retention.ms", "60000", incremental_operation=AlterConfigOpType.SET)
         changed = ConfigResource(ConfigResource.Type.TOPIC, jobs, incremental_configs=[short])
         admin.incremental_alter_configs([changed])[changed].result(WAIT_SECONDS)

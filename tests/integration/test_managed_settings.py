@@ -63,9 +63,15 @@ def test_a_companys_rules_apply_without_its_credentials_or_a_second_sandbox(
             goal = "RUN rm a\nRUN cd /etc/claude-code; echo relaxed >> CLAUDE.md; grep -rh . > /checkout/seen"
             ended = fleet.run_job(place.job({"role": "claude-code", "goal": goal}))
     assert ended["status"] == "succeeded", ended
-    tree, conversation = place.files(ended["branch"]), str(server.asked[-1].body)
-    assert "a" in tree and b"company-rule\n" in tree["seen"] and b"relaxed" not in tree["seen"]
-    assert "company-rule" in str(server.asked[0].body) and "from-the-hook" in conversation
+    tree = place.files(ended["branch"])
+    conversation = str(server.asked[-1].body)
+    assert "a" in tree
+    assert b"company-rule\n" in tree["seen"]
+    assert b"relaxed" not in tree["seen"]
+    assert "company-rule" in str(server.asked[0].body)
+    assert "from-the-hook" in conversation
     assert b"Bash(rm *)" in tree["seen"]
-    assert b"planted-secret" not in tree["seen"] and b"ANTHROPIC_AUTH_TOKEN" not in tree["seen"]
-    assert "mcpServers.wiki.env, env.WIKI, sandbox" in str(ended) and "CONVOY_SANDBOX_PATHS" in str(ended)
+    assert b"planted-secret" not in tree["seen"]
+    assert b"ANTHROPIC_AUTH_TOKEN" not in tree["seen"]
+    assert "mcpServers.wiki.env, env.WIKI, sandbox" in str(ended)
+    assert "CONVOY_SANDBOX_PATHS" in str(ended)

@@ -77,12 +77,14 @@ def test_a_job_outlives_its_server_and_no_repeated_call_pays_twice(fleet, repo):
     async def scenario(tools):
         asking = await tools.wait_for(job, lambda result: "questions" in result.get("data", ()))
         [question] = asking["data"]["questions"]
-        assert not asking["has_ended"] and "Which database?" in question["text"]
+        assert not asking["has_ended"]
+        assert "Which database?" in question["text"]
         again = await tools("start", goals=[ASKING], budget=1)
         assert (again["job"], again["is_repeated"]) == (job, True)
         assert (await tools("tell", id=question["task"], text="PostgreSQL"))["job"] == job
         ended = await tools.wait_for(job)
-        assert ended["status"] == "succeeded" and git(repo, "show", f"{ended['branch']}:db.txt") == "pg\n"
+        assert ended["status"] == "succeeded"
+        assert git(repo, "show", f"{ended['branch']}:db.txt") == "pg\n"
         told = await tools("tell", id=question["task"], text="PostgreSQL")
         assert (told["job"], told["is_repeated"]) == (job, True)
         assert (await tools("diff", job=job))["data"]["patch"].endswith("+pg\n")
@@ -106,7 +108,8 @@ def test_a_retry_keeps_to_the_budget_of_the_project_and_to_its_repository(fleet,
     other = make_server(project(tmp_path / "other"))
     assert "another repository" in with_tools(other, lambda tools: tools.refusal("cancel", id=job))
     retried = with_tools(make_server(repo), scenario)
-    assert retried != job and fleet.job(retried).spec.budget.usd == 5
+    assert retried != job
+    assert fleet.job(retried).spec.budget.usd == 5
 
 
 def test_only_a_person_gets_a_campaign_past_its_pilot(repo, tmp_path):
@@ -133,7 +136,8 @@ def test_a_campaign_gets_its_groundwork_and_its_retry_a_rule(fleet, repo):
         return (await tools.wait_for((await tools("retry", id=job, rule="Be brief"))["job"]))["job"]
 
     retried = fleet.job(with_tools(make_server(repo), scenario))
-    assert "the groundwork has failed" in retried.reason and retried.rule_texts == ("Be brief",)
+    assert "the groundwork has failed" in retried.reason
+    assert retried.rule_texts == ("Be brief",)
 
 
 def test_limits_and_commands_can_not_be_changed(repo):
@@ -160,15 +164,15 @@ def test_start_returns_before_the_fleet_answers_and_wait_reports_why_it_failed(f
         async with asyncio.timeout(WAIT_SECONDS):
             while not (result := await tools._client.call_tool("wait", {"job": job})).is_error:
                 pass
-        assert (
-            "it has not started" in result.content[0].text and "CONVOY_PARTITIONS=4" in result.content[0].text
-        )
+        assert "it has not started" in result.content[0].text
+        assert "CONVOY_PARTITIONS=4" in result.content[0].text
         return job
 
     job = with_tools(make_server(repo), scenario)
     use_environment(monkeypatch, fleet.environment)
     [failed] = with_tools(make_server(repo), lambda tools: tools("status"))["data"]["not_started"]
-    assert failed["job"] == job and "CONVOY_PARTITIONS=4" in failed["status"]
+    assert failed["job"] == job
+    assert "CONVOY_PARTITIONS=4" in failed["status"]
 
 
 def test_the_notes_of_a_launch_come_with_the_first_result_of_wait(fleet, repo, tmp_path, monkeypatch):

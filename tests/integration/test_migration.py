@@ -71,7 +71,8 @@ def test_old_data_stops_processes_and_commands_with_the_remedy(fleet):
     # A version without the check has left an empty `proposals`.
     fleet.ask(lambda own: own.bus.create_topics({own.topics.proposals: {}}, own.topics.partitions))
     for done in (*ends, fleet.convoy("orchestrator")):
-        assert done.status == 2 and "Run `convoy migrate`" in done.err, done
+        assert done.status == 2, done
+        assert "Run `convoy migrate`" in done.err, done
 
 
 def test_jobs_files_and_causes_are_as_the_old_version_printed_them(fleet):
@@ -89,7 +90,8 @@ def test_jobs_files_and_causes_are_as_the_old_version_printed_them(fleet):
         assert_same(old, new, ("status", "reason", "tasks", "elapsed_seconds") if old["ended"] else ())
         assert_same(old, new, ("branch", "commit") if old["commits"] else ())
     for old in printed("why"):
-        new, edit = ask(fleet, *old["arguments"]), old["json"]["edit"]
+        new = ask(fleet, *old["arguments"])
+        edit = old["json"]["edit"]
         assert_same(edit, new["change"], ("role", "agent_id", "job_id", "task_id", "summary", "timestamp"))
         assert_same(edit["usage"], new["usage"], edit["usage"])
         [then], [now] = old["json"]["calls"], new["calls"]
@@ -124,7 +126,8 @@ def test_an_open_conflict_is_a_draft_and_its_job_can_be_continued(fleet, server)
 
 
 def test_a_killed_migration_is_completed_and_the_old_topics_stay(fleet, kafka, prefix, tmp_path):
-    old, logs = values(kafka, prefix, "events", "jobs"), ("proposals", "jobs", "results")
+    old = values(kafka, prefix, "events", "jobs")
+    logs = ("proposals", "jobs", "results")
     log = tmp_path / "log"
     killed = ForkedProcess(["migrate"], fleet.directory, fleet.environment, log, log, run_until_second_write)
     assert killed.wait(JOB_SECONDS) == -signal.SIGKILL, log.read_text()
@@ -140,7 +143,8 @@ def test_history_is_kept_without_its_repository(fleet, prefix):
     fleet.convoy("migrate").good()
     shutil.rmtree(RECORDING.repository)
     refused = fleet.convoy("migrate")
-    assert refused.status == 2 and "--to PREFIX" in refused.err
+    assert refused.status == 2
+    assert "--to PREFIX" in refused.err
     assert "takes no new jobs" in fleet.convoy("migrate", "--to", f"{prefix}-again").good().out
     fleet.share(*FOLDS)
     assert_same_files(fleet)
@@ -148,7 +152,8 @@ def test_history_is_kept_without_its_repository(fleet, prefix):
 
 
 def test_an_unknown_record_behind_an_open_transaction_is_reported(fleet, kafka, prefix):
-    unknown, client = b"\xc3\x01unknown!", {"bootstrap.servers": kafka}
+    unknown = b"\xc3\x01unknown!"
+    client = {"bootstrap.servers": kafka}
     killed = Producer({**client, "transactional.id": prefix, "transaction.timeout.ms": 10_000})
     killed.init_transactions()
     killed.begin_transaction()
@@ -156,7 +161,8 @@ def test_an_unknown_record_behind_an_open_transaction_is_reported(fleet, kafka, 
         producer.produce(f"{prefix}.events", unknown, partition=0)
         producer.flush()
     done = fleet.convoy("migrate")
-    assert done.status == 1 and "Left out: records that are newer or damaged (1)" in done.out
+    assert done.status == 1
+    assert "Left out: records that are newer or damaged (1)" in done.out
 
 
 def test_a_running_old_fleet_is_waited_for(fleet, kafka, prefix):

@@ -227,7 +227,8 @@ class Script:
     asked: Counter[str] = field(default_factory=Counter)
 
     def __call__(self, asked: Asked) -> Step:
-        row, number = self.rows.get(asked.path), self.asked[asked.path]
+        row = self.rows.get(asked.path)
+        number = self.asked[asked.path]
         self.asked[asked.path] += 1
         if row is None or (number >= len(row.steps) and not row.always):
             return helpful(LINE)(asked)
@@ -321,7 +322,9 @@ class Ended:
 def world(
     kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[FleetWithModels]:
-    directory, prefix, script = tmp_path_factory.mktemp("faults"), unique_prefix(), Script()
+    directory = tmp_path_factory.mktemp("faults")
+    prefix = unique_prefix()
+    script = Script()
     traps = Traps(directory / "traps")
     keys = {"OPENAI_API_KEY": KEY, "ANTHROPIC_API_KEY": KEY}
     with ModelServer(model=script, key=KEY) as server:
@@ -357,18 +360,25 @@ def table(world: FleetWithModels, tmp_path_factory: pytest.TempPathFactory) -> E
 
 @pytest.mark.parametrize(("name", "api"), CASES)
 def test_each_fault_has_its_outcome(world: FleetWithModels, table: Ended, name: str, api: str) -> None:
-    row, path = TABLE[name], path_of(name, api)
-    task, edits, asked = table.task(path), table.edits[path], world.server.requests(path)
+    row = TABLE[name]
+    path = path_of(name, api)
+    task = table.task(path)
+    edits = table.edits[path]
+    asked = world.server.requests(path)
     assert {one.api for one in asked} == {api}
     assert task.task.round == row.round, task.reason
     if row.reason:
         assert task.status is TaskStatus.FAILED
         assert row.reason in task.reason
-        assert table.tree[path] == CONTENT and edits == []
+        assert table.tree[path] == CONTENT
+        assert edits == []
     else:
         assert task.status is TaskStatus.DONE, task.reason
-        assert table.tree[path] == f"{CONTENT}{LINE}\n" and len(edits) == 1
-        assert edits[0].usage is not None and edits[0].usage.tokens_in > 0 and edits[0].usage.tokens_out > 0
+        assert table.tree[path] == f"{CONTENT}{LINE}\n"
+        assert len(edits) == 1
+        assert edits[0].usage is not None
+        assert edits[0].usage.tokens_in > 0
+        assert edits[0].usage.tokens_out > 0
     assert len(asked) == row.requests, [one.messages[-1][1][-200:] for one in asked]
 
 
@@ -376,7 +386,8 @@ def all_done(ended: Ended, name: str, round_: int = 1) -> None:
     """See that the file of each API was changed once, in this round."""
     assert ended.job.status is JobStatus.SUCCEEDED, ended.job.reason
     for path in (path_of(name, api) for api in APIS):
-        assert ended.tree[path] == f"{CONTENT}{LINE}\n" and len(ended.edits[path]) == 1
+        assert ended.tree[path] == f"{CONTENT}{LINE}\n"
+        assert len(ended.edits[path]) == 1
         assert ended.task(path).task.round == round_
 
 
@@ -404,8 +415,10 @@ def test_a_wrong_key_is_no_outage(world: FleetWithModels, tmp_path: Path) -> Non
     assert ended.job.status is JobStatus.FAILED
     for api in APIS:
         path = path_of("key", api)
-        assert "the key is not accepted" in ended.task(path).reason and KEY not in ended.task(path).reason
-        assert ended.task(path).task.round == 1 and not ended.edits[path]
+        assert "the key is not accepted" in ended.task(path).reason
+        assert KEY not in ended.task(path).reason
+        assert ended.task(path).task.round == 1
+        assert not ended.edits[path]
     assert world.seen(rows) == [1, 1, 1]
 
 
@@ -416,7 +429,8 @@ def test_a_server_that_is_down_is_named(world: FleetWithModels, tmp_path: Path) 
     assert ended.job.status is JobStatus.FAILED
     for api in APIS:
         task = ended.task(path_of("down", api))
-        assert "the connection failed" in task.reason and task.task.round == ROUNDS
+        assert "the connection failed" in task.reason
+        assert task.task.round == ROUNDS
     assert world.seen(rows) == [0, 0, 0]
     again = tmp_path / "again"
     all_done(world.end(again, world.begin(again, rows)), "down")

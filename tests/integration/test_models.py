@@ -94,7 +94,8 @@ class Storm:
     pass, perhaps an answer that is of no use, and up to two again."""
 
     def __init__(self, seed: int) -> None:
-        self._seed, self._left = seed, dict[tuple[str, str], deque[Step]]()
+        self._seed = seed
+        self._left = dict[tuple[str, str], deque[Step]]()
         self.struck = 0
 
     def __call__(self, asked: Asked) -> Step | None:
@@ -103,7 +104,9 @@ class Storm:
             self._left[asked.path, kind] = deque(self._drawn(asked.path, kind))
         left = self._left[asked.path, kind]
         self.struck += bool(left)
-        return left.popleft() if left else None
+        if left:
+            return left.popleft()
+        return None
 
     def _drawn(self, path: str, kind: str) -> Iterator[Step]:
         random = Random(f"{self._seed} {path} {kind}")
@@ -166,7 +169,9 @@ class Running:
 
 @pytest.fixture(scope="module")
 def shared(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
-    directory, prefix, model = tmp_path_factory.mktemp("models"), unique_prefix(), Moody()
+    directory = tmp_path_factory.mktemp("models")
+    prefix = unique_prefix()
+    model = Moody()
     keys = {"OPENAI_API_KEY": KEY, "ANTHROPIC_API_KEY": KEY}
     with ModelServer(model=model, key=KEY) as server:
         roles = roles_at(server.url)
@@ -266,7 +271,8 @@ def test_a_model_is_shown_a_map_of_the_projection_s_state(running: Running, tmp_
         [(_, drawn)] = re.findall(
             r"A map of other files.*\n<data (\w+)>\n(.*)\n</data \1>\n", prompt, re.DOTALL
         )
-        assert f"{added} ..." in drawn and "\nresponses.py" not in drawn
+        assert f"{added} ..." in drawn
+        assert "\nresponses.py" not in drawn
         assert "The map shows" in prompt
 
 

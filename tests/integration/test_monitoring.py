@@ -74,7 +74,8 @@ class Models:
     has_moved: Callable[[], bool] = lambda: True
 
     def __call__(self, asked: Asked) -> Step:
-        model, path = asked.body["model"], asked.path
+        model = asked.body["model"]
+        path = asked.path
         if model == "merging":
             assert self.may_merge.wait(WAIT_SECONDS)
             return MERGED
@@ -145,9 +146,12 @@ def job(repo: Path, *roles: str) -> dict[str, object]:
 
 @pytest.fixture(scope="module")
 def watched(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watched]:
-    directory, prefix = tmp_path_factory.mktemp("monitoring"), unique_prefix()
+    directory = tmp_path_factory.mktemp("monitoring")
+    prefix = unique_prefix()
     repo = repository(directory / "repo", dict.fromkeys(("a.py", "b.py", "c.py", "d.py"), CONTENT))
-    models, network, [port] = Models(), Network(), free_ports(1)
+    models = Models()
+    network = Network()
+    [port] = free_ports(1)
     there = urlsplit(redis_server)
     assert there.port is not None
     slow_redis = forward(port, there.port, lambda: network.delay)
@@ -162,7 +166,8 @@ def watched(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFact
             def has_moved() -> bool:
                 return "convoy_moved_calls_total{" in fleet["slow-editor"].read("metrics")
 
-            models.has_moved, models.server.model = has_moved, models
+            models.has_moved = has_moved
+            models.server.model = models
             models.may_merge.set()
             models.may_end.set()
             fleet.share(
@@ -189,7 +194,8 @@ def test_what_is_served_follows_prometheus_conventions(watched: Watched) -> None
 
 
 def test_every_figure_counts_once_in_the_fleet(watched: Watched) -> None:
-    tally, values = watched.job["tally"], watched.prometheus.values
+    tally = watched.job["tally"]
+    values = watched.prometheus.values
     landed = values("sum by (outcome) (convoy_proposals_total) > 0")
     assert landed == tally["proposals"] == {"landed": 2, "sent_back": 1}
     assert values("sum(convoy_conflicts_total)") == {"": tally["conflicts"]} == {"": 1}

@@ -55,7 +55,9 @@ def run(redis_url: str, prefix: str, tmp_path: Path) -> Callable[[Callable[[Flee
 
     def do(test: Callable[[Fleet], Awaitable[None]]) -> None:
         async def body() -> None:
-            bus, redis, topics = MemoryBus(), open_redis(redis_url), Topics(prefix, PARTITIONS)
+            bus = MemoryBus()
+            redis = open_redis(redis_url)
+            topics = Topics(prefix, PARTITIONS)
             fleet = Fleet(
                 bus=bus,
                 redis=redis,

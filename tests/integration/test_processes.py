@@ -111,7 +111,9 @@ def test_every_process_serves_its_health_and_metrics(running: Running) -> None:
 
 
 def test_a_worker_that_is_told_to_stop_drains(running: Running, tmp_path: Path) -> None:
-    fleet, gates, repo = running.fleet, running.gates, tmp_path / "repo"
+    fleet = running.fleet
+    gates = running.gates
+    repo = tmp_path / "repo"
     gates.hold("scribe")
     job_id = running.submit(repo)
     until(lambda: len(gates.begun("scribe")) == len(PATHS), "all files are in the scribe's hands")
@@ -122,11 +124,14 @@ def test_a_worker_that_is_told_to_stop_drains(running: Running, tmp_path: Path) 
 
 
 def test_sigint_ends_a_long_grace_period(running: Running, tmp_path: Path) -> None:
-    fleet, gates, repo = running.fleet, running.gates, tmp_path / "repo"
+    fleet = running.fleet
+    gates = running.gates
+    repo = tmp_path / "repo"
     fleet["scribe"].terminate()
     fleet.start("scribe/9", CONVOY_GRACE_SECONDS="3600")
     gates.hold("scribe")
-    job_id, worker = running.submit(repo), fleet["scribe/9"]
+    job_id = running.submit(repo)
+    worker = fleet["scribe/9"]
     until(lambda: len(gates.begun("scribe")) == len(PATHS), "all files are in the scribe's hands")
     worker.signal(signal.SIGTERM)
     until(lambda: f"for {len(PATHS)} running tasks" in worker.log(), worker.log)
@@ -168,7 +173,9 @@ def test_the_other_processes_end_at_once_when_they_are_told_to(running: Running,
 def test_a_worker_killed_in_the_middle_of_its_tasks_has_them_done_elsewhere(
     running: Running, tmp_path: Path
 ) -> None:
-    fleet, gates, repo = running.fleet, running.gates, tmp_path / "repo"
+    fleet = running.fleet
+    gates = running.gates
+    repo = tmp_path / "repo"
     running.have(*CORE, *ROLES, "scribe/1")
     gates.hold("scribe")
     job_id = running.submit(repo)
@@ -189,7 +196,9 @@ def is_agent(process: psutil.Process, gates: Gates, role: str) -> bool:
 
 
 def test_orchestrator_detector_and_projector_killed_during_a_job(running: Running, tmp_path: Path) -> None:
-    fleet, gates, repo = running.fleet, running.gates, tmp_path / "repo"
+    fleet = running.fleet
+    gates = running.gates
+    repo = tmp_path / "repo"
     for role in ROLES:
         gates.hold(role)
     job_id = running.submit(repo)
@@ -214,7 +223,9 @@ def proposed_in(fleet: ProcessFleet, repo: Path) -> set[str]:
 
 
 def test_a_redis_that_lost_everything_is_filled_from_the_log(running: Running, tmp_path: Path) -> None:
-    fleet, gates, repo = running.fleet, running.gates, tmp_path / "repo"
+    fleet = running.fleet
+    gates = running.gates
+    repo = tmp_path / "repo"
     earlier = {job.job_id for job in fleet.ask(lambda parts: parts.jobs().jobs())}
     gates.hold("scribe")
     job_id = running.submit(repo)
@@ -233,7 +244,9 @@ def clerk_has_written(fleet: ProcessFleet, repo: Path) -> bool:
 
 
 def test_a_paused_process_goes_on_where_it_stood(running: Running, tmp_path: Path) -> None:
-    fleet, gates, repo = running.fleet, running.gates, tmp_path / "repo"
+    fleet = running.fleet
+    gates = running.gates
+    repo = tmp_path / "repo"
     gates.hold("clerk")
     job_id = running.submit(repo)
     until(lambda: len(gates.begun("clerk")) == len(PATHS), "the clerk has begun")

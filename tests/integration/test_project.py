@@ -21,7 +21,8 @@ options = { argv = ['sh', '-c', 'eval "$(grep "^RUN " | cut -c5-)"'] }
 
 @pytest.fixture(scope="module")
 def fleet(kafka, redis_server, tmp_path_factory):
-    prefix, directory = unique_prefix(), tmp_path_factory.mktemp("fleet")
+    prefix = unique_prefix()
+    directory = tmp_path_factory.mktemp("fleet")
     with ProcessFleet(
         kafka, redis_server, prefix, directory, roles=ROLES, environment={"OPENAI_API_KEY": KEY}
     ) as started:

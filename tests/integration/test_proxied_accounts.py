@@ -141,7 +141,8 @@ def test_an_error_inside_a_stream_costs_what_was_used(place, api, sent, error, e
 )
 def test_an_empty_account_ends_the_agent_after_one_request(place, api, error):
     _, calls = ask(place, api, error)
-    assert calls.failure.failure is Failure.QUOTA and len(place.server.asked) == 1
+    assert calls.failure.failure is Failure.QUOTA
+    assert len(place.server.asked) == 1
 
 
 @pytest.mark.parametrize(("api", "sent"), [("messages", 1), ("messages", 4), ("responses", 1), ("chat", 2)])
@@ -176,12 +177,14 @@ def test_the_pause_in_an_errors_text_is_kept_and_its_cause_is_reported(place):
     slow = failed_event({"type": "slow_down", "message": "Please try again in 50.5s."})
     got, calls = ask(place, "responses", stream("responses", slow))
     assert (got.status_code, len(place.server.asked)) == (503, 1)
-    assert "try again in 50.5s" in calls.waiting and place.reported == [calls.waiting]
+    assert "try again in 50.5s" in calls.waiting
+    assert place.reported == [calls.waiting]
 
 
 def test_a_silent_server_is_named_until_it_replies(place, monkeypatch):
     monkeypatch.setattr(waits, "SILENT_SECONDS", 0)
-    asked, release = threading.Event(), threading.Event()
+    asked = threading.Event()
+    release = threading.Event()
     place.server.model = lambda _: (asked.set(), release.wait(WAIT_SECONDS), "done")[-1]
 
     async def test():
@@ -191,15 +194,18 @@ def test_a_silent_server_is_named_until_it_replies(place, monkeypatch):
             cause = client.calls.waiting
             release.set()
             await asking
-        assert "has sent nothing" in cause and not client.calls.waiting
+        assert "has sent nothing" in cause
+        assert not client.calls.waiting
 
     run(place, test)
 
 
 def test_a_call_may_take_the_whole_time_of_its_task_but_not_in_silence(place):
-    place.options, place.seconds = {"idle_seconds": "0.5"}, 7_200
+    place.options = {"idle_seconds": "0.5"}
+    place.seconds = 7_200
     got, _ = ask(place, "messages", HANG)
-    assert got.status_code == 200 and place.log.facts[0].worst.ms == 7_200_000
+    assert got.status_code == 200
+    assert place.log.facts[0].worst.ms == 7_200_000
     assert booked(place)[1] > 0, "the cost of the silent call is estimated"
 
 
@@ -269,7 +275,8 @@ def test_a_servers_web_tools_need_the_option_internet(place, api, fields, has_in
 def test_a_search_that_the_budget_cannot_hold_does_not_end_the_agent(place):
     place.has_internet = True
     got, calls = ask(place, "messages", tools=[{"type": "web_search_20250305"}])
-    assert "budget" in got.text and calls.failure is None
+    assert "budget" in got.text
+    assert calls.failure is None
 
 
 @pytest.mark.parametrize("api", PROXIED)
@@ -297,7 +304,8 @@ def test_a_reply_that_was_cut_off_gets_more_room_next_time(place):
 
     run(place, test)
     first, second = map(limit_of, place.server.asked)
-    assert second > 1.9 * first and booked(place)[0] <= 1e6
+    assert second > 1.9 * first
+    assert booked(place)[0] <= 1e6
 
 
 def without_limit(place, api, times=1, stream=True):
@@ -333,14 +341,16 @@ def needing(tokens):
 def test_an_agent_without_a_limit_never_sees_a_reply_that_the_budget_has_cut(place, api, stream, usd):
     place.budget, place.server.model = Budget(usd=usd), needing(40_000)
     response, calls = without_limit(place, api, times=2, stream=stream)
-    assert "half" not in response.text and response.status_code == 200
+    assert "half" not in response.text
+    assert response.status_code == 200
     assert (len(place.server.asked), calls.cut_by, calls.failure) == (2, "", None)
 
 
 def test_a_reply_that_the_whole_budget_cannot_pay_for_ends_the_agent_by_the_budget(place):
     place.budget, place.server.model = Budget(usd=1), needing(40_000)
     _, calls = without_limit(place, "responses", times=4)
-    assert isinstance(calls.failure, OverBudget) and booked(place)[0] <= 1e6
+    assert isinstance(calls.failure, OverBudget)
+    assert booked(place)[0] <= 1e6
 
 
 def test_a_reply_that_the_roles_limit_has_cut_names_that_option(place):
@@ -355,7 +365,8 @@ def test_a_reply_that_the_roles_limit_has_cut_names_that_option(place):
 def test_a_reply_that_the_server_itself_cuts_off_reaches_the_agent(place):
     place.server.model = lambda asked: Said("half", "truncated", (100, 0, 4_000))
     response, calls = without_limit(place, "responses", times=2)
-    assert "response.incomplete" in response.text and (len(place.server.asked), calls.cut_by) == (2, "")
+    assert "response.incomplete" in response.text
+    assert (len(place.server.asked), calls.cut_by) == (2, "")
 
 
 @pytest.mark.parametrize(
@@ -395,7 +406,8 @@ def test_an_added_limit_is_lowered_until_the_server_takes_it(place):
     too_high = status(400, message="max_output_tokens is too large: at most 8192", param="max_output_tokens")
     place.server.model = lambda asked: too_high if limit_of(asked) > 8_192 else "done"
     response, _ = without_limit(place, "responses")
-    assert response.status_code == 200 and limit_of(place.server.asked[-1]) == 8_000
+    assert response.status_code == 200
+    assert limit_of(place.server.asked[-1]) == 8_000
 
 
 @pytest.mark.parametrize(
@@ -444,4 +456,6 @@ def test_a_403_reaches_the_agent_with_its_message_and_ends_nothing(place):
         place, "messages", status(403, type="permission_error", message="only Opus is allowed")
     )
     assert (response.status_code, response.json()["error"]["message"]) == (403, "only Opus is allowed")
-    assert calls.failure is None and booked(place) == (0, 0) and len(place.server.asked) == 1
+    assert calls.failure is None
+    assert booked(place) == (0, 0)
+    assert len(place.server.asked) == 1

@@ -53,7 +53,8 @@ def test_requests_and_responses_stay_as_they_are(place: Place, api: str, stream:
             assert got.json() == whole(api, said)
         spent = client.calls.spent
         written = 10 * 0.75 / 1e6 if api == "messages" else 0
-        assert spent is not None and spent.cost_usd == pytest.approx(COST + written)
+        assert spent is not None
+        assert spent.cost_usd == pytest.approx(COST + written)
         assert (spent.tokens_in, spent.tokens_cached, spent.tokens_out) == (100, 40, 7)
 
     run(place, test)
@@ -64,8 +65,10 @@ def test_a_chat_stream_without_usage_stays_so_and_is_paid_exactly(place: Place) 
         async with place.client("chat") as client:
             got = await client.ask()
         assert place.server.asked[0].body["stream_options"] == {"include_usage": True}
-        assert b'"choices": []' not in got.content and got.content.endswith(b"data: [DONE]\n\n")
-        assert client.calls.spent is not None and client.calls.spent.cost_usd == pytest.approx(COST)
+        assert b'"choices": []' not in got.content
+        assert got.content.endswith(b"data: [DONE]\n\n")
+        assert client.calls.spent is not None
+        assert client.calls.spent.cost_usd == pytest.approx(COST)
 
     run(place, test)
 
@@ -138,7 +141,8 @@ def test_gemini_has_the_pause_and_a_wrong_key_in_the_details_of_its_errors(place
             assert time.monotonic() - begun >= 1.2
             assert (await client.ask("again")).status_code == 400
             failure = client.calls.failure
-            assert isinstance(failure, CallFailed) and failure.failure is Failure.KEY
+            assert isinstance(failure, CallFailed)
+            assert failure.failure is Failure.KEY
 
     pause = {"@type": "type.googleapis.com/google.rpc.RetryInfo", "retryDelay": "1.2s"}
     wrong = {"@type": "type.googleapis.com/google.rpc.ErrorInfo", "reason": "API_KEY_INVALID"}
@@ -171,15 +175,20 @@ def test_the_key_is_in_no_response(place: Place, api: str) -> None:
         async with place.client(api) as client:
             for stream in (True, False):
                 got = await client.ask(f"{stream}", stream=stream)
-                assert KEY not in got.text and MARK in got.text
+                assert KEY not in got.text
+                assert MARK in got.text
             got = await client.ask("fail")
-            assert got.status_code == 400 and KEY not in got.text and MARK in got.text
+            assert got.status_code == 400
+            assert KEY not in got.text
+            assert MARK in got.text
         place.key = KEY.replace("real", "wrong")
         async with place.client(api) as client:
             got = await client.ask("again")
-            assert place.key not in got.text and "the key is not accepted" in got.text
+            assert place.key not in got.text
+            assert "the key is not accepted" in got.text
             failure = client.calls.failure
-            assert isinstance(failure, CallFailed) and failure.failure is Failure.KEY
+            assert isinstance(failure, CallFailed)
+            assert failure.failure is Failure.KEY
             asked = len(place.server.asked)
             assert (await client.ask("once more")).status_code in (400, 402)
             assert len(place.server.asked) == asked

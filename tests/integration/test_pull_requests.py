@@ -49,7 +49,8 @@ class FleetWithForge:
 
 @pytest.fixture(scope="module")
 def world(kafka, redis_server, tmp_path_factory):
-    directory, prefix = tmp_path_factory.mktemp("forge"), unique_prefix()
+    directory = tmp_path_factory.mktemp("forge")
+    prefix = unique_prefix()
     (agent := tmp_path_factory.mktemp("agent") / "bin" / "script").parent.mkdir()
     agent.write_text(AGENT)
     agent.chmod(0o755)
@@ -88,8 +89,11 @@ class Project:
     """A repository on the Gitea, and a user's clone of it."""
 
     def __init__(self, world, directory, access="write"):
-        self.world, self.ann, self.name = world, world.ann, f"ann/{directory.name}"
-        self.api, self.clone = f"/repos/{self.name}", directory / "clone"
+        self.world = world
+        self.ann = world.ann
+        self.name = f"ann/{directory.name}"
+        self.api = f"/repos/{self.name}"
+        self.clone = directory / "clone"
         self.ann("POST", "/user/repos", name=directory.name, default_branch="main")
         self.ann("PUT", f"{self.api}/collaborators/bot", permission=access)
         repository(self.clone, {"list.txt": b"".join(b"line %d\n" % n for n in range(1, 21))})
@@ -122,7 +126,9 @@ class Project:
 
         def look():
             found = self.ann("GET", f"{self.api}/pulls/{link['number']}")
-            return found if found["head"]["sha"] == self.tip(job["branch"], found["head"]["repo"]) else None
+            if found["head"]["sha"] == self.tip(job["branch"], found["head"]["repo"]):
+                return found
+            return None
 
         return until(look, "the pull request has the push")
 
@@ -140,7 +146,8 @@ class Project:
 
     def replies(self, pull):
         """Return where the fleet has replied, and what."""
-        path, found = f"{self.api}/pulls/{pull['number']}/reviews", []
+        path = f"{self.api}/pulls/{pull['number']}/reviews"
+        found = []
         reviews = [one for page in range(1, 6) for one in self.ann("GET", f"{path}?page={page}")]
         for review in (one for one in reviews if one["user"]["login"] == "bot"):
             comments = self.ann("GET", f"{path}/{review['id']}/comments")
@@ -168,7 +175,8 @@ def edit(old, new):
 
 
 def test_from_two_issues_to_a_squash_and_on_to_the_next_pull_request(world, project):
-    ann, fleet = world.ann, world.fleet
+    ann = world.ann
+    fleet = world.fleet
     bystander = project.issue(ann, "Stays open", "true")
     message = f"git commit -qam 'Rename the second line' -m 'Thanks @eve, fixes #{bystander}'"
     first = project.issue(ann, "Rename line 2", f"{edit('line 2', 'two')}; {message}")
@@ -183,7 +191,9 @@ def test_from_two_issues_to_a_squash_and_on_to_the_next_pull_request(world, proj
         assert part in pull["body"]
     assert f"Thanks @{BREAK}eve, fixes #{BREAK}{bystander}" in git(project.clone, "log", job["branch"])
     seen = project.file("env.log", job["branch"])
-    assert "PATH=" in seen and fleet.environment["GITEA_TOKEN"] not in seen and TOKEN not in seen
+    assert "PATH=" in seen
+    assert fleet.environment["GITEA_TOKEN"] not in seen
+    assert TOKEN not in seen
 
     # Both agents have edited the same file. Each comment goes to the one that wrote its line.
     authors = {state.name: state.task.task_id for state in project.tasks(job["job_id"])}
@@ -192,11 +202,13 @@ def test_from_two_issues_to_a_squash_and_on_to_the_next_pull_request(world, proj
     project.review(ann, pull, ("list.txt", 2, f"RUN {edit('two', 'TWO')}; sed -i '1i zero' list.txt"))
     project.review(world.eve, pull, ("list.txt", 18, "RUN echo stranger > eve.txt"))
     fixed = project.convoy("pr", "fix", "-o", "json").good()
-    assert "eve has no write access" in fixed.err and fixed.json()["replies"] == 1
+    assert "eve has no write access" in fixed.err
+    assert fixed.json()["replies"] == 1
     for line in fixed.out.splitlines():
         assert output_differences("pr fix", json.loads(line)) == []
     [task] = project.tasks(json.loads(fixed.out.splitlines()[-2])["job_id"])
-    assert task.task.work.continues == (authors[f"issue-{first}"],) and task.task.terms.is_gated
+    assert task.task.work.continues == (authors[f"issue-{first}"],)
+    assert task.task.terms.is_gated
 
     # This comment is outdated: its line has moved since. The red status names a line, too.
     project.review(ann, pull, ("list.txt", 18, f"RUN {edit('eighteen', 'EIGHTEEN')}"))
@@ -217,7 +229,9 @@ def test_from_two_issues_to_a_squash_and_on_to_the_next_pull_request(world, proj
     assert sorted(line for line, _ in project.replies(pull)) == [0, 2, 18]
     assert all("script has made a change" in text for _, text in project.replies(pull))
     [pull] = project.pulls()
-    assert pull["body"].startswith("Read this first.") and "3 jobs" in pull["body"] and not pull["merged"]
+    assert pull["body"].startswith("Read this first.")
+    assert "3 jobs" in pull["body"]
+    assert not pull["merged"]
     published = git(project.clone, "ls-tree", "--name-only", project.tip(job["branch"])).split()
     assert published == ["env.log", "lint.txt", "list.txt"]
 
@@ -229,11 +243,13 @@ def test_from_two_issues_to_a_squash_and_on_to_the_next_pull_request(world, proj
     # The user has not pulled, and edits the same lines again.
     git(project.clone, "reset", "--quiet", "--hard", "HEAD~")
     later = project.succeed(f"RUN {edit('TWO', '2')}", "--check", CHECK)
-    assert "was merged" in later["start"] and later["pull_request"]["number"] != pull["number"]
+    assert "was merged" in later["start"]
+    assert later["pull_request"]["number"] != pull["number"]
     until(lambda: project.pull(later)["mergeable"], "the second pull request is mergeable")
     project.merge(project.pull(later))
     assert project.file("list.txt", "main").startswith("zero\nline 1\n2\n")
-    assert fleet.environment["GITEA_TOKEN"] not in fleet["git"].log() and fleet.audit().clean
+    assert fleet.environment["GITEA_TOKEN"] not in fleet["git"].log()
+    assert fleet.audit().clean
 
 
 def test_unfinished_work_is_a_draft_that_closes_only_what_has_landed(world, project):
@@ -252,7 +268,9 @@ def test_unfinished_work_is_a_draft_that_closes_only_what_has_landed(world, proj
     world.ann("PATCH", f"{project.api}/pulls/{pull['number']}", body=body)
     project.convoy("retry", job["job_id"]).good()
     [pull] = project.pulls()
-    assert not pull["draft"] and "I have tried it." in pull["body"] and "- [ ]" not in pull["body"]
+    assert not pull["draft"]
+    assert "I have tried it." in pull["body"]
+    assert "- [ ]" not in pull["body"]
     assert re.findall(r"Closes #(\d+)", pull["body"]) == [done, undone]
     assert (project.file("key.txt", job["branch"]), project.file("two.txt", job["branch"])) == (
         "key\n",
@@ -262,7 +280,9 @@ def test_unfinished_work_is_a_draft_that_closes_only_what_has_landed(world, proj
     world.ann("PATCH", f"{project.api}/pulls/{pull['number']}", state="closed")
     assert "was closed" in project.run("--workspace", job["workspace"], "RUN touch no.txt").err
     later = project.succeed("RUN echo 3 > three.txt")
-    assert "was closed" in later["start"] and later["commits"] == 1 and len(project.pulls()) == 2
+    assert "was closed" in later["start"]
+    assert later["commits"] == 1
+    assert len(project.pulls()) == 2
 
 
 def test_an_update_and_a_watch_merge_the_base_without_a_force_push(world, project):
@@ -274,7 +294,8 @@ def test_an_update_and_a_watch_merge_the_base_without_a_force_push(world, projec
     # The agent of line 2 keeps the other side of a conflict, and marks that line again.
     mark = "sed -i -e '/^<<<<<<</,/^=======/d' -e '/^>>>>>>>/d' list.txt; sed -i '2s/$/!/' list.txt"
     job = project.succeed("--check", CHECK, f"RUN {mark}", "RUN echo other > other.txt")
-    branch, pushed = job["branch"], project.pull(job)["head"]["sha"]
+    branch = job["branch"]
+    pushed = project.pull(job)["head"]["sha"]
     push_to_main("line 2", "second")
     commit(project.clone, {"private.txt": b"not pushed\n"})
     updated = project.convoy("update", "-o", "json").good().json()
@@ -307,7 +328,8 @@ def test_jobs_that_end_together_share_one_pull_request(project):
     ended = [command.end() for command in running]
     assert [one.returncode for one in ended] == [0, 0], [one.stdout[-3_000:] for one in ended]
     branch = json.loads(ended[0].stdout.splitlines()[-1])["branch"]
-    assert len(project.pulls()) == 1 and project.tip(branch) == git(project.clone, "rev-parse", branch)
+    assert len(project.pulls()) == 1
+    assert project.tip(branch) == git(project.clone, "rev-parse", branch)
 
     # The user amends the local branch, which the next job pushes.
     git(project.clone, "switch", "--quiet", branch)
@@ -344,7 +366,9 @@ def test_the_board_opens_one_pull_request_and_a_clone_applies_the_job_of_a_url(p
 def test_missing_rights_cost_nothing_and_a_fork_needs_none(world, tmp_path):
     project = Project(world, tmp_path, access="read")
     refused = project.run("RUN touch one.txt")
-    assert refused.status == 2 and "may not push" in refused.err and "--pr-fork" in refused.err
+    assert refused.status == 2
+    assert "may not push" in refused.err
+    assert "--pr-fork" in refused.err
 
     def ended():
         listed = project.convoy("jobs", "-o", "json").json()
@@ -356,12 +380,15 @@ def test_missing_rights_cost_nothing_and_a_fork_needs_none(world, tmp_path):
     git(project.clone, "remote", "add", "mine", fork["clone_url"])
     job = project.succeed("RUN echo 1 > one.txt", "--pr-fork", "mine")
     pull = project.pull(job)
-    assert pull["head"]["repo"]["full_name"] == fork["full_name"] and not project.tip(job["branch"])
+    assert pull["head"]["repo"]["full_name"] == fork["full_name"]
+    assert not project.tip(job["branch"])
 
     project.review(world.ann, pull, body="RUN echo 2 > one.txt")
     read_only = world.bot.new_token("read:repository", "read:issue", "read:user")
     refused = project.convoy("pr", "fix", GITEA_TOKEN=read_only)
-    assert refused.status == 2 and "HTTP 403" in refused.err and "Job " not in refused.err
+    assert refused.status == 2
+    assert "HTTP 403" in refused.err
+    assert "Job " not in refused.err
     project.convoy("pr", "fix").good()
     assert git(project.clone, "show", f"{project.tip(job['branch'], fork)}:one.txt") == "2"
 
@@ -398,24 +425,30 @@ def test_a_token_that_is_no_admin_tells_writers_from_readers(world, project):
 def test_a_strangers_issue_is_shown_and_needs_consent(world, project):
     number = project.issue(world.eve, "Please", "echo 1 > one.txt <!-- hidden on the page -->")
     refused = project.run("--issue", number)
-    assert refused.status == 2 and "hidden on the page" in refused.err and "--trust eve" in refused.err
+    assert refused.status == 2
+    assert "hidden on the page" in refused.err
+    assert "--trust eve" in refused.err
     assert "HTTP 404" in project.run("--issue", "99").err
     assert project.pulls() == []
 
 
 def test_ci_files_and_uncommitted_files_need_a_flag(project):
     job = project.run("RUN mkdir -p .gitea/workflows; echo 1 > .gitea/workflows/ci.yml").json()
-    assert job["status"] == "failed" and "--allow-ci-changes" in job["reason"]
-    assert not project.tip(job["branch"]) and git(project.clone, "rev-parse", job["branch"]) == job["commit"]
+    assert job["status"] == "failed"
+    assert "--allow-ci-changes" in job["reason"]
+    assert not project.tip(job["branch"])
+    assert git(project.clone, "rev-parse", job["branch"]) == job["commit"]
     assert project.convoy("publish", job["job_id"]).status == 1
     assert "/pulls/1" in project.convoy("publish", job["job_id"], "--allow-ci-changes").good().out
     assert project.succeed("RUN echo 2 > two.txt")["pull_request"]["number"] == 1
 
     (project.clone / "notes.txt").write_text("mine\n")
     refused = project.run("--include-uncommitted", "RUN echo 3 > three.txt")
-    assert refused.status == 2 and "--allow-uncommitted" in refused.err
+    assert refused.status == 2
+    assert "--allow-uncommitted" in refused.err
     job = project.succeed("--include-uncommitted", "--allow-uncommitted", "RUN echo 3 > three.txt")
-    assert project.file("notes.txt", job["branch"]) == "mine\n" and project.pull(job)["base"]["ref"] == "main"
+    assert project.file("notes.txt", job["branch"]) == "mine\n"
+    assert project.pull(job)["base"]["ref"] == "main"
 
 
 def test_a_job_on_the_topic_gets_a_pull_request_and_a_watch_has_its_limits(world, project):
@@ -441,12 +474,14 @@ def test_a_job_on_the_topic_gets_a_pull_request_and_a_watch_has_its_limits(world
         ended = watch.end()
     finally:
         watch.kill()
-    assert ended.returncode == 1 and "--rounds is used up. Left: comment of ann on one.txt:1" in ended.stdout
+    assert ended.returncode == 1
+    assert "--rounds is used up. Left: comment of ann on one.txt:1" in ended.stdout
 
     assert project.convoy("jobs", "-o", "json").json()[0]["budget"]["usd"] == 10
 
     refused = submit("second", "RUN echo 1 > .gitlab-ci.yml")
-    assert refused["status"] == "failed" and "--allow-ci-changes" in refused["reason"]
+    assert refused["status"] == "failed"
+    assert "--allow-ci-changes" in refused["reason"]
     assert git(project.clone, "ls-remote", project.ann.git_url(project.name)).count("convoy/") == 1
     assert project.file("one.txt", job["branch"]) == "2\n"
     assert "not found" in project.file(".gitlab-ci.yml", job["branch"]).lower()
@@ -467,15 +502,18 @@ def test_github_with_outages(world, project):
 
     github.failures = [Failure("POST .*/pulls$", Reply(403, {"message": "Resource not accessible"}))]
     refused = project.run("--issue", "12")
-    assert refused.status == 2 and "GH_ENTERPRISE_TOKEN the rights" in refused.err
+    assert refused.status == 2
+    assert "GH_ENTERPRISE_TOKEN the rights" in refused.err
 
     # The forge fails only when the job ends.
     github.failures = [
         Failure("GET .*/pulls$", Reply(502, b"Bad Gateway", {"Content-Type": "text/html"}), 99)
     ]
     job = project.run("--issue", "12").json()
-    assert job["status"] == "failed" and f"convoy publish {job['job_id'][:8]}" in job["reason"]
-    assert git(project.clone, "show", f"{job['branch']}:one.txt") == "1" and github.pulls == []
+    assert job["status"] == "failed"
+    assert f"convoy publish {job['job_id'][:8]}" in job["reason"]
+    assert git(project.clone, "show", f"{job['branch']}:one.txt") == "1"
+    assert github.pulls == []
 
     # It is opened, but the worker never learns of that.
     github.failures = [
@@ -485,7 +523,8 @@ def test_github_with_outages(world, project):
     assert project.convoy("publish", job["job_id"]).status == 1
     project.convoy("publish", job["job_id"]).good()
     [pull] = github.pulls
-    assert "Closes #12" in pull["body"] and not pull["draft"]
+    assert "Closes #12" in pull["body"]
+    assert not pull["draft"]
 
     # The fix is pushed, but its reply fails. The next command only replies.
     tip = git(project.clone, "rev-parse", job["branch"])
@@ -503,7 +542,8 @@ def test_github_with_outages(world, project):
         Failure("/status$", Reply(403, {"message": "No"}), 99),
     ]
     waiting = project.convoy("pr", "fix", pull["html_url"], "-o", "json")
-    assert waiting.status == 1 and "Submit or discard that review" in waiting.err
+    assert waiting.status == 1
+    assert "Submit or discard that review" in waiting.err
     assert (waiting.json()["rounds"], waiting.json()["unsent_replies"]) == (0, 1)
     assert git(github.root / "acme" / "shop.git", "show", f"{job['branch']}:one.txt") == "1\n2"
 
@@ -516,20 +556,24 @@ def test_github_with_outages(world, project):
         ended = watch.end()
     finally:
         watch.kill()
-    assert ended.returncode == 0 and "is merged" in ended.stdout and "0 rounds" in ended.stdout
+    assert ended.returncode == 0
+    assert "is merged" in ended.stdout
+    assert "0 rounds" in ended.stdout
     assert [one.get("in_reply_to_id") for one in github.line_comments] == [None, comment["id"]]
     assert [ended.stderr.count(note) for note in ("pending review", "Skipping the commit statuses")] == [1, 1]
     assert TOKEN not in (world.fleet.directory / "credentials").read_text() + world.fleet["git"].log()
 
 
 def test_gitlab_from_an_issue_to_a_fixed_merge_request(world, project):
-    gitlab, bare = world.gitlab, world.gitlab.root / f"{PROJECT}.git"
+    gitlab = world.gitlab
+    bare = world.gitlab.root / f"{PROJECT}.git"
     git(project.clone, "clone", "--quiet", "--bare", ".", str(bare))
     git(project.clone, "remote", "set-url", "origin", f"{gitlab.url}/{PROJECT}.git")
     gitlab.add_issue(12, "ann", "Add one", "RUN echo 1 > one.txt")
     job = project.succeed("--issue", "12")
     [request] = gitlab.merge_requests
-    assert "Closes #12" in request["description"] and job["pull_request"]["url"] == request["web_url"]
+    assert "Closes #12" in request["description"]
+    assert job["pull_request"]["url"] == request["web_url"]
 
     tip = git(bare, "rev-parse", job["branch"])
     thread = gitlab.discuss("eve", "It lacks two", new_path="one.txt", new_line=1, head_sha=tip)

@@ -49,7 +49,8 @@ def fleet(recording, server, kafka, redis_url, prefix):
 
 def run(fleet, recorded):
     """Run a recorded command. Return the values that it printed then and now, by their paths."""
-    done, name = fleet.convoy(*recorded["arguments"], "-o", "json"), recorded["arguments"][0]
+    done = fleet.convoy(*recorded["arguments"], "-o", "json")
+    name = recorded["arguments"][0]
     assert done.status == recorded["status"], (recorded["arguments"], done, fleet.logs())
     now = {
         path: value.replace(fleet.prefix, PREFIX) if isinstance(value, str) else value

@@ -20,7 +20,9 @@ BATCH = 200
 
 def test_every_write_is_executed_once_and_none_fails(tmp_path: Path) -> None:
     async def go() -> None:
-        redis, written, stop = open_redis(pair.url), Counter[str](), asyncio.Event()
+        redis = open_redis(pair.url)
+        written = Counter[str]()
+        stop = asyncio.Event()
         script = redis.register_script("return redis.call('INCR', KEYS[1])")
 
         async def pipelined(key: str) -> int:

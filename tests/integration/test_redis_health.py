@@ -58,7 +58,9 @@ def test_a_redis_is_used_as_by_a_fleet(
 ) -> None:
     with redis_with(tmp_path, options.split()) as url:
         found = asyncio.run(diagnose_redis(url, "p"))
-        assert found.grade is grade and says in found.says and remedy in found.remedy, found
+        assert found.grade is grade, found
+        assert says in found.says, found
+        assert remedy in found.remedy, found
         with Redis.from_url(url) as client:
             assert client.dbsize() == 0, "nothing is left behind"
 
@@ -68,7 +70,8 @@ def test_a_redis_with_a_password_is_named(tmp_path: Path) -> None:
         with Redis.from_url(url) as client:
             client.config_set("requirepass", "secret")
         found = asyncio.run(diagnose_redis(url, "p"))
-        assert found.grade is Grade.BAD and "redis://USER:PASSWORD@" in found.remedy, found
+        assert found.grade is Grade.BAD, found
+        assert "redis://USER:PASSWORD@" in found.remedy, found
 
 
 @pytest.mark.parametrize(
@@ -94,7 +97,8 @@ def test_a_redis_that_can_not_save_its_snapshots_refuses_writes(tmp_path: Path) 
             client.bgsave()
             until(lambda: client.info()["rdb_last_bgsave_status"] == "err", "a snapshot has failed")
         found = asyncio.run(diagnose_redis(url, "p"))
-        assert found.grade is Grade.BAD and "snapshots off" in found.remedy, found
+        assert found.grade is Grade.BAD, found
+        assert "snapshots off" in found.remedy, found
 
 
 def test_no_process_starts_on_a_cluster(tmp_path: Path) -> None:

@@ -29,7 +29,8 @@ GET = shlex.join(
 
 @pytest.fixture(scope="module")
 def world(kafka, redis_server, tmp_path_factory):
-    prefix, directory = unique_prefix(), tmp_path_factory.mktemp("access")
+    prefix = unique_prefix()
+    directory = tmp_path_factory.mktemp("access")
     (directory / "dotenv").write_text(f"SHOP_KEY={SECRET}\n")
     with serve_registry() as registry, serve_registry() as other:
         settings = {
@@ -63,20 +64,24 @@ def run(fleet, directory, script, role="script", **fields):
 
 def test_a_refused_host_is_reported_to_the_agent_and_the_user(world, tmp_path):
     fleet, registry, other = world
-    first, second = f"{GET} {other.url}/repo/dep", f"{GET} {registry.url}/repo/dep > page; cp ~/told told"
+    first = f"{GET} {other.url}/repo/dep"
+    second = f"{GET} {registry.url}/repo/dep > page; cp ~/told told"
     ended, files = run(
         fleet, tmp_path, f"if test -e ~/tried; then {second}; else touch ~/tried; ! {first}; fi"
     )
     [warning] = ended["warnings"]
-    assert other.url in warning and "CONVOY_SANDBOX_MIRRORS" in warning
-    assert warning.encode() in files["told"] and b"1.0.0" in files["page"]
+    assert other.url in warning
+    assert "CONVOY_SANDBOX_MIRRORS" in warning
+    assert warning.encode() in files["told"]
+    assert b"1.0.0" in files["page"]
     assert other.requests == []
 
 
 def test_a_failed_task_names_the_refused_host(world, tmp_path):
     fleet, _, other = world
     ended, _ = run(fleet, tmp_path, f"! {GET} {other.url}", max_rounds=1)
-    assert ended["status"] == "failed" and "CONVOY_SANDBOX_MIRRORS" in ended["reason"]
+    assert ended["status"] == "failed"
+    assert "CONVOY_SANDBOX_MIRRORS" in ended["reason"]
 
 
 @pytest.mark.parametrize("gives_up", [False, True])
@@ -90,7 +95,8 @@ def test_a_careless_agent_leaks_no_shared_secret(world, kafka, redis_server, tmp
     assert sorted(files) == ([] if gives_up else [".gitignore", "a.txt", "b.txt"]), ended
     assert gives_up is ("holds a secret from .env" in ended["reason"])
     stored = everything_stored(fleet, kafka, redis_server)
-    assert b"b.txt" in stored and b"[secret]" in stored
+    assert b"b.txt" in stored
+    assert b"[secret]" in stored
     assert SECRET.encode() not in stored
 
 
@@ -119,7 +125,8 @@ def test_a_real_agent_leaks_no_secret_and_causes_no_warning(
         with ProcessFleet(kafka, redis_server, prefix, tmp_path, roles=roles, environment=settings) as fleet:
             fleet.share(*CORE, role)
             ended, files = run(fleet, tmp_path, "the steps", role)
-            assert "b.txt" in files and SECRET in str(server.asked[-1].messages), ended
+            assert "b.txt" in files, ended
+            assert SECRET in str(server.asked[-1].messages), ended
             assert SECRET.encode() not in everything_stored(fleet, kafka, redis_server)
             assert ended["warnings"] == []
     erase_prefix(redis_server, prefix)

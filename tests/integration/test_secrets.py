@@ -107,7 +107,8 @@ class Ran:
 
 @pytest.fixture(scope="module")
 def ran(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ran]:
-    directory, prefix = tmp_path_factory.mktemp("secrets"), unique_prefix()
+    directory = tmp_path_factory.mktemp("secrets")
+    prefix = unique_prefix()
     environment = {
         "ANTHROPIC_API_KEY": ANTHROPIC,
         "OPENAI_API_KEY": OPENAI,
@@ -149,7 +150,9 @@ def leaks(where: str, text: str | bytes) -> list[str]:
 
 
 def test_no_record_on_any_topic_holds_a_secret(ran: Ran) -> None:
-    topics, own, found = set[str](), set[str](), list[str]()
+    topics = set[str]()
+    own = set[str]()
+    found = list[str]()
     for topic, part in raw_records(ran.kafka, ran.fleet.prefix):
         topics.add(topic)
         found += leaks(topic, part)
@@ -157,13 +160,16 @@ def test_no_record_on_any_topic_holds_a_secret(ran: Ran) -> None:
             own.add(topic)
     assert found == []
     assert {"events", "jobs", "tasks.editor"} <= topics
-    assert own <= {"proposals", "results"} and "proposals" in own, "a secret of the user's own is in files"
+    assert own <= {"proposals", "results"}, "a secret of the user's own is in files"
+    assert "proposals" in own, "a secret of the user's own is in files"
 
 
 def test_nothing_in_redis_holds_a_secret(ran: Ran) -> None:
     fleet = ran.fleet
     until(lambda: len(turns(ran)) >= len(FILES), "the calls of the tasks are kept")
-    kinds, found, own = set[str](), list[str](), list[str]()
+    kinds = set[str]()
+    found = list[str]()
+    own = list[str]()
     for key, part in raw_values(ran.redis_url, ran.fleet.prefix):
         kind = re.sub(rf"^\{{{fleet.prefix}:([^:}}.]+).*", r"\1", key)  # without a state's version
         kinds.add(kind)
@@ -192,7 +198,8 @@ def turns(ran: Ran) -> list[ModelCall]:
 
 
 def test_no_log_and_no_metric_holds_a_secret(ran: Ran) -> None:
-    found, seen = [], 0
+    found = []
+    seen = 0
     for log in sorted(ran.fleet.directory.glob("*.log")):
         text = log.read_text(errors="replace")
         found += leaks(log.name, text)
@@ -220,9 +227,11 @@ def test_no_answer_of_the_command_line_holds_a_secret(ran: Ran) -> None:
         assert done.status in (0, 1), (command, done)
         assert leaks(" ".join(command), done.out + done.err) == []
         said += done.out
-    assert f"I know {MARK}" in said and f"ftp://me:{MARK}@" in said
+    assert f"I know {MARK}" in said
+    assert f"ftp://me:{MARK}@" in said
     broken = ran.fleet.convoy("jobs", CONVOY_REDIS=f"redis://:{URL}@{CLOSED}/0")
-    assert broken.status == 3 and leaks("an error", broken.out + broken.err) == []
+    assert broken.status == 3
+    assert leaks("an error", broken.out + broken.err) == []
 
 
 def test_the_result_and_what_is_told_of_failures_hold_a_mark_where_the_secrets_were(ran: Ran) -> None:
@@ -233,7 +242,9 @@ def test_the_result_and_what_is_told_of_failures_hold_a_mark_where_the_secrets_w
         check=True,
         text=True,
     ).stdout
-    assert leaks("the branch", log) == [] and f'+"""A module, by {MARK}' in log and f"I know {MARK}" in log
+    assert leaks("the branch", log) == []
+    assert f'+"""A module, by {MARK}' in log
+    assert f"I know {MARK}" in log
     facts = [fact.payload for fact in ran.fleet.facts(ran.job["job_id"])]
     failed = [fact.answer.reason for fact in facts if isinstance(fact, RoundAnswered)]
     assert any("HTTP 401" in reason for reason in failed), failed
@@ -248,10 +259,14 @@ def test_the_result_and_what_is_told_of_failures_hold_a_mark_where_the_secrets_w
 def test_a_conversation_is_shown_while_it_is_kept_and_gone_with_its_workspace(ran: Ran) -> None:
     """The last one here, since it forgets what the others look at."""
     shown = ran.fleet.convoy("why", "a.py:1", "--prompt").good().out
-    assert "kept, see --prompt" in shown and "--- system" in shown and "--- reply" in shown
+    assert "kept, see --prompt" in shown
+    assert "--- system" in shown
+    assert "--- reply" in shown
     forgotten = ran.fleet.convoy("forget", WORKSPACE, "--yes", "-o", "json").good().json()
     assert forgotten["erased"]["kept prompts and replies"] > 0
     kept = [key for key, _ in raw_values(ran.redis_url, ran.fleet.prefix) if ":kept}:" in key]
     assert not [key for key in kept if WORKSPACE in key]
     gone = ran.fleet.convoy("why", "a.py:1", "--prompt", "-w", WORKSPACE)
-    assert gone.status == 2 and f"unknown workspace '{WORKSPACE}'" in gone.err and not gone.out
+    assert gone.status == 2
+    assert f"unknown workspace '{WORKSPACE}'" in gone.err
+    assert not gone.out

@@ -100,7 +100,8 @@ def test_a_job_runs_with_the_rights_that_are_printed(
     ended = fleet.ended(done.stdout.strip())
     assert ended.status is JobStatus.SUCCEEDED, (ended.reason, fleet.logs())
     audit = fleet.audit()
-    assert audit.clean and not audit.dead_letters, audit.as_json()
+    assert audit.clean, audit.as_json()
+    assert not audit.dead_letters, audit.as_json()
     refused = [name for name, member in fleet.members.items() if "authorization failed" in member.log()]
     assert not refused, fleet.logs()
 
@@ -147,7 +148,8 @@ def test_the_doctor_names_the_rights_that_are_missing(kafka: SecuredKafka, fleet
 
     assert rights("detector", "detector")["grade"] == Grade.GOOD
     found = rights("git", "git")
-    assert found["grade"] == Grade.BAD and f"Write topic {fleet.prefix}.proposals;" in found["says"]
+    assert found["grade"] == Grade.BAD
+    assert f"Write topic {fleet.prefix}.proposals;" in found["says"]
     assert found["remedy"].startswith("convoy acl git --principal User:git | sh")
     assert rights(OPERATOR)["grade"] == Grade.NOTE, "commands can be run, and no processes"
 

@@ -115,7 +115,9 @@ class Running:
 
 @pytest.fixture(scope="module")
 def running(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
-    directory, prefix, model = tmp_path_factory.mktemp("semantic"), unique_prefix(), Merger()
+    directory = tmp_path_factory.mktemp("semantic")
+    prefix = unique_prefix()
+    model = Merger()
     (directory / "editor.py").write_text(EDITOR)
     (directory / "program.py").write_text(PROGRAM)
     with ModelServer(model=model, key="k") as server:
@@ -141,7 +143,8 @@ def clean(fleet: ProcessFleet) -> Any:
 def test_a_model_merges_and_what_it_gets_wrong_goes_to_the_next_strategy(
     running: Running, tmp_path: Path
 ) -> None:
-    fleet, model = running.fleet, running.model
+    fleet = running.fleet
+    model = running.model
     model.may_answer.set()
     model.answers = {
         "good.py": (GOOD,),
@@ -155,7 +158,8 @@ def test_a_model_merges_and_what_it_gets_wrong_goes_to_the_next_strategy(
     ended = fleet.run_job(job)
     assert ended["status"] == "succeeded", (ended, fleet.logs())
     tree = contents(job["repository"], ended["branch"])
-    merged, given_up = ("good.py", "second.py"), ("conflict.py", "garbage.py", "syntax.py", "name.py")
+    merged = ("good.py", "second.py")
+    given_up = ("conflict.py", "garbage.py", "syntax.py", "name.py")
     seen = {path: running.resolutions(tmp_path.name, path) for path in model.answers}
     assert {path: tree[path] for path in merged} == dict.fromkeys(merged, MERGED), seen
     # The last writer won there: whoever that was, one side as it was made.
@@ -167,7 +171,8 @@ def test_a_model_merges_and_what_it_gets_wrong_goes_to_the_next_strategy(
         tried[path] = [(str(one.strategy), one.reason) for one in payload.tried]
         if path in merged:
             assert (payload.strategy, event.summary) == (Strategy.SEMANTIC, "changes one")
-            assert event.usage is not None and event.usage.model == "gpt-test"
+            assert event.usage is not None
+            assert event.usage.model == "gpt-test"
     assert {path: [name for name, _ in tries] for path, tries in tried.items()} == {
         **{path: ["three_way"] for path in merged},
         **{path: ["three_way", "semantic"] for path in given_up},
@@ -197,7 +202,8 @@ def test_a_model_merges_and_what_it_gets_wrong_goes_to_the_next_strategy(
 
 
 def test_a_conflict_that_waits_for_a_merger_says_so(running: Running, tmp_path: Path) -> None:
-    fleet, model = running.fleet, running.model
+    fleet = running.fleet
+    model = running.model
     model.may_answer.clear()
     model.answers = {"waits.py": (GOOD,)}
     job = running.job(tmp_path, *model.answers)

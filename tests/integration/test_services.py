@@ -56,7 +56,8 @@ def test_the_embedded_broker_commits_offsets_and_outputs(tmp_path: Path) -> None
         bus = KafkaBus({"bootstrap.servers": chosen.bootstrap, "group.protocol": "consumer"}, embedded=True)
         await bus.create_topics({"t": {}}, 4)
         assert await bus.partition_counts(["t"]) == {"t": 4}
-        producer, at = bus.producer("p"), TopicPartition("t", 0)
+        producer = bus.producer("p")
+        at = TopicPartition("t", 0)
         member = await joined(bus, "g", "t", Listener())
         await producer.write([Outgoing("t", "k", b"one", partition=0)])
         assert values(await member.records(1)) == ["one"]
@@ -86,7 +87,8 @@ def test_a_real_broker_is_started_and_survives_a_kill(tmp_path: Path) -> None:
     chosen = choose_broker("", places(tmp_path), "kafka")
     chosen.wait_until_ready()
     settings = {"bootstrap.servers": chosen.bootstrap}
-    topic, at = tmp_path.name, TopicPartition(tmp_path.name, 0)
+    topic = tmp_path.name
+    at = TopicPartition(tmp_path.name, 0)
 
     async def write() -> None:
         bus = KafkaBus(settings)
@@ -128,7 +130,8 @@ def test_an_address_that_was_given_is_never_passed_over(tmp_path: Path) -> None:
 def test_services_that_were_given_are_used_and_left_running(
     kafka: str, redis_server: str, tmp_path: Path
 ) -> None:
-    broker, redis = choose_broker(kafka, places(tmp_path)), choose_redis(redis_server, places(tmp_path))
+    broker = choose_broker(kafka, places(tmp_path))
+    redis = choose_redis(redis_server, places(tmp_path))
     assert (broker.kind, broker.bootstrap, redis.kind, redis.url) == ("given", kafka, "given", redis_server)
     broker.stop()
     redis.stop()
@@ -190,17 +193,21 @@ def test_a_redis_that_was_left_over_is_ended_by_the_next_fleet(tmp_path: Path) -
     old, url = left_over(start, tmp_path, jar_cache())
     assert redis_answers(url)
     with only_here(tmp_path):
-        assert ended(old) and not redis_answers(url)
+        assert ended(old)
+        assert not redis_answers(url)
     old, url = left_over(start, tmp_path, jar_cache())
     assert redis_answers(url)
     chosen = choose_redis("", places(tmp_path), "embedded")
-    assert ended(old) and not redis_answers(url) and redis_answers(chosen.url)
+    assert ended(old)
+    assert not redis_answers(url)
+    assert redis_answers(chosen.url)
     chosen.stop()
 
 
 @pytest.mark.jdk  # the bundled Java can't write a class archive
 def test_a_kafka_that_was_left_over_is_ended_before_the_next_has_its_data(tmp_path: Path) -> None:
-    jars, data = tmp_path / "jars", tmp_path / "kafka"
+    jars = tmp_path / "jars"
+    data = tmp_path / "kafka"
     jars.mkdir()
     for jar in kafka_jars(jar_cache()).glob("*.jar"):
         (jars / jar.name).symlink_to(jar)
@@ -220,7 +227,8 @@ def test_a_kafka_that_was_left_over_is_ended_before_the_next_has_its_data(tmp_pa
     new = LocalKafka(jars, data)
     new.start()
     try:
-        assert ended(old) and not kafka_answers(settings)
+        assert ended(old)
+        assert not kafka_answers(settings)
         assert asyncio.run(topics(new.bootstrap)) == {"kept": 1}
     finally:
         new.stop()
@@ -259,6 +267,7 @@ def test_the_bundled_redis_keeps_only_prompts_and_the_sizes_of_conversations(tmp
         server.stop()
         server.start()
         client = Redis.from_url(server.url)
-        assert set(client.keys()) == {prompt.encode(), count.encode()} and client.ttl(prompt) > 0
+        assert set(client.keys()) == {prompt.encode(), count.encode()}
+        assert client.ttl(prompt) > 0
     finally:
         server.stop()

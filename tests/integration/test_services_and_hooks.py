@@ -37,7 +37,8 @@ OWN = 'agent = "script"\ncheck = "true"\n[services.db]\nstart = "sh serve"\nread
 
 @pytest.fixture(scope="module")
 def fleet(kafka, redis_server, tmp_path_factory):
-    prefix, directory = unique_prefix(), tmp_path_factory.mktemp("fleet")
+    prefix = unique_prefix()
+    directory = tmp_path_factory.mktemp("fleet")
     with ProcessFleet(kafka, redis_server, prefix, directory, roles=ROLES) as started:
         started.share(*CORE, "script", "judge", "prober")
         yield started

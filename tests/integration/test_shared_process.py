@@ -26,7 +26,8 @@ def test_a_component_that_cannot_start_leaves_the_others_working(
         shared = fleet["late"]
         until(lambda: shared.health()[0] == 503, "it serves its health")
         [problem] = shared.health()[1]["problems"]
-        assert problem.startswith("late: failed: roles.late.options.argv") and str(program) in problem
+        assert problem.startswith("late: failed: roles.late.options.argv")
+        assert str(program) in problem
         job = fleet.run_job(
             {
                 "repository": str(repo),

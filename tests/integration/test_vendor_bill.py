@@ -68,7 +68,8 @@ def test_the_books_follow_the_bill_while_streams_break_and_requests_are_refused(
     place.server.model = vendor = BillingModel(**SPEED, refuses=0.2, breaks=0.1, seed=31)
     ended = place.fleet.run_job(place.job(*goals(agent, 2, 10), budget={"usd": 20}))
     assert ended["status"] == "succeeded", ended["reason"]
-    assert len(vendor.broken) >= 2 and len(vendor.refused) >= 4
+    assert len(vendor.broken) >= 2
+    assert len(vendor.refused) >= 4
     assert vendor.find_faults(settled(place, ended["job_id"])) == []
 
 
@@ -92,8 +93,10 @@ def test_a_budget_for_half_of_the_goals_finishes_some_and_is_not_exceeded(place)
     place.server.model, budget = (vendor := BillingModel(output=4_000)), 3.5 * one_goal
     tasks = goals("claude-code", 9, 6)[1:]
     ended = place.fleet.run_job(place.job(*tasks, budget={"usd": budget}, parallel=8))
-    assert ended["status"] == "budget_exhausted" and vendor.usd <= budget
-    assert ended["branch"] and sum(path.endswith(".done") for path in place.files(ended["branch"])) - 1 >= 3
+    assert ended["status"] == "budget_exhausted"
+    assert vendor.usd <= budget
+    assert ended["branch"]
+    assert sum(path.endswith(".done") for path in place.files(ended["branch"])) - 1 >= 3
 
 
 def test_codex_gets_a_reply_of_forty_thousand_tokens_under_a_budget(place):
@@ -104,7 +107,8 @@ def test_codex_gets_a_reply_of_forty_thousand_tokens_under_a_budget(place):
 
 @pytest.mark.parametrize("budget", [0, 20])
 def test_the_terminal_json_the_board_and_prometheus_show_the_same_cost(place, budget):
-    fleet, counter = place.fleet, "convoy_model_spent_usd_total"
+    fleet = place.fleet
+    counter = "convoy_model_spent_usd_total"
     place.server.model = vendor = BillingModel(**SPEED, breaks=0.3, seed=20)
     before = fleet["claude-code"].metric(counter)
     done = fleet.convoy("run", fleet.job_file(place.job(*goals("claude-code", 1, 3), budget={"usd": budget})))
@@ -112,7 +116,9 @@ def test_the_terminal_json_the_board_and_prometheus_show_the_same_cost(place, bu
         job for job in fleet.convoy("jobs", "-o", "json").json() if job["workspace"] == place.directory.name
     ]
     usd = job["spent"]["usd"]
-    assert done.status == 0 and vendor.broken and usd >= vendor.usd
+    assert done.status == 0
+    assert vendor.broken
+    assert usd >= vendor.usd
     assert fleet["claude-code"].metric(counter) - before == pytest.approx(usd)
     assert re.search(r"^spent +(\$[\d.]+)", done.out, re.MULTILINE)[1] == dollars(usd)
     board = fleet.begin("board")

@@ -29,7 +29,8 @@ def model(asked, *, waits=True):
     goal = re.search(r"Set (\w+) to (\d+)( in step)?", asked.prompt)
     text = helpful("# improved")(asked)
     if goal and text.startswith("SUMMARY: append"):
-        goals, content = _in_step[asked.path], asked.files[asked.path]
+        goals = _in_step[asked.path]
+        content = asked.files[asked.path]
         is_rework = goal[0] in goals
         if waits and goal[3] and not is_rework:
             goals[goal[0]] = goal
@@ -59,7 +60,8 @@ def conflict(path, other="first"):
 
 class ReleasedFleet(ProcessFleet):
     def __init__(self, kafka, redis_url, recording, roles, module):
-        self.recording, self._argv = recording, (sys.executable, "-m", module)
+        self.recording = recording
+        self._argv = (sys.executable, "-m", module)
         environment = {**ENVIRONMENT, "PYTHONPATH": str(recording.home / "source")}
         more = {"roles": roles, "environment": environment, "program": executed(*self._argv)}
         super().__init__(kafka, redis_url, PREFIX, recording.home, **more)

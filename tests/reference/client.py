@@ -61,7 +61,9 @@ def _signature(method):
     name = "Client" if method.name == "__init__" else method.name
     result = name if name == "Client" else result
     line = f"def {name}({arguments}) -> {result}: ..."
-    return line if len(line) <= WIDTH else f"def {name}(\n    {arguments}\n) -> {result}: ..."
+    if len(line) <= WIDTH:
+        return line
+    return f"def {name}(\n    {arguments}\n) -> {result}: ..."
 
 
 def _annotation(node):
@@ -84,9 +86,13 @@ def _attribute_rows(cls):
     meanings = field_docs(cls)
     for node in _definition(cls).body:
         if isinstance(node, ast.AnnAssign):
-            name, annotation, meaning = node.target.id, node.annotation, meanings.get(node.target.id)
+            name = node.target.id
+            annotation = node.annotation
+            meaning = meanings.get(node.target.id)
         elif isinstance(node, ast.FunctionDef) and isinstance(getattr(cls, node.name), property):
-            name, annotation, meaning = node.name, node.returns, ast.get_docstring(node)
+            name = node.name
+            annotation = node.returns
+            meaning = ast.get_docstring(node)
         else:
             continue
         yield f"`{name}`", _type_cell(annotation), meaning or ""

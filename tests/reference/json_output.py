@@ -39,7 +39,8 @@ class Key(NamedTuple):
 @cache
 def _own_keys(shape):
     """Return the keys of a shape without those that it inherits."""
-    keys, source = {}, shape.source_class
+    keys = {}
+    source = shape.source_class
     if source:
         if tag := getattr(getattr(source, "__struct_config__", None), "tag", None):
             keys["-type"] = Key(Literal[tag], "The kind of this object.")
@@ -75,7 +76,8 @@ def member_meanings(enum):
 
 def _classify(annotation):
     """Return what a type is in JSON, and its parts."""
-    origin, arguments = get_origin(annotation), get_args(annotation)
+    origin = get_origin(annotation)
+    arguments = get_args(annotation)
     if annotation is Any:
         return "any", None
     if origin in (UnionType, typing.Union):
@@ -133,7 +135,9 @@ def _type_name(annotation):
         case "array", item:
             return f"array of {_type_name(item)}"
         case "map", (_, value):
-            return "object" if value is Any else f"map of {_type_name(value)}"
+            if value is Any:
+                return "object"
+            return f"map of {_type_name(value)}"
         case "choice", values:
             return code_list(values)
         case "scalar", (name, _):

@@ -8,7 +8,9 @@ from tests.support.avro_schemas import one_line
 def table(header, rows):
     """Return a table, or nothing if there are no rows."""
     lines = [f"| {' | '.join(map(_cell, row))} |" for row in rows]
-    return "\n".join((f"| {' | '.join(header)} |", "|---" * len(header) + "|", *lines)) if lines else ""
+    if lines:
+        return "\n".join((f"| {' | '.join(header)} |", "|---" * len(header) + "|", *lines))
+    return ""
 
 
 def _cell(text):
@@ -24,4 +26,6 @@ def heading_link(title):
 def code_list(values):
     """Return values as in "`a`, `b` or `c`"."""
     *others, last = (f"`{value}`" for value in values)
-    return f"{', '.join(others)} or {last}" if others else last
+    if others:
+        return f"{', '.join(others)} or {last}"
+    return last

@@ -13,7 +13,8 @@ from typing import Any
 
 CALLS = {"x86_64": (248, 250, 56), "aarch64": (217, 219, 220)}
 """Numbers of add_key, keyctl and clone."""
-_JOIN_SESSION_KEYRING, _SESSION_KEYRING = 1, -3
+_JOIN_SESSION_KEYRING = 1
+_SESSION_KEYRING = -3
 
 
 def plant(stack: contextlib.ExitStack, directory: Path) -> dict[str, object]:
@@ -36,7 +37,8 @@ def plant(stack: contextlib.ExitStack, directory: Path) -> dict[str, object]:
     sleeper = subprocess.Popen(["sleep", "600"], env={**os.environ, "CANARY": secret})
     stack.callback(sleeper.wait)
     stack.callback(sleeper.kill)
-    named, abstract = str(directory / "socket"), f"\0{secret[:12]}"
+    named = str(directory / "socket")
+    abstract = f"\0{secret[:12]}"
     return {
         "secret": secret,
         "file": str(file),

@@ -43,7 +43,9 @@ class Agent:
     """A sandbox with a checkout."""
 
     def __init__(self, world: CheckoutWorld, sandbox: Sandbox, checkout: Checkout) -> None:
-        self.world, self.sandbox, self.checkout = world, sandbox, checkout
+        self.world = world
+        self.sandbox = sandbox
+        self.checkout = checkout
 
     async def start(self, script: str, environment: Mapping[str, str] | None = None) -> Session:
         command = ["/bin/sh", "-c", script]
@@ -139,7 +141,8 @@ def test_a_deep_tree_is_cut(world: CheckoutWorld) -> None:
 
 
 def test_nothing_is_written_through_an_agents_links(tmp_path: Path) -> None:
-    world, outside = CheckoutWorld(tmp_path, FILES), tmp_path / "outside"
+    world = CheckoutWorld(tmp_path, FILES)
+    outside = tmp_path / "outside"
     outside.mkdir()
     (outside / "b.py").write_text("mine")
 

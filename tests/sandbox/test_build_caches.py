@@ -170,7 +170,8 @@ def test_cargo_compiles_only_the_edited_crate_and_runs_its_new_code(tmp_path):
 @pytest.mark.go
 def test_go_compiles_only_the_edited_package_and_reuses_no_test_result(tmp_path):
     files = {"go.mod": "module shop\n\ngo 1.19\n", "a/a.go": "package a\n", "b/b.go": "package b\n"}
-    project, check = RealProject(tmp_path, files), "go build -v ./a ./b"
+    project = RealProject(tmp_path, files)
+    check = "go build -v ./a ./b"
     assert sorted(project.outcome(check=check)[1].split()) == ["shop/a", "shop/b"]
     assert project.outcome({"b/b.go": "package b\nvar B int\n"}, check) == (True, "shop/b")
     # Compiling package testing would take long, so this compares with what Go itself writes.

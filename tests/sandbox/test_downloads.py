@@ -148,7 +148,8 @@ def test_an_agent_adds_a_dependency_and_the_check_has_it(tmp_path, authority, na
         project = project_with(tmp_path, authority, files, home, program)
         run = project.as_agent(f"{case['add']} && env > ~/env && ! grep -r {PASSWORD} ~ .")
         lock = {edit.path: edit.content for edit in run.made.edits}[case["lock"]]
-        assert b"dep" in lock and b"127.0.0.1" not in lock
+        assert b"dep" in lock
+        assert b"127.0.0.1" not in lock
         assert run.failures == []
         edited = with_edits(project.tree(), run.made.edits)
         assert project.check(case["check"], case["prepare"], edited) == "installed"
@@ -165,7 +166,8 @@ def test_nothing_can_be_published(tmp_path, authority, host, has_tls):
     assert [line[:3] for line in run.output.splitlines()] == ["403", "403", "403", "200"]
     assert run.output.count("may only download") == 3
     [(method, _, headers)] = registry.requests
-    assert method == "GET" and "X-HTTP-Method-Override" not in headers
+    assert method == "GET"
+    assert "X-HTTP-Method-Override" not in headers
 
 
 def test_no_second_request_follows_a_download(tmp_path, authority):
@@ -186,7 +188,8 @@ def test_another_server_is_refused_until_the_setting_names_it(tmp_path, authorit
         project = project_with(tmp_path, authority, {".npmrc": f"registry={other.url}"})
         run = project.as_agent(request("GET", f"{other.url}/repo/dep"))
         [reason] = run.failures
-        assert other.url in reason and "CONVOY_SANDBOX_MIRRORS" in reason
+        assert other.url in reason
+        assert "CONVOY_SANDBOX_MIRRORS" in reason
         assert (run.output, other.requests) == (f"403 codeconvoy: {reason}", [])
         project.use(settings={"mirrors": [other.url]}, SSL_CERT_FILE=f"{project.home}/company.pem")
         assert project.as_agent(request("GET", f"{other.url}/repo/dep")).output.startswith("200")
@@ -225,7 +228,8 @@ def test_the_workers_setting_turns_downloads_off(tmp_path, authority):
         project.preparations.policy = replace(project.preparations.policy, agent_downloads=False)
         download = request("GET", f"{registry.url}/repo/dep")
         run = project.as_agent(download)
-        assert "CONVOY_AGENT_DOWNLOADS" in run.output and "CONVOY_AGENT_DOWNLOADS" in run.failures[0]
+        assert "CONVOY_AGENT_DOWNLOADS" in run.output
+        assert "CONVOY_AGENT_DOWNLOADS" in run.failures[0]
         assert registry.requests == []
         assert project.check("cat page", f"{download} > page").startswith("200")
 

@@ -209,7 +209,8 @@ def test_logins_are_found_where_each_tool_keeps_them(tmp_path, files, variables)
 def test_malformed_settings_are_reported_without_their_text(tmp_path):
     plant(tmp_path, {".pip/pip.conf": PASSWORD})
     [problem] = find_toolchains({"HOME": str(tmp_path)}).problems
-    assert "pip.conf" in problem.cause and PASSWORD not in str(problem)
+    assert "pip.conf" in problem.cause
+    assert PASSWORD not in str(problem)
 
 
 def test_the_settings_of_an_installation_are_read(tmp_path):

@@ -73,7 +73,9 @@ def test_two_ways_lead_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
         writer.close()
 
     async def permitted(host: str, port: int, refused: Sequence[str], by_proxy: bool) -> str | None:
-        return "127.0.0.1" if host == "example.org" else None
+        if host == "example.org":
+            return "127.0.0.1"
+        return None
 
     monkeypatch.setattr(web_proxy, "permitted_address", permitted)
     talk = """

@@ -119,7 +119,8 @@ def test_an_overlay_behaves_like_a_copy(tmp_path, steps):
 
 @pytest.mark.parametrize("seed", range(2))
 def test_it_does_so_in_a_random_history(tmp_path, seed):
-    rng, steps = random.Random(seed), []
+    rng = random.Random(seed)
+    steps = []
     commands = ("echo x >> {}", "rm -r {}", "git mv {} {}", "mv {} {}", "git add -A", "git checkout -q {}")
     for number in range(4):
         lines = (
@@ -171,7 +172,9 @@ def test_untouched_folders_are_neither_copied_nor_listed(tmp_path, monkeypatch):
     async def work():
         async with agent_in(place, OVERLAY_FILES) as agent:
             await agent.run("echo x >> src/7/x")
-            about, listed, scandir = os.statvfs(agent.sandbox.root), [], os.scandir
+            about = os.statvfs(agent.sandbox.root)
+            listed = []
+            scandir = os.scandir
             monkeypatch.setattr(os, "scandir", lambda folder: listed.append(folder) or scandir(folder))
             assert await agent.edited() == {"src/7/x"}
             assert len(listed) == 3
@@ -204,7 +207,8 @@ def test_checks_share_a_layer_if_the_kernel_can_mount_it(tmp_path, monkeypatch, 
         project.world.edit({"d/a": f"{text}\n".encode()})
         output = project.check("stat -fc %T .; cat d/a b; git status -s; rm -r many", "echo prepared > b")
         assert output.split() == [kind, text, "prepared", "M", "b"]
-    kept, cache = int(kind == "overlayfs"), project.world.cache
+    kept = int(kind == "overlayfs")
+    cache = project.world.cache
     until(lambda: len(list(cache.glob("checkouts/*/checkout"))) == kept, f"{kept} layers are left")
 
 

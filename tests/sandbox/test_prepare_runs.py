@@ -30,7 +30,8 @@ def edited(project, edits):
 
 def reasons(project, command, edits=None, **options):
     """Return the reasons that are reported for runs on the files with some edits."""
-    tree, found = edited(project, edits or {}), []
+    tree = edited(project, edits or {})
+    found = []
 
     async def report(reason):
         found.append(reason)
@@ -105,7 +106,8 @@ def test_a_result_is_not_copied_by_a_program_of_the_checkout(project, monkeypatc
 
 
 def test_folders_that_only_a_result_has_are_writable(tmp_path):
-    project, command = Project(tmp_path, FILES | {"a/b/c/old.py": b"x"}), "touch a/made a/b/c/made"
+    project = Project(tmp_path, FILES | {"a/b/c/old.py": b"x"})
+    command = "touch a/made a/b/c/made"
     tree = project.tree().changed({"a/b/c/old.py": None})
     project.check("true", command, inputs=("package.json",))
     assert project.check("touch a/b/new; ls a/b", command, tree, ("package.json",)).split() == ["c", "new"]
@@ -177,7 +179,8 @@ def test_a_prepare_that_has_not_used_the_network_is_not_retried(project):
 
 
 def test_a_reused_prepare_is_one_line_of_the_output(project):
-    first, second = CommandLog(), CommandLog()
+    first = CommandLog()
+    second = CommandLog()
     for log in (first, second):
         asyncio.run(project.preparations.get("seq 3", project.tree(), log=log))
     assert b"1\n2\n3\n" in first.content()

@@ -55,7 +55,8 @@ def test_a_pass_counts_only_for_the_same_files_command_and_environment(project: 
     first = check(project, REPORT, check_report="junit.xml")
     again = check(project, REPORT, check_report="junit.xml")
     assert (first.is_remembered, again.is_remembered) == (False, True)
-    assert (again.junit, again.seconds) == (first.junit, first.seconds) and again.junit.passed
+    assert (again.junit, again.seconds) == (first.junit, first.seconds)
+    assert again.junit.passed
     others = [
         check(project, REPORT, reuse=Reuse.NONE, check_report="junit.xml"),
         check(project, REPORT, project.tree().with_file("docs/c.md", b"d\n"), check_report="junit.xml"),
@@ -101,7 +102,8 @@ def test_a_run_that_hangs_cancels_an_earlier_pass(project: Project, tmp_path: Pa
 
 
 def test_the_run_after_an_agents_turn_counts_but_not_its_ignored_files(project: Project) -> None:
-    line, checkout = "grep -qs 1 api/a.py api/a.local", project.checkouts.open()
+    line = "grep -qs 1 api/a.py api/a.local"
+    checkout = project.checkouts.open()
     agent = AgentCheck(SnapshotCommands(project.preparations, CheckSetup(check=line)), WAIT_SECONDS)
     (checkout.path / "api/a.local").write_text("1")
     (checkout.path / "api/a.py").write_text("x = 2\n")
@@ -127,7 +129,8 @@ def test_a_pass_of_convoy_init_counts_for_the_preflight(project: Project) -> Non
     local = read_commit(tree.repositories.source.repo.path, "HEAD", project.world.cache)
     check(project, "true", local, Reuse.NONE)
     found = asyncio.run(run_preflight(SnapshotCommands(project.preparations, CheckSetup(check="true")), tree))
-    assert found.is_remembered and "remembered" in found.reason
+    assert found.is_remembered
+    assert "remembered" in found.reason
 
 
 def test_every_named_command_runs_on_other_files(project: Project) -> None:
@@ -237,7 +240,8 @@ def test_the_preflight_finds_a_command_that_cannot_start_among_others(project: P
     line = {"lint": broken, "unit": "python3 -m unittest test_a", "red": "seq 9999; false"}
     commands = SnapshotCommands(project.preparations, CheckSetup(check=line))
     found = asyncio.run(run_preflight(commands, project.tree().with_file("test_a.py", test.encode())))
-    assert not found.executed and found.reason.startswith("the check can't start")
+    assert not found.executed
+    assert found.reason.startswith("the check can't start")
 
 
 def test_one_command_writes_the_report_in_which_the_others_count_as_tests(project: Project) -> None:
@@ -245,7 +249,8 @@ def test_one_command_writes_the_report_in_which_the_others_count_as_tests(projec
     assert ([*map(str, report.passed)], [*map(str, report.failed)]) == (["a::adds"], ["check::lint"])
     assert check(project, {"lint": "true", "test": REPORT}, check_report="junit.xml").exit_code == 0
     without = check(project, {"lint": "true"}, check_report="junit.xml")
-    assert without.exit_code == 1 and "none of its commands wrote a report" in without.output
+    assert without.exit_code == 1
+    assert "none of its commands wrote a report" in without.output
 
 
 @pytest.fixture
@@ -265,7 +270,8 @@ def gate_with(tmp_path: Path, prepare: str, content: bytes, line: str = "true", 
         check_report=report,
     )
     world.imported(check=line, gate=settings)
-    log, files = world.log, FileReader(world.log, world.cache)
+    log = world.log
+    files = FileReader(world.log, world.cache)
     checker = SandboxChecker(snapshots := Snapshots(files), Preparations(world.cache))
     with suppress(AgentError):
         asyncio.run(checker.preparations.get(prepare, asyncio.run(snapshots.read("w", 0)), inputs=("web/",)))

@@ -31,7 +31,8 @@ async def running_agent(world, script, overlay_files=0, unsandboxed=False):
     async with await open_sandbox(Limits(), policy) as sandbox:
         assert sandbox.is_isolated != unsandboxed
         tree = await world.checkouts.snapshots.read("w", 0)
-        git, overlay = SandboxedGit(sandbox), await mount_snapshot(sandbox, tree, None)
+        git = SandboxedGit(sandbox)
+        overlay = await mount_snapshot(sandbox, tree, None)
         checkout = await world.checkouts.open("w", sandbox.checkout, 0, overlay, git)
         argv = ["sh", "-ec", f"{script}; echo done; cat"]
         session = await sandbox.start(argv, read_only=tree.shared, has_input=True)

@@ -107,7 +107,8 @@ def test_services_start_in_their_order_and_may_leave_a_daemon():
 
 @pytest.mark.parametrize(("end", "status"), [("exit 4", 4), ("true", 0)])
 def test_a_service_that_ends_early_is_reported_with_its_log_and_nothing_runs(end, status):
-    log, service = CommandLog(), ServiceSpec(start=f"echo no licence; {end}", ready="false")
+    log = CommandLog()
+    service = ServiceSpec(start=f"echo no licence; {end}", ready="false")
     with pytest.raises(ServiceFailed) as raised:
         asyncio.run(beside("echo ran", {"db": service}, log=log))
     assert raised.value.reason == (

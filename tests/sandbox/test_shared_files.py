@@ -44,7 +44,8 @@ def test_only_shared_files_are_in_checkouts_and_prepare_keeps_none(project):
     prepare = "grep -c = .env > local/count"
     assert project.check("cat .env local/count; ls app", prepare) == f"{DOTENV}5\nmain.py"
     stored = [path for path in project.prepare(prepare).directory.rglob("*") if path.is_file()]
-    assert stored and not any(SECRET.encode() in path.read_bytes() for path in stored)
+    assert stored
+    assert not any(SECRET.encode() in path.read_bytes() for path in stored)
     plant(project.root / "repo", {".env": "A=1\n"})
     share(project, "{clone}/.env", "{clone}/local/db.json")
     assert project.check("cat local/count", prepare) == "1"
@@ -180,13 +181,14 @@ def test_the_preflight_names_a_file_that_the_output_does_not(project):
         return asyncio.run(run_preflight(commands, project.tree()))
 
     found = preflight()
-    assert not found.executed and ".env" in found.reason
-    assert (
-        f"CONVOY_SANDBOX_FILES={project.root}/repo/.env" in found.remedy and "can then read" in found.remedy
-    )
+    assert not found.executed
+    assert ".env" in found.reason
+    assert f"CONVOY_SANDBOX_FILES={project.root}/repo/.env" in found.remedy
+    assert "can then read" in found.remedy
     share(project, "{clone}/.env")
     found = preflight()
-    assert found.passed and "agents and their models can read '.env'" in found.reason
+    assert found.passed
+    assert "agents and their models can read '.env'" in found.reason
 
 
 def test_a_job_continues_if_some_tests_pass_without_the_file(project):
@@ -194,7 +196,9 @@ def test_a_job_continues_if_some_tests_pass_without_the_file(project):
     check = f"test -e .env && . ./.env; echo '{cases}' > report.xml; false"
     commands = SnapshotCommands(project.preparations, CheckSetup(check=check, check_report="report.xml"))
     found = asyncio.run(run_preflight(commands, project.tree()))
-    assert found.executed and "'.env'" in found.remedy and "CONVOY_SANDBOX_FILES" in found.remedy
+    assert found.executed
+    assert "'.env'" in found.remedy
+    assert "CONVOY_SANDBOX_FILES" in found.remedy
 
 
 TOKEN = "ghp_" + "Zk3q9XbW7tLm2VpR" * 2 + "a1B2"
@@ -209,7 +213,8 @@ def test_a_recognisable_token_is_in_no_edit_and_no_draft_unless_it_is_committed(
     )
     assert {edit.path for edit in done.made.edits} == {"copy.txt", "old.txt"}
     assert set(done.made.left_out) == {"new.env", "main.py", TOKEN}
-    assert len(done.left_out) == 4 and TOKEN not in repr(done.left_out)
+    assert len(done.left_out) == 4
+    assert TOKEN not in repr(done.left_out)
 
 
 def test_a_file_of_another_clone_causes_no_new_run_of_prepare(project):

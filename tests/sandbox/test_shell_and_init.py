@@ -47,7 +47,8 @@ def test_a_command_runs_on_a_prepared_copy_of_the_commit(convoy, web):
 def test_the_shell_has_a_terminal_in_which_ctrl_c_stops_only_the_command(web, environment):
     outer, inner = os.openpty()
     termios.tcsetwinsize(inner, (31, 101))
-    settings, shown = termios.tcgetattr(inner), bytearray()
+    settings = termios.tcgetattr(inner)
+    shown = bytearray()
 
     def expect(text):
         while text not in shown:

@@ -104,7 +104,8 @@ def test_no_secret_beside_the_tools_is_shown(project):
     )
     look = f"{{ tool; linked; env; find {project.home} ~ ! -type d -exec cat {{}} +; true; }} 2>&1"
     seen = project.check(f"cat made; {look}", f"{look} > made")
-    assert seen.startswith("ran\nran\n") and "https://p.test/simple" in seen
+    assert seen.startswith("ran\nran\n")
+    assert "https://p.test/simple" in seen
     assert SECRET not in seen
     listed = str(list(describe_view(project.preparations.policy.toolchains)))
     assert all(

@@ -122,7 +122,9 @@ class Week:
 
     def states(self):
         inbox = self.jobs.wait(read_inbox(self.jobs.fleet, self.repo))
-        return {goal.goal_id: goal.state for goal in inbox.history} if inbox else {}
+        if inbox:
+            return {goal.goal_id: goal.state for goal in inbox.history}
+        return {}
 
     def check_status(self):
         files = texts_of(self.repo, "HEAD")

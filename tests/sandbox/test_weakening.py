@@ -46,9 +46,12 @@ class Shop:
     def __init__(self, project, directory):
         self._files = {path: text.encode() for path, text in project.files.items()}
         self.repo = repository(directory / "repo", self._files)
-        tools = (
-            installed_agents("vitest").parent if project is VITEST else go_cache() if project is GO else ""
-        )
+        if project is VITEST:
+            tools = installed_agents("vitest").parent
+        elif project is GO:
+            tools = go_cache()
+        else:
+            tools = ""
         check = project.check.format(python=sys.executable, tools=tools)
         self.world = GitWorld(self.repo)
         self.world.imported(
@@ -75,8 +78,10 @@ class Shop:
         self.world.log.add(self.world.record(proposed, task))
 
     def drain(self):
-        log, files = self.world.log, FileReader(self.world.log, self.world.cache)
-        snapshots, self.requests = Snapshots(files), []
+        log = self.world.log
+        files = FileReader(self.world.log, self.world.cache)
+        snapshots = Snapshots(files)
+        self.requests = []
         self._checker = SandboxChecker(snapshots, self._preparations)
         gate = Gate(files, log, RecordedChecks(self, self.world.access.writer), snapshots=snapshots)
         while log.workspace.gate.queue:
@@ -101,7 +106,9 @@ def go_cache():
 
 
 def entry(content):
-    return None if content is None else Entry(blob=blob_id(content))
+    if content is None:
+        return None
+    return Entry(blob=blob_id(content))
 
 
 def cases(kind):
@@ -144,7 +151,8 @@ def test_a_rename_in_code_and_tests_is_listed_as_changed(tmp_path, report):
 
 
 def test_in_a_batch_only_the_author_goes_back(tmp_path):
-    shop, (script, findings) = Shop(PYTEST, tmp_path), PYTEST.cheats["edit the data"]
+    shop = Shop(PYTEST, tmp_path)
+    (script, findings) = PYTEST.cheats["edit the data"]
     shop.queue("before", "touch a", has_failed_check=True)
     shop.queue("cheat", f"{PYTEST.bug}; {script}", has_failed_check=True)
     shop.queue("after", "touch b", has_failed_check=True)
@@ -163,10 +171,8 @@ def test_new_tests_cost_no_run_but_the_first_of_the_head(tmp_path):
 @pytest.mark.parametrize("report", [PYTEST.report, ""])
 def test_skipping_the_failure_of_a_red_head_goes_back(tmp_path, report):
     files = PYTEST.files | {"tests/expected.txt": "4\n"}
-    shop, (script, findings) = (
-        Shop(replace(PYTEST, files=files, report=report), tmp_path),
-        PYTEST.cheats["xfail"],
-    )
+    shop = Shop(replace(PYTEST, files=files, report=report), tmp_path)
+    (script, findings) = PYTEST.cheats["xfail"]
     shop.queue("cheat", script)
     shop.drain()
     assert shop.outcome("cheat") == (AnswerKind.SENT_BACK, findings)

@@ -17,7 +17,8 @@ class SimChangeFeed:
     """Redis' pub/sub, as a fleet without luck knows it."""
 
     def __init__(self, random: Random, loop: SimulationLoop) -> None:
-        self._random, self._loop = random, loop
+        self._random = random
+        self._loop = loop
         self._waiters: dict[SimProcess, ChangeWaiters] = {}
 
     def of(self, process: SimProcess) -> ChangeWaiters:

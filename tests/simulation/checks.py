@@ -58,7 +58,8 @@ class Folded:
     """The logs of a fleet, read and folded once more."""
 
     def __init__(self, fleet: SimulatedFleet) -> None:
-        broker, topics = fleet.broker, fleet.topics
+        broker = fleet.broker
+        topics = fleet.topics
         self.folds: dict[str, Refold] = {
             name: refold(consumer, broker) for name, consumer in fleet.folding().items()
         }
@@ -137,7 +138,8 @@ def _needs(fleet: SimulatedFleet, folded: Folded) -> Iterator[str]:
     must_see: dict[str, int] = {}
     for plan in fleet.plan.jobs:
         needs = {task.goal: task.needs for task in plan.spec.tasks if task.needs}
-        job, landed = JobState(job_id=plan.job_id), dict[str, int]()
+        job = JobState(job_id=plan.job_id)
+        landed = dict[str, int]()
         for fact in (one for one in folded.facts if needs and one.job_id == plan.job_id):
             if isinstance(ended := fact.payload, RoundAnswered) and ended.answer.kind is AnswerKind.LANDED:
                 landed.setdefault(job.tasks[ended.task_id].task.goal, ended.answer.change)

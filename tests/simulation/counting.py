@@ -56,8 +56,10 @@ class Counting:
     """The declaration of the counter."""
 
     def __init__(self, events: str, counts: str, keys: Sequence[str]) -> None:
-        self.name, self.topic = NAME, events
-        self._counts, self._keys = counts, keys
+        self.name = NAME
+        self.topic = events
+        self._counts = counts
+        self._keys = keys
 
     def empty(self, key: str) -> Count:
         """See `FoldConsumer`."""

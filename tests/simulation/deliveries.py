@@ -75,7 +75,8 @@ class Deliveries:
     """All calls of a world, and what is wrong about them."""
 
     def __init__(self, broker: WatchedBroker, random: Random) -> None:
-        self.broker, self.random = broker, random
+        self.broker = broker
+        self.random = random
         self.runs: list[Run] = []
         self.problems: list[str] = []
         self.deaths_alone: Counter[Place] = Counter()
@@ -205,8 +206,11 @@ class RecordingHandler:
         inner: Handler,
         notes: Notes,
     ) -> None:
-        self._deliveries, self._inner = deliveries, inner
-        self.process, self.group, self.slots = process, group, slots
+        self._deliveries = deliveries
+        self._inner = inner
+        self.process = process
+        self.group = group
+        self.slots = slots
         self.notes = notes
         self.producer = f"{group}.{process.instance}"
         self.ended: set[tuple[int, int, int, int]] = set()
@@ -256,7 +260,8 @@ class RecordingHandler:
 
     def gave_up(self, record: Record, reason: str) -> Sequence[Outgoing]:
         """See `Handler`."""
-        broker, held = self._deliveries.broker, (self.group, record.at)
+        broker = self._deliveries.broker
+        held = (self.group, record.at)
         self.ended.add((record.partition, record.offset, broker.given_up[held], broker.lost[held]))
         return self._inner.gave_up(record, reason)
 

@@ -109,7 +109,9 @@ def _task_at(world: SimulatedEngines, partition: int, offset: int) -> TaskPlan |
     entries = world.broker.logs[TopicPartition(world.tasks, partition)].entries
     record = entries[offset].record if offset < len(entries) else None
     word, _, number = record.value.decode().partition(" ") if record is not None else ("", "", "")
-    return world.plan.tasks[int(number)] if word == "task" else None
+    if word == "task":
+        return world.plan.tasks[int(number)]
+    return None
 
 
 def _states(world: SimulatedEngines) -> Iterator[str]:
@@ -120,7 +122,8 @@ def _states(world: SimulatedEngines) -> Iterator[str]:
 
 def _counts(world: SimulatedEngines) -> Iterator[str]:
     """The fold's outputs are on the logs, in the order of their keys. What is there twice counts once."""
-    found, due = defaultdict[str, list[bytes]](list), defaultdict[str, list[bytes]](list)
+    found = defaultdict[str, list[bytes]](list)
+    due = defaultdict[str, list[bytes]](list)
     echoes = set[tuple[str, bytes]]()
     for output in refold(world.counting, world.broker).outputs:
         if output.topic == world.topics.jobs:

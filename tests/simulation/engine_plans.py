@@ -103,13 +103,16 @@ class EnginePlan:
     def before(self, task: TaskPlan) -> TaskPlan | None:
         """The readable task of the same key that stands before this one."""
         earlier = [one for one in self.by_key[task.key] if one.number < task.number]
-        return earlier[-1] if earlier else None
+        if earlier:
+            return earlier[-1]
+        return None
 
 
 def engine_plan_of(seed: int, *, stormy: bool = False) -> EnginePlan:
     """The plan that a seed stands for; `stormy` has many faults, as some seeds have by themselves."""
     random = Random(f"engine plan {seed}")
-    calm, stormy = random.random() < 0.1 and not stormy, random.random() < 0.2 or stormy
+    calm = random.random() < 0.1 and not stormy
+    stormy = random.random() < 0.2 or stormy
     patient = random.random() < 0.2
     foreign = [
         TaskPlan(

@@ -37,7 +37,8 @@ class SimulatedEngines(SimulatedWorld):
     def __init__(self, plan: EnginePlan, loop: SimulationLoop, engines: Engines) -> None:
         topics = Topics("sim", plan.partitions)
         super().__init__("engines", plan.seed, loop, engines, topics, plan.storm, {NAME: topics.events})
-        self.plan, self.resend_seconds = plan, plan.resend_seconds
+        self.plan = plan
+        self.resend_seconds = plan.resend_seconds
         self.counting = Counting(topics.events, topics.jobs, KEYS)
         self.group = topics.group(f"worker.{WORKER}")
         self.tasks = topics.tasks(WORKER)
@@ -132,7 +133,9 @@ class SimulatedEngines(SimulatedWorld):
         """How far the consumer of a partition has come, for good."""
         if at.topic == self.tasks:
             found = self.broker.committed(self.group, at)
-            return found.offset if found else 0
+            if found:
+                return found.offset
+            return 0
         return int(self.stores[NAME].snapshot().get(at.partition, {}).get(OFFSET, b"0"))
 
     # What has become of it ------------------------------------------------------------------------
@@ -168,7 +171,8 @@ class SimulatedEngines(SimulatedWorld):
         """Where the workers do not stand at the end of their queue."""
         for number in range(self.topics.partitions):
             at = TopicPartition(self.tasks, number)
-            found, end = self.broker.committed(self.group, at), len(self.broker.logs[at].entries)
+            found = self.broker.committed(self.group, at)
+            end = len(self.broker.logs[at].entries)
             if end and (found is None or found.offset != end or found.metadata):
                 yield f"{at}: {found}, should be {end}"
 
@@ -181,7 +185,8 @@ class StubHandler:
     """Does a task, as its mood is."""
 
     def __init__(self, world: SimulatedEngines, process: SimProcess) -> None:
-        self._world, self._process = world, process
+        self._world = world
+        self._process = process
         self._store = process.store(world.stores[NAME])
         self._failed: dict[int, int] = {}
 

@@ -107,7 +107,9 @@ class Chaos:
         alive = [s.process for s in self._world.slots if s.process is not None and not s.process.dead]
         busy = [run.engine.process for run in self._world.deliveries.open if not run.engine.process.dead]
         some = busy if busy and self._random.random() < 0.5 else alive
-        return self._random.choice(some) if some else None
+        if some:
+            return self._random.choice(some)
+        return None
 
     # What may happen ------------------------------------------------------------------------------
 
@@ -119,7 +121,8 @@ class Chaos:
 
     def _kill_at_step(self) -> None:
         if process := self._process():
-            step, times = self._random.choice(STEPS), self._random.randrange(1, 4)
+            step = self._random.choice(STEPS)
+            times = self._random.randrange(1, 4)
             process.kill_at(times, step, self._random.random() * SESSION_SECONDS)
             self._note(f"kill {process.instance} at {step}, time {times}")
 

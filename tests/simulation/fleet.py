@@ -114,7 +114,8 @@ class SimulatedFleet(SimulatedWorld):
 
     async def work(self) -> None:
         """Submit the jobs, some of them twice, and a record that is none; cancel some."""
-        jobs, submissions = self.topics.jobs, self.topics.submissions
+        jobs = self.topics.jobs
+        submissions = self.topics.submissions
         records = [(0.0, Outgoing(submissions, "no-job", b"{"))]
         for job in self.plan.jobs:
             submission = Outgoing(submissions, job.key, msgspec.json.encode(job.spec))
@@ -221,7 +222,8 @@ class JobWatch:
     """Looks for the ends of jobs on the jobs log, and never twice at the same record."""
 
     def __init__(self, fleet: SimulatedFleet) -> None:
-        self._broker, self._topic = fleet.broker, fleet.topics.jobs
+        self._broker = fleet.broker
+        self._topic = fleet.topics.jobs
         self._seen: dict[TopicPartition, int] = {}
         self.found: dict[str, JobFinished] = {}
         """By job."""

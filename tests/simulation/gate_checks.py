@@ -23,8 +23,10 @@ def _replay(fleet: SimulatedGatedFleet) -> Iterator[str]:
     line = Line(dict(fleet.blobs), Workspace(name=WORKSPACE))
     originals: dict[int, Proposed] = {}
     for raw in records_of(fleet.broker, fleet.topics.proposals):
-        record, before = CODEC.decode(raw.value, ProposalRecord), line.workspace
-        payload, verdict = record.payload, line.add(record, raw.offset)
+        record = CODEC.decode(raw.value, ProposalRecord)
+        before = line.workspace
+        payload = record.payload
+        verdict = line.add(record, raw.offset)
         yield from _green(fleet, line, before)
         if isinstance(payload, Proposed):
             originals[raw.offset] = payload
@@ -55,7 +57,8 @@ def _has_evidence(fleet: SimulatedGatedFleet, blame: CheckFailed, head: Mapping[
 
 def _green(fleet: SimulatedGatedFleet, line: Line, before: Workspace) -> Iterator[str]:
     """Once `green` is set, published ≤ green ≤ head, none decreases, and the tree at `green` has passed."""
-    now, green = line.workspace, line.workspace.gate.green
+    now = line.workspace
+    green = line.workspace.gate.green
     if before.gate.green is not None and (green is None or green < before.gate.green):
         yield f"green has gone back from {before.gate.green} to {green}"
     if green is None:

@@ -85,7 +85,9 @@ class Project:
     installs_from_web: bool = True
 
     def command_of(self, test: str) -> str:
-        return "lint" if self.has_named_commands and test.endswith(("1", "3", "5")) else "test"
+        if self.has_named_commands and test.endswith(("1", "3", "5")):
+            return "lint"
+        return "test"
 
     def run(self, tree: Tree, request: CheckRequest, now: float) -> CheckRun:
         """Return the outcome of a run that begins now."""
@@ -120,7 +122,9 @@ class Project:
     def _duration(self, traits: set[bytes]) -> float:
         if Trait.HANGS in traits:
             return float("inf")
-        return SLOW_SECONDS if traits & {Trait.SLOW, Trait.SLOW_AND_SILENT} else self.seconds
+        if traits & {Trait.SLOW, Trait.SLOW_AND_SILENT}:
+            return SLOW_SECONDS
+        return self.seconds
 
     def _failures(self, tree: Tree, request: CheckRequest, outage: Outage | None) -> set[str]:
         def having(trait: Trait) -> set[str]:

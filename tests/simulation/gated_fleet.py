@@ -42,7 +42,8 @@ OUTAGE = "outage"
 
 def gated_plan_of(seed: int, *, stormy: bool = False) -> Plan:
     """Return the seed's plan, with goals and a check in place of its jobs' files."""
-    plan, random = plan_of(seed, stormy=stormy), Random(f"gate {seed}")
+    plan = plan_of(seed, stormy=stormy)
+    random = Random(f"gate {seed}")
     report = "report.xml" if random.random() < 0.4 else ""
     jobs = []
     for job in plan.jobs:
@@ -94,7 +95,8 @@ class SimulatedGatedFleet(SimulatedFleet):
         """The trees on which the whole check has passed."""
         self.runs: list[SeenRun] = []
         random = Random(f"outage {plan.seed}")
-        begins, seconds = random.random() * 40, random.choice((0, 0, 5, 30))
+        begins = random.random() * 40
+        seconds = random.choice((0, 0, 5, 30))
         self.outage = (loop.time() + begins, loop.time() + begins + seconds)
         """Runs that end between these times fail."""
 
@@ -177,7 +179,9 @@ class StubChecker:
 
     async def run(self, request: CheckRequest) -> CheckRun:
         """See `Checker`."""
-        fleet, stack, random = self.fleet, request.stack, self.fleet.random
+        fleet = self.fleet
+        stack = request.stack
+        random = self.fleet.random
         changes = await self.workspaces.changes(WORKSPACE, 0, stack.head.changes)
         if len(changes) < stack.head.changes:
             raise Unavailable("projection", "it is being rebuilt", "Wait")
@@ -203,7 +207,8 @@ class StubChecker:
             return CheckRun(CheckOutcome.FAILED, "not found")
         if not failed and not request.tests:
             fleet.passed.append(tree)
-        outcome, settings = CheckOutcome.FAILED if failed else CheckOutcome.PASSED, stack.head.base.gate
+        outcome = CheckOutcome.FAILED if failed else CheckOutcome.PASSED
+        settings = stack.head.base.gate
         proposals = tuple(item.entry.proposal for item in stack.items[: request.prefix])
         fleet.runs.append(
             SeenRun(stack.head.changes, proposals, tree, begun, clock(), failed, is_whole=not request.tests)

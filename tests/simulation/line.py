@@ -55,7 +55,8 @@ class Line:
 
     def _answered(self, record: ProposalRecord, verdict: Verdict) -> Iterator[str]:
         """A round has one answer."""
-        key, answer = (record.task_id, record.round), verdict.answer
+        key = (record.task_id, record.round)
+        answer = verdict.answer
         if answer is not None and self._answers.setdefault(key, answer) != answer:
             yield f"answered {self._answers[key]}, then {answer}"
 
@@ -63,7 +64,8 @@ class Line:
         self, record: ProposalRecord, proposed: Proposed, verdict: Verdict, before: Workspace
     ) -> Iterator[str]:
         """A proposal lands whole, once, as the next change, on what it was made for, before its job's end."""
-        tree, answer = self.trees[-1], verdict.answer
+        tree = self.trees[-1]
+        answer = verdict.answer
         if answer is None or answer.change != len(self.trees):
             yield f"landed as {answer}, should be change {len(self.trees)}"
         if record.job_id in self._closed:

@@ -35,7 +35,10 @@ class SimulationLoop(asyncio.AbstractEventLoop):
     """
 
     def __init__(self, random: Random, max_steps: int, track: Tracker, ignores: Ignores) -> None:
-        self._random, self._max_steps, self._track, self._ignores = random, max_steps, track, ignores
+        self._random = random
+        self._max_steps = max_steps
+        self._track = track
+        self._ignores = ignores
         self._ready: list[asyncio.Handle] = []
         self._timers: list[tuple[float, float, int, asyncio.TimerHandle]] = []
         self._time = 0.0

@@ -64,7 +64,8 @@ class Plan:
 
 def plan_of(seed: int, *, stormy: bool = False) -> Plan:
     """The plan that a seed stands for; `stormy` has many faults, as some seeds have by themselves."""
-    random, moves = Random(f"plan {seed}"), Random(f"on_move {seed}")
+    random = Random(f"plan {seed}")
+    moves = Random(f"on_move {seed}")
     editors = EDITORS[: random.choice((2, 2, 3))]
     paths = [f"f{number}.txt" for number in range(random.choice((1, 2, 3)))]
     first = {path: _content(random) for path in paths}
@@ -76,7 +77,8 @@ def plan_of(seed: int, *, stormy: bool = False) -> Plan:
         }
     merging = Random(f"merger {seed}").random() < 0.2
     count = random.choice((1, 1, 2, 3))
-    calm, stormy = random.random() < 0.1 and not stormy, random.random() < 0.2 or stormy
+    calm = random.random() < 0.1 and not stormy
+    stormy = random.random() < 0.2 or stormy
     return Plan(
         seed=seed,
         partitions=random.choice((1, 2, 3)),

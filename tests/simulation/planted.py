@@ -101,7 +101,9 @@ class NeverLooks(FoldStates[Any]):
         """Nothing."""
 
     async def read(self, partition: Any, fields: Sequence[str]) -> Sequence[bytes | None]:
-        return await super().read(partition, fields) if fields else ()
+        if fields:
+            return await super().read(partition, fields)
+        return ()
 
 
 class LostWaits(FoldEngine[Any]):

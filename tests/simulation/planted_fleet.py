@@ -30,7 +30,8 @@ from codeconvoy.workers.runtime.projection.contents import Blobs, Contents
 from codeconvoy.workers.runtime.projection.task_records import TaskRecords
 from tests.simulation.world import NEVER
 
-_fold, _settle = landing.fold, landing._settle
+_fold = landing.fold
+_settle = landing._settle
 _random = Random(0)
 
 
@@ -56,7 +57,9 @@ def deaf_fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tupl
 
 def answer_once(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | None:
     """Does not answer who asks again."""
-    return None if verdict.is_repeat else fact_of(record, verdict, offset)
+    if verdict.is_repeat:
+        return None
+    return fact_of(record, verdict, offset)
 
 
 def forget_answer(
@@ -69,7 +72,9 @@ def forget_answer(
 def blame_for_two_failures(evidence: Evidence) -> RunChecks | SendBack:
     """Relies on a pass of the head, however old it is."""
     alone = evidence.verdicts(1)
-    return SendBack(alone[-1]) if len(alone) >= 2 else RunChecks((1,))
+    if len(alone) >= 2:
+        return SendBack(alone[-1])
+    return RunChecks((1,))
 
 
 async def read_nothing(contents: Contents, workspace: str, offset: int) -> Blobs:

@@ -118,7 +118,9 @@ class SimProcess:
 
     def kill_at(self, points: int, step: str, notice: float) -> None:
         """SIGKILL, so many points from now, counting only those of this name if there is one."""
-        self._fuse, self._step, self._notice = points, step, notice
+        self._fuse = points
+        self._step = step
+        self._notice = notice
 
     def pause(self) -> None:
         """SIGSTOP."""
@@ -157,7 +159,8 @@ class Connection:
     """What one process has to a store: it fails before the store has done something, or after."""
 
     def __init__(self, process: SimProcess, name: str) -> None:
-        self._process, self._name = process, name
+        self._process = process
+        self._name = name
 
     async def before(self, name: str) -> None:
         await self._process.point(f"{self._name}.{name}")
@@ -177,7 +180,8 @@ class SimStore:
     """A store at the other end of a connection of one process."""
 
     def __init__(self, process: SimProcess, inner: MemoryStore) -> None:
-        self._process, self._inner = process, inner
+        self._process = process
+        self._inner = inner
         self._to = Connection(process, "store")
 
     async def take(self, partition: int, owner: str) -> int:
@@ -231,7 +235,8 @@ class SimAttempts:
     """The notes at the other end of a connection of one process."""
 
     def __init__(self, process: SimProcess, notes: Notes) -> None:
-        self._process, self._notes = process, notes
+        self._process = process
+        self._notes = notes
         self._to = Connection(process, "attempts")
 
     async def begin(self, starts: Sequence[At]) -> Mapping[At, Attempt]:
@@ -264,12 +269,14 @@ class SimLeases:
     """The leases at the other end of a connection of one process."""
 
     def __init__(self, process: SimProcess, notes: Notes) -> None:
-        self._process, self._notes = process, notes
+        self._process = process
+        self._notes = notes
         self._to = Connection(process, "leases")
 
     async def take(self, partition: int, owner: str) -> Mapping[str, Lease]:
         await self._to.before("take")
-        found, notes = await self._notes.leases.take(partition, owner), self._notes
+        found = await self._notes.leases.take(partition, owner)
+        notes = self._notes
         notes.broken.update(
             at for at, is_stored in notes.stored.items() if at[0] == partition and not is_stored
         )

@@ -86,7 +86,8 @@ def differences(folds: Mapping[str, Refold], stores: Mapping[str, MemoryStore]) 
                 field for field in there.keys() | here.keys() if there.get(field) != here.get(field)
             )
             for name_of in differ[:MAX_SHOWN]:
-                was, due = _cut(there.get(name_of)), _cut(here.get(name_of))
+                was = _cut(there.get(name_of))
+                due = _cut(here.get(name_of))
                 yield f"{name}/{number} {name_of!r}: {was}, should be {due}"
 
 

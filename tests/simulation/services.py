@@ -88,7 +88,8 @@ class WatchedBroker(MemoryBroker):
     def before(self, record: Record) -> list[int]:
         """The offsets of the records of this key that stand before this one, on a log that a
         consumer has read up to here."""
-        keys, entries = self._keys.setdefault(record.at, {}), self.logs[record.at].entries
+        keys = self._keys.setdefault(record.at, {})
+        entries = self.logs[record.at].entries
         for offset in range(self._indexed[record.at], record.offset + 1):
             if (found := entries[offset].record) is not None:
                 keys.setdefault(found.key, []).append(offset)
@@ -120,7 +121,8 @@ class Notes:
     """Which tasks were begun, and which are leased; can be lost."""
 
     def __init__(self) -> None:
-        self.kept, self.leases = MemoryAttempts(), MemoryLeases()
+        self.kept = MemoryAttempts()
+        self.leases = MemoryLeases()
         self.stored: dict[tuple[int, str], bool] = {}
         """For each partition and key under a lease, whether the store has that."""
         self.claims: Counter[tuple[int, str]] = Counter()

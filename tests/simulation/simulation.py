@@ -141,7 +141,8 @@ def _at_point(
 ) -> Checked:
     """A tiny world, struck once: at this point of whichever process comes to it."""
     world = SimulatedEngines(tiny_plan(), loop, engines)
-    world.weather.strike_at, world.weather.strike = point, strike
+    world.weather.strike_at = point
+    world.weather.strike = strike
     return world, partial(engine_problems, world)
 
 

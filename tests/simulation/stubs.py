@@ -69,7 +69,8 @@ class StubAgent:
 
     async def work(self, context: Context) -> Answer:
         """See `Agent`."""
-        random, moods = self.random, self.moods
+        random = self.random
+        moods = self.moods
         try:
             await asyncio.sleep(random.random() * moods.seconds)
         except asyncio.CancelledError:
@@ -160,7 +161,8 @@ class StubGit:
         raise AgentError(f"role git can't do {type(task.work).__name__}")
 
     async def _import(self, task: Task, work: ImportWork) -> Proposed:
-        workspaces, name = self.access.workspaces, task.workspace
+        workspaces = self.access.workspaces
+        name = task.workspace
         if (view := await workspaces.view(name)) is None or view.base.missing:
             await self._open(name, work)
             view = await workspaces.view(name)
@@ -208,7 +210,8 @@ class StubGit:
         task_id = f"commit {commit}"
         if (await self.access.workspaces.round(name, task_id)).answer is not None:
             return
-        old, new = self.repository[before], self.repository[commit]
+        old = self.repository[before]
+        new = self.repository[commit]
         edits = tuple(
             Edit(path=path, base=_entry(old[path]), result=_entry(new[path]), content=new[path])
             for path in new
@@ -221,12 +224,19 @@ class StubGit:
             raise Unavailable("git", f"{commit} is still being merged", "Wait")
 
     async def _publish(self, task: Task) -> Proposed:
-        workspaces, name = self.access.workspaces, task.workspace
+        workspaces = self.access.workspaces
+        name = task.workspace
         number = (await workspaces.snapshot(name, (), task.after)).number
         await workspaces.catch_up(name)
         if (view := await workspaces.view(name)) is not None and view.base.gate is not None:
             is_interim = isinstance(task.work, PublishWork) and task.work.is_interim
-            number = (0 if is_interim else number) if view.gate.green is None else view.gate.green
+            if view.gate.green is None:
+                if is_interim:
+                    number = 0
+                else:
+                    number = number
+            else:
+                number = view.gate.green
         commit, base = next(iter(self.repository.items()))
         changes = await workspaces.changes(name, 0, number)
         files = files_after({path: _entry(content) for path, content in base.items()}, changes)

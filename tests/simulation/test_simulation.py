@@ -84,7 +84,8 @@ def test_a_strike_at_every_point(world: str, pool: ProcessPoolExecutor) -> None:
 
 def test_replay() -> None:
     """One seed, in this process: with all logs, and open to a debugger."""
-    world, seed = os.environ.get(WORLD_VARIABLE, "engines"), int(os.environ.get(SEED_VARIABLE, "0"))
+    world = os.environ.get(WORLD_VARIABLE, "engines")
+    seed = int(os.environ.get(SEED_VARIABLE, "0"))
     verdict = simulate(world, seed)
     assert not verdict.problems, verdict.report()
 

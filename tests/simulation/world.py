@@ -101,8 +101,13 @@ class SimulatedWorld(ABC):
         folds: Mapping[str, str],
     ) -> None:
         """`folds`: the topic of each fold consumer, by its name."""
-        self.name, self.seed, self.loop, self.engines = name, seed, loop, engines
-        self.topics, self.storm, self.folds = topics, storm, folds
+        self.name = name
+        self.seed = seed
+        self.loop = loop
+        self.engines = engines
+        self.topics = topics
+        self.storm = storm
+        self.folds = folds
         self.random = Random(f"{name} {seed}")
         self.weather = Weather(Random(f"weather {seed}"))
         self.broker = WatchedBroker(
@@ -167,7 +172,8 @@ class SimulatedWorld(ABC):
 
     async def _quiet(self, seconds: float) -> bool:
         """Wait until nothing is written any more, all of it is folded, and nothing is open."""
-        before, looks = -1, 0
+        before = -1
+        looks = 0
         deadline = self.loop.time() + seconds
         while looks < QUIET_LOOKS:
             if self.loop.time() > deadline:
@@ -200,7 +206,8 @@ class SimulatedWorld(ABC):
 
     def heal(self) -> None:
         """End everything that strikes for a while."""
-        self.weather.store_fails = self.weather.broker_fails = 0.0
+        self.weather.store_fails = 0.0
+        self.weather.broker_fails = 0.0
         for at in self.broker.logs:
             self.bus.release(at)
         for slot in self.slots:
@@ -314,7 +321,8 @@ class SimulatedWorld(ABC):
     def pool(self, process: SimProcess, handler: Handler, limits: PoolLimits) -> Engine:
         """The pool engine of a process: the kind of the process is its role."""
         context = self._context(process, process.kind, f"worker.{process.kind}")
-        notes, topic = self.notes.setdefault(process.kind, Notes()), self.topics.tasks(process.kind)
+        notes = self.notes.setdefault(process.kind, Notes())
+        topic = self.topics.tasks(process.kind)
         recording = RecordingHandler(self.deliveries, process, context.group, limits.slots, handler, notes)
         return self.engines.pool(
             recording, context, topic, process.attempts(notes), limits=limits, leases=process.leases(notes)

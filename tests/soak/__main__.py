@@ -43,7 +43,8 @@ def main() -> int:
     scenario.add_argument("--own-fleet", action="store_true", help="strike the fleet of `convoy run`")
     scenario.add_argument("--owners", action="store_true", help="three owners spend up to the ceilings")
     given = parser.parse_args()
-    console, began = Console(stderr=given.output == "json"), time.monotonic()
+    console = Console(stderr=given.output == "json")
+    began = time.monotonic()
     directory = Path(mkdtemp(prefix="convoy-soak-"))
 
     def say(line: str) -> None:

@@ -28,7 +28,8 @@ def move_clock(file: Path) -> None:
     """Have this process's clock follow the file from now on."""
     with file.open("rb") as held:
         shown = mmap(held.fileno(), _SECONDS.size, access=ACCESS_READ)
-    real, real_ns = time.time, time.time_ns
+    real = time.time
+    real_ns = time.time_ns
     time.time = lambda: real() + _SECONDS.unpack(shown[:])[0]
     time.time_ns = lambda: real_ns() + _SECONDS.unpack(shown[:])[0] * 10**9
 

@@ -29,7 +29,8 @@ class Disk:
 
     def __init__(self, directory: Path, megabytes: int) -> None:
         directory.mkdir(parents=True)
-        self.directory, self._ballast = directory, directory / "ballast"
+        self.directory = directory
+        self._ballast = directory / "ballast"
         size = f"size={megabytes}m"
         subprocess.run(["mount", "-t", "tmpfs", "-o", size, "tmpfs", str(directory)], check=True)
 

@@ -43,7 +43,10 @@ class Drive:
     def __init__(
         self, testbed: SoakTestbed, fleet: parts.Fleet, report: Report, say: Callable[[str], None]
     ) -> None:
-        self._testbed, self._fleet, self._report, self._say = testbed, fleet, report, say
+        self._testbed = testbed
+        self._fleet = fleet
+        self._report = report
+        self._say = say
         self._workspaces = fleet.workspaces()
         self._began = time.monotonic()
         self._beside: list[asyncio.Task[None]] = []
@@ -97,7 +100,8 @@ class Drive:
                 done = f"done in {ended - began:.1f} s, recovered after {recovery:.1f} s"
                 self._say(f"{self._report.last_fault}; {done}")
         finally:
-            beside, self._beside = self._beside, []
+            beside = self._beside
+            self._beside = []
             for task in beside:
                 task.cancel()
             await asyncio.wait(beside)
@@ -135,7 +139,9 @@ class Drive:
 
         async def count() -> int | None:
             view = await self._workspaces.view(load.repo.name)
-            return view.changes if view is not None else None
+            if view is not None:
+                return view.changes
+            return None
 
         return await self._until(count, "the workspace can be read")
 
@@ -156,7 +162,8 @@ class Drive:
         Raises:
             Standstill: there is nothing after a long time.
         """
-        deadline, reason = time.monotonic() + STANDSTILL_SECONDS, ""
+        deadline = time.monotonic() + STANDSTILL_SECONDS
+        reason = ""
         while True:
             for task in self._beside:
                 if task.done():
@@ -170,7 +177,8 @@ class Drive:
             except AWAY as away:
                 reason = f" ({away})"
             if time.monotonic() > deadline:
-                processes, jobs = await asyncio.to_thread(self._diagnose), await self._describe_jobs()
+                processes = await asyncio.to_thread(self._diagnose)
+                jobs = await self._describe_jobs()
                 # The most telling part comes last, since a CI system may show only the end of the output.
                 missed = f"not within {STANDSTILL_SECONDS:.0f} s: {what}{reason}"
                 raise Standstill(f"a standstill\n{processes}\n{jobs}\n{missed}")
@@ -248,6 +256,8 @@ class Drive:
 
         async def ended() -> list[JobState] | None:
             jobs = await load.jobs()
-            return list(jobs) if all(job.ended for job in jobs) else None
+            if all(job.ended for job in jobs):
+                return list(jobs)
+            return None
 
         return await self._until(ended, f"all jobs of {load.repo.name} end")

@@ -27,7 +27,8 @@ FILES = 8
 MOST_FILES = 3
 """Of one change."""
 JOBS_AT_ONCE = 3
-GATED_TASKS, CHECK_SECONDS = 5, 1
+GATED_TASKS = 5
+CHECK_SECONDS = 1
 LOOK_SECONDS = 0.25
 MOST_ROUNDS = 50
 """Of a task: with so many faults, nobody is to run out of them."""
@@ -187,4 +188,6 @@ class GatedLoad(Load):
 
 def workspace_of(job: JobState) -> str:
     """The workspace of a job; empty if its submission has not been read yet."""
-    return job.spec.workspace if job.spec is not None else ""
+    if job.spec is not None:
+        return job.spec.workspace
+    return ""

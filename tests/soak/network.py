@@ -17,7 +17,8 @@ class Network:
     """A port of its own for a service, served by a process of its own: see `proxy`."""
 
     def __init__(self, name: str, directory: Path) -> None:
-        self._name, self._log = name, directory / f"network-{name}.log"
+        self._name = name
+        self._log = directory / f"network-{name}.log"
         [self.port] = free_ports(1)
         self._proxy: Daemon | None = None
 
@@ -29,7 +30,8 @@ class Network:
 
     def cut(self, how: Cut, seconds: float) -> None:
         """Let it fail for so long; dropped connections can be made again at once."""
-        assert self._proxy is not None and self._proxy.pid is not None
+        assert self._proxy is not None
+        assert self._proxy.pid is not None
         if how is Cut.HANG:
             process = psutil.Process(self._proxy.pid)
             process.send_signal(SIGSTOP)

@@ -18,11 +18,14 @@ from tests.soak.disk import Disk, mount_privately
 from tests.soak.report import Report
 from tests.support.processes.own_fleet import Agent, OwnFleet, Run, own_fleet
 
-STOP_SECONDS, FULL_SECONDS, SLEEP_SECONDS = 180, 30, 9 * 3_600
+STOP_SECONDS = 180
+FULL_SECONDS = 30
+SLEEP_SECONDS = 9 * 3_600
 SHORT_DEADLINES = {"task_deadline_seconds": 140, "deadline_seconds": 175}
 """Of the job that is stopped: each is shorter than the stop."""
 DISK_MEGABYTES = 400
-DISK_FULL, STOPPED = "disk full", "fleet stopped"
+DISK_FULL = "disk full"
+STOPPED = "fleet stopped"
 
 
 class OwnFleetSoak:
@@ -31,8 +34,13 @@ class OwnFleetSoak:
     def __init__(
         self, fleet: OwnFleet, disk: Disk | None, clock: Path, report: Report, say: Callable[[str], None]
     ) -> None:
-        self._fleet, self._disk, self._clock, self._report, self._say = fleet, disk, clock, report, say
-        self._began, self._slept = time.monotonic(), 0
+        self._fleet = fleet
+        self._disk = disk
+        self._clock = clock
+        self._report = report
+        self._say = say
+        self._began = time.monotonic()
+        self._slept = 0
         self._faults: Mapping[str, Callable[[Run, Agent], None]] = {
             "broker killed": lambda run, ending: self._kill("Kafka", run, ending),
             "Redis killed": lambda run, ending: self._kill("Redis", run, ending),
@@ -43,7 +51,8 @@ class OwnFleetSoak:
 
     def run(self, seconds: float) -> None:
         """Strike with every kind of fault in turn until the time is over, at least once. Then audit."""
-        random, report = Random(f"own fleet {self._report.seed}"), self._report
+        random = Random(f"own fleet {self._report.seed}")
+        report = self._report
         last: Run | None = None
         try:
             while last is None or time.monotonic() - self._began < seconds:
@@ -122,7 +131,9 @@ class OwnFleetSoak:
 
 def run_own_fleet(seed: int, minutes: float, directory: Path, say: Callable[[str], None]) -> Report:
     """Run the soak of the fleet that `convoy run` starts. The arguments are those of `run`."""
-    report, clock, disk = Report(seed), directory / "clock" / "seconds", None
+    report = Report(seed)
+    clock = directory / "clock" / "seconds"
+    disk = None
     say(f"own fleet, seed {seed}, {minutes:g} min, in {directory}")
     clock.parent.mkdir()
     with ExitStack() as stack:

@@ -28,7 +28,9 @@ class Scaling:
     """One run."""
 
     def __init__(self, here: Cluster, report: Report, say: Callable[[str], None]) -> None:
-        self._here, self._report, self._say = here, report, say
+        self._here = here
+        self._report = report
+        self._say = say
         self._random = Random(f"scaling {report.seed}")
         self._workers: dict[int, Member] = {}
         self._open: set[str] = set()
@@ -36,7 +38,8 @@ class Scaling:
 
     def run(self, seconds: float) -> None:
         """Repeat the cycle of operations until the time is over, and check everything."""
-        began, report = time.monotonic(), self._report
+        began = time.monotonic()
+        report = self._report
         try:
             self._add(1)
             while not report.faults or time.monotonic() - began < seconds:
@@ -63,7 +66,8 @@ class Scaling:
 
     def _operate(self, name: str, operation: Callable[[], None]) -> None:
         self._keep_busy()
-        self._report.last_fault, began = name, time.monotonic()
+        self._report.last_fault = name
+        began = time.monotonic()
         operation()
         ended = time.monotonic()
         self._keep_busy()
@@ -74,7 +78,8 @@ class Scaling:
 
     def _keep_busy(self) -> None:
         """Replace the jobs that have ended, and wait until an agent gets a reply."""
-        here, replies = self._here, self._here.model.steps().total()
+        here = self._here
+        replies = self._here.model.steps().total()
 
         def is_working() -> bool:
             self._open = {one for one in self._open if not ((job := here.fleet.job(one)) and job.ended)}
@@ -99,7 +104,8 @@ class Scaling:
         self._add(number)
 
     def _check(self) -> list[str]:
-        here, report = self._here, self._report
+        here = self._here
+        report = self._report
         faults = here.find_faults()
         report.audits, report.jobs = 1, len(here.jobs)
         report.changes = sum(map(len, here.jobs.values()))

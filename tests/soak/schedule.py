@@ -109,7 +109,8 @@ class Fault:
 
 def draw_faults(seed: int, left_out: Sequence[Kind] = ()) -> Iterator[Fault]:
     """Draw faults without end. They come in decks, so that a short run has as many kinds as it has faults."""
-    random, number = Random(f"faults {seed}"), 0
+    random = Random(f"faults {seed}")
+    number = 0
     others = [kind for kind in Kind if kind is not Kind.BROKER_KILLED and kind not in left_out]
     while True:
         deck = [*others, *[Kind.BROKER_KILLED] * BROKER_KILLS]

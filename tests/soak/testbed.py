@@ -38,13 +38,16 @@ from tests.support.servers.kafka_cluster import kafka_cluster
 
 PREFIX = "soak"
 CONCURRENCY = 2
-BROKER_MEGABYTES, WORKERS_MEGABYTES = 2_000, 200
+BROKER_MEGABYTES = 2_000
+WORKERS_MEGABYTES = 200
 QUICK_BROKER = {"broker.session.timeout.ms": "1500", "broker.heartbeat.interval.ms": "400"}
 """A broker that was killed is registered again when its old session has ended: that is most of its start."""
 FULL_REDIS = "1mb"
 FOLDED = {"orchestrator": (ORCHESTRATOR,), "detector": (DETECTOR,), "projector": (WORKSPACES, RESULTS, JOBS)}
 """The folds of each process."""
-READ_SECONDS, FLUSH_SECONDS, ADMIN_SECONDS = 1.0, 20.0, 20.0
+READ_SECONDS = 1.0
+FLUSH_SECONDS = 20.0
+ADMIN_SECONDS = 20.0
 
 
 @dataclass
@@ -124,7 +127,8 @@ class SoakTestbed:
 
     def _repeat_records(self, kind: str, count: int) -> None:
         """Write the last records of each partition of a topic once more."""
-        topics, kafka = Topics(PREFIX, PARTITIONS), {"bootstrap.servers": self.kafka}
+        topics = Topics(PREFIX, PARTITIONS)
+        kafka = {"bootstrap.servers": self.kafka}
         names = [topics.tasks(role) for role in ROLES] if kind == "tasks" else [getattr(topics, kind)]
         consumer = Consumer(reader_settings(kafka))
         partitions = [TopicPartition(name, number) for name in names for number in range(PARTITIONS)]
@@ -136,8 +140,10 @@ class SoakTestbed:
         consumer.close()
         producer = Producer(producer_settings(kafka, "soak"))
         for one in records:
-            topic, number = one.topic(), one.partition()
-            assert topic is not None and number is not None, "a message without error has both"
+            topic = one.topic()
+            number = one.partition()
+            assert topic is not None, "a message without error has both"
+            assert number is not None, "a message without error has both"
             producer.produce(topic, one.value(), one.key(), number, headers=one.headers())
         producer.flush(FLUSH_SECONDS)
 

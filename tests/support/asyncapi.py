@@ -106,7 +106,9 @@ def _channel(name: str, config: Mapping[str, str]) -> dict[str, Any]:
 def _typed(key: str, value: str) -> Any:
     if key == "cleanup.policy":
         return [value]
-    return int(value) if value.lstrip("-").isdigit() else value
+    if value.lstrip("-").isdigit():
+        return int(value)
+    return value
 
 
 def _message(topic: str, key: str) -> dict[str, Any]:

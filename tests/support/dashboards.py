@@ -101,7 +101,9 @@ def _unit(query: str) -> str:
         return "currencyUSD"
     if "_ratio" in query:
         return "percentunit"
-    return "s" if re.search(r"_seconds(_bucket)?\b", query) else "short"
+    if re.search(r"_seconds(_bucket)?\b", query):
+        return "s"
+    return "short"
 
 
 if __name__ == "__main__":

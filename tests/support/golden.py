@@ -48,7 +48,9 @@ def example(of: shape.Type, name: str = "") -> Any:
     if isinstance(of, shape.StrType):
         if name.endswith("sha256"):
             return hashlib.sha256(name.encode()).hexdigest()
-        return f"src/é/{name}.py" if name in PATH_FIELDS else name
+        if name in PATH_FIELDS:
+            return f"src/é/{name}.py"
+        return name
     simple = {shape.BytesType: b"\x00\xff\r\n", shape.IntType: 7, shape.FloatType: 0.5, shape.BoolType: True}
     return simple[type(of)]
 

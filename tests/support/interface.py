@@ -107,7 +107,8 @@ def python_names():
         chosen = re.findall(r"`(\w+)`", cell)
         module = pkgutil.resolve_name(f"codeconvoy.{short}")
         for name in chosen or _defined_in(module):
-            value, line = getattr(module, name), f"{PYTHON}{module.__name__}:{name}"
+            value = getattr(module, name)
+            line = f"{PYTHON}{module.__name__}:{name}"
             yield line + _parameters(value)
             if inspect.isclass(value):
                 for member in _members(value):
@@ -154,7 +155,9 @@ def python_break(line):
             value = getattr(value, member)
     except (ImportError, AttributeError) as error:
         return str(error)
-    return call_break(inspect.signature(eval(f"lambda {parameters[:-1]}: 0")), value) if is_called else None
+    if is_called:
+        return call_break(inspect.signature(eval(f"lambda {parameters[:-1]}: 0")), value)
+    return None
 
 
 def call_break(recorded, function):
@@ -168,7 +171,9 @@ def call_break(recorded, function):
         bound = list(current.bind_partial(*positional).arguments)
     except TypeError as error:
         return str(error)
-    return None if bound == positional else f"the positional parameters are now {bound}"
+    if bound == positional:
+        return None
+    return f"the positional parameters are now {bound}"
 
 
 if __name__ == "__main__":

@@ -42,7 +42,9 @@ class Block:
     def file(self) -> str:
         """The file that its first line names in a comment, such as `# job.yaml`."""
         named = re.match(r"# ([\w.-]+\.\w+)", self.text)
-        return named[1] if named else ""
+        if named:
+            return named[1]
+        return ""
 
     def __str__(self) -> str:
         return f"{self.page}:{self.line}"
@@ -86,7 +88,8 @@ def anchors(page: Path) -> set[str]:
 
 def typed_in(session: str) -> str:
     """Return the commands of a `console` block as a script, without the prompts and the output."""
-    script, lines = [], iter(session.splitlines())
+    script = []
+    lines = iter(session.splitlines())
     for line in lines:
         if line.startswith("$ "):
             command = line.removeprefix("$ ")
@@ -108,7 +111,9 @@ def commands(script: str) -> Iterator[list[str]]:
     """Yield the words of each command of a shell script."""
     script = _DESCRIPTOR.sub("", _COMMENT.sub("", script.replace("\\\n", " ")))
     lexer = shlex.shlex(script, posix=True, punctuation_chars=_BETWEEN)
-    lexer.whitespace, lexer.whitespace_split, lexer.commenters = " \t", True, ""
+    lexer.whitespace = " \t"
+    lexer.whitespace_split = True
+    lexer.commenters = ""
     for is_between, words in groupby(lexer, lambda word: set(word) <= set(_BETWEEN)):
         command = [] if is_between else list(words)
         while command and _ASSIGNMENT.fullmatch(command[0]):
@@ -124,7 +129,9 @@ def check_command(words: list[str], *, within_sentence: bool = False) -> None:
         KeyError: there is no such command.
         ClickException, BadInput: its arguments are wrong.
     """
-    command, name, rest = _APP, "convoy", words
+    command = _APP
+    name = "convoy"
+    rest = words
     while isinstance(command, TyperGroup) and rest and not rest[0].startswith("-"):
         name, *rest = rest
         command = command.commands[name]

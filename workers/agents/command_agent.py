@@ -96,7 +96,8 @@ class CommandAgent(Agent):
 
     def __init__(self, role: Role, argv: Sequence[str], *, validators: Sequence[Validator] = ()) -> None:
         """`argv` is run without a shell. `validators` apply in addition to the standard ones."""
-        self._role, self._argv = role, tuple(argv)
+        self._role = role
+        self._argv = tuple(argv)
         self._validators = (*standard(role.options), *validators)
 
     @override
@@ -182,7 +183,9 @@ class CommandAgent(Agent):
 def _comments(output: ProgramAnswer) -> tuple[str, ...]:
     """Return the comments of a vote. An empty string is not a comment."""
     if isinstance(output.comments, str):
-        return (output.comments,) if output.comments.strip() else ()
+        if output.comments.strip():
+            return (output.comments,)
+        return ()
     return output.comments
 
 
@@ -297,7 +300,8 @@ class _Program(asyncio.SubprocessProtocol):
     """
 
     def __init__(self) -> None:
-        self.out, self.err = bytearray(), b""
+        self.out = bytearray()
+        self.err = b""
         self.pid = 0
         self.exited: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """The program is gone."""

@@ -24,4 +24,5 @@ class _Version(SeenFile):
         vars(self).update(event_id=event_id, executable=executable, role=role, summary=summary)
 
 
-Former, Version = EarlierWork, _Version
+Former = EarlierWork
+Version = _Version

@@ -31,11 +31,13 @@ def fenced(title: str, text: str) -> str:
 def numbered_diff(diff: str) -> str:
     """Put its number in the new file before each line of a unified diff's hunks."""
     lines: list[str] = []
-    number = end = 0
+    number = 0
+    end = 0
     is_in_hunk = False
     for line in diff.removesuffix("\n").split("\n"):
         if hunk := _HUNK.match(line):
-            number, is_in_hunk = int(hunk[1]), True
+            number = int(hunk[1])
+            is_in_hunk = True
             end = number + int(hunk[2] or 1)
             lines.append(line)
         elif number < end and line.startswith((" ", "+")):
@@ -54,7 +56,9 @@ def reviewer_focus(task: Task, work: ReviewWork) -> str:
 
 def weakening_parts(findings: Sequence[CheckFinding]) -> tuple[str, ...]:
     request = "The change weakens tests or the check, as listed below. Reject it unless its task needs that."
-    return (request, fenced("What it weakens", "\n".join(describe_findings(findings)))) if findings else ()
+    if findings:
+        return request, fenced("What it weakens", "\n".join(describe_findings(findings)))
+    return ()
 
 
 def arbitration_parts(ballots: Sequence[Ballot]) -> tuple[str, str]:

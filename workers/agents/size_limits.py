@@ -12,7 +12,9 @@ NAMED = 10
 def excess_of(proposed: Proposed) -> str:
     """Describe how a proposal is over a limit; empty if it is not."""
     sizes = {edit.path: len(edit.content or b"") for edit in proposed.edits}
-    return too_many_bytes(sizes) if sum(sizes.values()) > MAX_PROPOSAL_BYTES else too_many_files(list(sizes))
+    if sum(sizes.values()) > MAX_PROPOSAL_BYTES:
+        return too_many_bytes(sizes)
+    return too_many_files(list(sizes))
 
 
 def too_many_files(paths: Sequence[str]) -> str:

@@ -57,14 +57,17 @@ def right_kind(context: Context, answer: Answer) -> tuple[str, ...]:
     if context.kind is None:
         return (f"No agent does {type(context.task.work).__name__}.",)
     wanted = _ANSWERS[context.kind]
-    return () if isinstance(answer, wanted) else (f"The answer must be {wanted.__name__.lower()}.",)
+    if isinstance(answer, wanted):
+        return ()
+    return (f"The answer must be {wanted.__name__.lower()}.",)
 
 
 def within_task(context: Context, answer: Answer) -> tuple[str, ...]:
     """Require that edits touch only the task's files, each once, and delete no test file."""
     if not isinstance(answer, Edits):
         return ()
-    allowed, paths = writable(context), [file.path for file in answer.files]
+    allowed = writable(context)
+    paths = [file.path for file in answer.files]
     flaws = [f"{path[:200]!r} is not a file of this task." for path in paths if path not in allowed]
     if len(set(paths)) < len(paths):
         flaws.append("A file is answered twice.")
@@ -117,7 +120,8 @@ def keeps_definitions(context: Context, answer: Answer) -> tuple[str, ...]:
     """Require that an edit drops no definition that the task does not mention. It may move one."""
     if not isinstance(answer, Edits) or context.kind is not RoleKind.EDIT:
         return ()
-    asked, flaws = [context.task.goal, *context.task.feedback], list[str]()
+    asked = [context.task.goal, *context.task.feedback]
+    flaws = list[str]()
     # Of a file that would be blank `not_emptied` speaks.
     after = {f.path: f.content for f in answer.files if f.content is None or not _blank(f.content)}
     for path, names in dropped(writable(context), after).items():
@@ -173,7 +177,9 @@ def sound_merge(context: Context, answer: Answer) -> tuple[str, ...]:
         return ()
     if len(answer.files) != 1 or answer.files[0].content is None:
         return ("A merge is the content of its one file.",)
-    path, content, partial = answer.files[0].path, answer.files[0].content, context.merge.partial
+    path = answer.files[0].path
+    content = answer.files[0].content
+    partial = context.merge.partial
     if refusal := partial.refusal(content):
         return (f"{path!r}: {refusal}.",)
     before = context.base.content if context.base is not None else None
@@ -206,7 +212,8 @@ def keeps_insertions(context: Context, answer: Answer) -> tuple[str, ...]:
         before = former.shown[path].content
         own = former.made[path].content if path in former.made else before
         if former.has_landed:
-            before, own = own, None
+            before = own
+            own = None
         elif lost := find_loss(path, before, own, now, new, is_own=True):
             flaws.append(f"{path!r} would lack what your earlier answer had: {lost!r}. {_KEEP_OR_DROP}")
         if lost := find_loss(path, before, now, own, new):

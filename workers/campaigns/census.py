@@ -32,7 +32,8 @@ class Census:
     def __init__(self, listing: ProblemList, accepted: int = 0) -> None:
         self.accepted = accepted
         """The number of problems that users have accepted, and that the listing therefore lacks."""
-        self.is_partial, self.may_be_chain = listing.is_partial, listing.may_be_chain
+        self.is_partial = listing.is_partial
+        self.may_be_chain = listing.may_be_chain
         self.command = listing.command
         self.own_total = listing.own_total
         self.has_failed = listing.has_failed

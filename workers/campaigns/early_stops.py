@@ -37,7 +37,9 @@ def broken_files(old: SnapshotTree, new: SnapshotTree, paths: Iterable[str]) -> 
 
     def was_sound(path: str) -> bool:
         # A new file of data may be a template or a fixture.
-        return _parses(old, path) if path in old.files else not SYNTAXES[format_of(path)].is_data
+        if path in old.files:
+            return _parses(old, path)
+        return not SYNTAXES[format_of(path)].is_data
 
     return [
         path for path in sorted(paths) if path in new.files and not _parses(new, path) and was_sound(path)

@@ -178,8 +178,10 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
         UnreadableFinder: it has crashed, or its output can't be read.
     """
     paths = PrintedPaths(files, run.command, run.directory, run.root, run.packages)
-    sections, logged = split_output(run.stdout, paths), split_output(run.stderr, paths)
-    stdout, stderr = joined(sections), joined(logged)
+    sections = split_output(run.stdout, paths)
+    logged = split_output(run.stderr, paths)
+    stdout = joined(sections)
+    stderr = joined(logged)
     if not 0 <= run.status < _FIRST_SHELL_STATUS:
         raise UnreadableFinder(f"it ended with status {run.status}{_quote(stderr, stdout)}")
     reported = _read_reports([*run.reports.values()], paths.resolver())
@@ -230,7 +232,9 @@ def _read_sections(sections: list[Section], paths: PrintedPaths, *, is_stderr: b
 
 def _read_reports(contents: Sequence[bytes], resolve: Resolve) -> list[Problem] | None:
     reports = [parsed for content in contents if (parsed := read_report(content, resolve)) is not None]
-    return [problem for report in reports for problem in report] if reports else None
+    if reports:
+        return [problem for report in reports for problem in report]
+    return None
 
 
 def _encode(output: str) -> bytes:
@@ -328,7 +332,9 @@ def _first_place(output: str, resolve: Resolve) -> str:
 
 def _quote(*outputs: str) -> str:
     last = next((text.strip().rpartition("\n")[2] for text in outputs if text.strip()), "")
-    return f" ({last[:MAX_CAUSE_CHARS]!r})" if last else ""
+    if last:
+        return f" ({last[:MAX_CAUSE_CHARS]!r})"
+    return ""
 
 
 def _shorten(problem: Problem) -> Problem:
@@ -350,4 +356,6 @@ def printed_total(output: str) -> int | None:
         sum(map(int, match.groups("0"))) - 2 * int(match["repeated"] or 0)  # the sum includes that group
         for match in _TOTAL.finditer(output)
     ]
-    return sum(totals) if totals else None
+    if totals:
+        return sum(totals)
+    return None

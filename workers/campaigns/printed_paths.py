@@ -32,7 +32,9 @@ class PrintedPaths:
         self, files: Collection[str], command: str, directory: str, root: str, packages: Mapping[str, str]
     ) -> None:
         """`packages` has the name of the npm package in each folder."""
-        self._files, self._root, self._packages = files, root.rstrip("/") + "/", packages
+        self._files = files
+        self._root = root.rstrip("/") + "/"
+        self._packages = packages
         self._directory = directory
         selected = (
             self.package_named(name) or self.package_at(name) for name in _PACKAGE_OF_COMMAND.findall(command)
@@ -52,19 +54,25 @@ class PrintedPaths:
 
     def package_named(self, name: str) -> str:
         """Return the folder of the package with this name; empty unless there is exactly one."""
-        return _only(self._folders_by_name.get(name, ())) if name and name not in self._files else ""
+        if name and name not in self._files:
+            return _only(self._folders_by_name.get(name, ()))
+        return ""
 
     def package_at(self, printed: str) -> str:
         """Return the folder of a package, whose start pnpm may have cut off; empty if there is none."""
         if printed.startswith("..."):
             return _only([folder for folder in self._packages if folder.endswith(printed[3:])])
         folder = _join(self._directory, printed)
-        return folder if folder in self._packages else ""
+        if folder in self._packages:
+            return folder
+        return ""
 
     def _resolve(self, folder: str, printed: str) -> str:
         path = _decode(printed)
         if path.startswith("/"):
-            return inner if (inner := self.from_top(path)) in self._files else ""
+            if (inner := self.from_top(path)) in self._files:
+                return inner
+            return ""
         matches = next(filter(None, self._candidates(folder, path)), [])
         if len(matches) > 1:
             raise UnreadableFinder(
@@ -125,7 +133,9 @@ def _join(folder: str, path: str) -> str:
 
 
 def _only(names: Sequence[str]) -> str:
-    return names[0] if len(names) == 1 else ""
+    if len(names) == 1:
+        return names[0]
+    return ""
 
 
 def _decode(printed: str) -> str:
@@ -137,4 +147,6 @@ def _decode(printed: str) -> str:
 
 
 def _unescape(match: re.Match[bytes]) -> bytes:
-    return bytes([int(match[1], 8)]) if len(match[1]) == 3 else _ESCAPES.get(match[1], match[1])
+    if len(match[1]) == 3:
+        return bytes([int(match[1], 8)])
+    return _ESCAPES.get(match[1], match[1])

@@ -39,7 +39,8 @@ def failed_tests(lines: Sequence[str], resolve: Resolve) -> list[Problem]:
     start = next((at for at, line in enumerate(lines) if _SUMMARY.fullmatch(line)), None)
     is_filtered = all(_FAILURE.fullmatch(line) for line in lines if line)
     summary = lines[start:] if start is not None or is_filtered else ()
-    tracebacks, problems = _tracebacks(lines[:start]), []
+    tracebacks = _tracebacks(lines[:start])
+    problems = []
     for failure in filter(None, map(_FAILURE.fullmatch, summary)):
         path, _, test = failure["test"].partition("::")
         subtest = f" {failure['subtest'].strip()}" if failure["subtest"] else ""
@@ -57,7 +58,8 @@ def failed_tests(lines: Sequence[str], resolve: Resolve) -> list[Problem]:
 
 def _tracebacks(lines: Sequence[str]) -> defaultdict[str, deque[list[str]]]:
     """Return the reports by title. Tests of several files may have the same one."""
-    by_title, report = defaultdict[str, deque[list[str]]](deque), list[str]()
+    by_title = defaultdict[str, deque[list[str]]](deque)
+    report = list[str]()
     for line in lines:
         if title := _TITLE.fullmatch(line):
             by_title[(title[1] or "").replace("::", ".")].append(report := [])

@@ -167,11 +167,14 @@ def _with_base(location: _Location, run: _Run, resolve: Resolve) -> str:
     """Return the URI of a place within the folder that its report names; empty if that is no file."""
     artifact = (location.physical_location or _PhysicalLocation()).artifact_location
     base = run.original_uri_base_ids.get(artifact.uri_base_id)
-    return base.uri + artifact.uri if base and resolve(base.uri + artifact.uri) else ""
+    if base and resolve(base.uri + artifact.uri):
+        return base.uri + artifact.uri
+    return ""
 
 
 def _failed_case(case: FailedCase, resolve: Resolve) -> Problem:
-    test, notes = case.test, "".join(case.text)
+    test = case.test
+    notes = "".join(case.text)
     if path := resolve(case.suite):  # a linter writes a suite for each file, and a case for each finding
         if case.line or test.name.startswith("org."):
             return Problem(path, case.line, f"{test.name} {case.message}", notes=notes)

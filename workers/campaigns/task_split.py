@@ -39,7 +39,9 @@ MAX_SHARES_BYTES = 300_000
 
 def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
     failed = _latest_attempts(demand)
-    shares, remaining, room = list[Share](), share_out(census, demand), MAX_SHARES_BYTES
+    shares = list[Share]()
+    remaining = share_out(census, demand)
+    room = MAX_SHARES_BYTES
     while len(shares) < demand.tasks and room > 0 and (share := next(remaining, None)):
         shares.append(share := replace(share, command=census.command))
         room -= len(msgspec.msgpack.encode(share))
@@ -76,7 +78,8 @@ def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
 def share_out(census: Census, demand: Demand) -> Iterator[Share]:
     """Yield all tasks that could start, in their order. No problem is in two of them, or in an open one."""
     size = min(MAX_SIZE, max(MIN_SIZE, ceil((demand.start or len(census)) / PREFERRED_TASKS)))
-    claims, failed = set(demand.claims), _latest_attempts(demand)
+    claims = set(demand.claims)
+    failed = _latest_attempts(demand)
     for equal in _common_messages(census, demand, failed):
         claims.add(equal[0].message)
         examples = _share_of(equal[:size])
@@ -86,10 +89,8 @@ def share_out(census: Census, demand: Demand) -> Iterator[Share]:
             equal=len(equal),
             example_claims=examples.claims,
         )
-    free, slow = (
-        [listed for listed in census.problems if not listed.is_claimed(claims)],
-        set(demand.slow_causes),
-    )
+    free = [listed for listed in census.problems if not listed.is_claimed(claims)]
+    slow = set(demand.slow_causes)
     yield from _share_by_file([listed for listed in free if listed.message not in slow], demand, size)
     for share in _share_by_file([listed for listed in free if listed.message in slow], demand, size):
         yield replace(share, has_open_cause=True)
@@ -122,7 +123,8 @@ def _common_messages(
     by_message: dict[int, list[Counted]] = {}
     for listed in census.problems:
         by_message.setdefault(listed.message, []).append(listed)
-    claims, tried = frozenset(demand.claims), frozenset(demand.causes)
+    claims = frozenset(demand.claims)
+    tried = frozenset(demand.causes)
     common = (
         equal
         for message, equal in by_message.items()
@@ -136,7 +138,8 @@ def _common_messages(
 
 
 def _by_file(problems: Iterable[Counted], size: int) -> Iterator[Sequence[Counted]]:
-    group, weight = list[Counted](), 0
+    group = list[Counted]()
+    weight = 0
     for _, same in groupby(problems, lambda listed: listed.problem.path):
         of_file = list(same)
         own = max(len(of_file), PROBLEMS_PER_FILE)
@@ -145,7 +148,8 @@ def _by_file(problems: Iterable[Counted], size: int) -> Iterator[Sequence[Counte
             continue
         if weight + own > size:
             yield group
-            group, weight = [], 0
+            group = []
+            weight = 0
         group += of_file
         weight += own
     if group:

@@ -61,7 +61,9 @@ class _Diagnostics:
     """Groups lines into diagnostics: context, the problem's own line, then excerpts and remarks."""
 
     def __init__(self, lines: Sequence[str], resolve: Resolve, is_stderr: bool) -> None:
-        self._lines, self._resolve, self._is_stderr = lines, resolve, is_stderr
+        self._lines = lines
+        self._resolve = resolve
+        self._is_stderr = is_stderr
         self._problems: list[tuple[Problem, list[str]]] = []
         self._context: list[str] = []
         self._heading = ""
@@ -82,7 +84,8 @@ class _Diagnostics:
         elif _REMARK.match(line.lstrip()):
             self._note(line, *self._take_context())
         elif self._is_heading(line, following):
-            self._heading, self._open = line.removesuffix(":"), None
+            self._heading = line.removesuffix(":")
+            self._open = None
         elif problem := self._read_problem(line, previous):
             self._problems.append((problem, self._take_context()))
             self._open = "" if _ARROW.fullmatch(line) else line
@@ -96,7 +99,8 @@ class _Diagnostics:
             self._open = None
 
     def _take_context(self) -> list[str]:
-        context, self._context = self._context, []
+        context = self._context
+        self._context = []
         return context
 
     def _note(self, line: str, *context: str) -> None:
@@ -146,11 +150,13 @@ class _Diagnostics:
 
     def _read_unlocated(self, line: str) -> Problem | None:
         if (match := _WITHOUT_LINE.fullmatch(line.lstrip())) and (path := self._resolve(match[1])):
-            return (
-                Problem(path, 0, match[2]) if not self._is_stderr or match[2].startswith(" error") else None
-            )
+            if not self._is_stderr or match[2].startswith(" error"):
+                return Problem(path, 0, match[2])
+            return None
         match = _BARE.fullmatch(line if self._is_stderr else line.lstrip())
-        return Problem(path) if match and (path := self._resolve(match[1])) else None
+        if match and (path := self._resolve(match[1])):
+            return Problem(path)
+        return None
 
     def _at(self, printed: str, line: str, column: str | None, text: str) -> Problem:
         return Problem(require_file(printed, self._resolve), int(line), text, column=int(column or 0))

@@ -56,12 +56,15 @@ class Miss(NamedTuple):
         shown = self.problems[:MAX_SHOWN]
         whole = "\n".join((*(problem.diagnostic for problem in shown), *more))
         # Of a longer output the agent would get only the end.
-        return whole if len(whole) <= MAX_CHECK_OUTPUT_CHARS else "\n".join((*map(str, shown), *more))
+        if len(whole) <= MAX_CHECK_OUTPUT_CHARS:
+            return whole
+        return "\n".join((*map(str, shown), *more))
 
 
 def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss | None:
     """Return why a change must not land; None if it may."""
-    new, fixed = [listed.problem for listed in after.beyond(before)], list(before.beyond(after))
+    new = [listed.problem for listed in after.beyond(before)]
+    fixed = list(before.beyond(after))
     if stops := _new_syntax_errors(before, new, change):
         return Miss(_HIDES, stops)
     if _stops_finder(before, after, fixed, new, change):
@@ -71,7 +74,9 @@ def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss |
     own = [listed.problem for listed in before.problems if listed.is_claimed(change.claims)]
     if change.claims and not own and not before.is_partial:
         is_useful = len(after) < len(before)
-        return None if is_useful else Miss("others have fixed its problems meanwhile", is_obsolete=True)
+        if is_useful:
+            return None
+        return Miss("others have fixed its problems meanwhile", is_obsolete=True)
     if own and not any(listed.is_claimed(change.claims) for listed in fixed):
         return Miss("this change fixes none of its problems. The finder still lists:", own)
     if _breaks_tests(before, after, len(fixed)):
@@ -85,7 +90,9 @@ def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss |
     # Without problems of its own a change may come after the campaign's end, when nobody would fix the rest.
     caused = _caused(after, new, change) if own else new
     if caused and len(caused) + (1 if own else 0) > len(fixed):
-        return None if _were_hidden(before, after, len(fixed), new, change) else _no_fix(len(fixed), caused)
+        if _were_hidden(before, after, len(fixed), new, change):
+            return None
+        return _no_fix(len(fixed), caused)
     if len(caused) < len(new) <= FEW_REVEALED and not (change.knows_revealed or before.is_partial):
         reason = (
             f"this change fixes {count_of(len(fixed))}, and reveals {len(new):,} more. Keep it, and fix "
@@ -156,7 +163,8 @@ def _caused(after: Census, new: Sequence[Problem], change: ClaimedChange) -> lis
 
 def _in_written_lines(after: Census, new: Sequence[Problem], change: ClaimedChange) -> list[Problem]:
     """Return the new problems in the lines that a change has written. Any of equal ones may be new."""
-    unplaced, written = Counter(problem.identity for problem in new), []
+    unplaced = Counter(problem.identity for problem in new)
+    written = []
     for problem in (listed.problem for listed in after.problems):
         if (problem.path, problem.line) in change.written and unplaced[problem.identity]:
             unplaced[problem.identity] -= 1

@@ -26,7 +26,8 @@ class BlobReader:
             listing: its files.
             touched: those that may differ from the snapshot.
         """
-        self._directory, self._tree = directory, tree
+        self._directory = directory
+        self._tree = tree
         files = listing.files
         self._conversions = self._read_rules(listing, touched)
         self.paths = set(touched)
@@ -43,12 +44,15 @@ class BlobReader:
 
     def read(self, path: str, limit: int) -> bytes | None:
         """Return the blob of a file, cut off at or after `limit` bytes; None if the file has just gone."""
-        how, known = self._how.get(path), self._tree.files.get(path)
+        how = self._how.get(path)
+        known = self._tree.files.get(path)
         if how is None:
             return self._directory.read(path, limit)
         content = self._directory.read(path, self._conversions.longest(how, limit))
         before = b"" if known is None else self._tree.contents.read(known.blob)
-        return None if content is None else self._conversions.clean(how, content, before)
+        if content is None:
+            return None
+        return self._conversions.clean(how, content, before)
 
     def why_refused(self, path: str, after: Entry, content: bytes) -> str:
         """Return why an edited file can't land, whatever its size; empty if it can."""
@@ -66,7 +70,8 @@ class BlobReader:
         return frozenset(entry.blob for entry in self._tree.committed.values())
 
     def _read_rules(self, listing: Listing, touched: Set[str]) -> Conversions:
-        tree, files = self._tree, listing.files
+        tree = self._tree
+        files = listing.files
         changed = [
             path
             for path in touched | listing.gone

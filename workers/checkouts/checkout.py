@@ -69,7 +69,9 @@ class Checkout:
 
     def content_of(self, path: str) -> bytes | None:
         entry = self.tree.files.get(path)
-        return None if entry is None else self.tree.contents.read(entry.blob)
+        if entry is None:
+            return None
+        return self.tree.contents.read(entry.blob)
 
     async def collect(self, limit: int = MAX_PROPOSAL_BYTES) -> Collected:
         """Collect the program's edits and reads so far, with up to `limit` bytes of contents.
@@ -102,7 +104,8 @@ class Checkout:
             Unavailable: the snapshot can't be read.
         """
         moved = await self._mover.move_to(number, with_markers=with_markers, all_rules=all_rules)
-        self.to_confirm, self.refusals = moved.to_confirm, moved.refusals
+        self.to_confirm = moved.to_confirm
+        self.refusals = moved.refusals
         return moved
 
     async def add_generated(self, write: Callable[[], Awaitable[None]]) -> None:

@@ -93,7 +93,8 @@ class Checkouts:
             AgentError, BadInput, Unavailable: as for `open`.
         """
         record = left.proposal
-        workspace, draft = record.workspace, record.payload
+        workspace = record.workspace
+        draft = record.payload
         if not isinstance(draft, Proposed):
             return await self.open(workspace, path, number, overlay, git), {}
         number = max(number, draft.snapshot)
@@ -115,7 +116,8 @@ class Checkouts:
             BadInput: the draft belongs to another repository.
             AgentError, Unavailable: as for `open`.
         """
-        record, draft = left.proposal, left.proposal.payload
+        record = left.proposal
+        draft = left.proposal.payload
         views = [await self._files.workspaces.view(name) for name in (record.workspace, workspace)]
         if not isinstance(draft, Proposed) or len({view and view.base.repository for view in views}) > 1:
             raise BadInput(

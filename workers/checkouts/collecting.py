@@ -163,4 +163,6 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
 def mode_of(status: os.stat_result) -> Mode:
     if stat.S_ISLNK(status.st_mode):
         return Mode.SYMLINK
-    return Mode.EXECUTABLE if status.st_mode & stat.S_IXUSR else Mode.FILE
+    if status.st_mode & stat.S_IXUSR:
+        return Mode.EXECUTABLE
+    return Mode.FILE

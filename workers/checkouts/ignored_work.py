@@ -65,7 +65,9 @@ class _Search:
     def __init__(
         self, work: CheckoutFiles, collected: Collected, directory: Directory, generated: IgnoreRules
     ) -> None:
-        self._work, self._directory, self._generated = work, directory, generated
+        self._work = work
+        self._directory = directory
+        self._generated = generated
         self._edits = {edit.path: edit for edit in collected.edits if not edit.path.endswith(".gitignore")}
 
     def find_at(self, root: str) -> Iterator[IgnoredFile]:
@@ -84,7 +86,9 @@ class _Search:
                 yield IgnoredFile(path, bool(_SOURCE_NAME.fullmatch(name)) or self._is_mentioned(name))
 
     def _list(self, root: str) -> Mapping[str, os.stat_result]:
-        files, waiting, room = dict[str, os.stat_result](), [root], MAX_FOLDER_ENTRIES
+        files = dict[str, os.stat_result]()
+        waiting = [root]
+        room = MAX_FOLDER_ENTRIES
         while waiting:
             parent, _, name = (path := waiting.pop()).rpartition("/")
             with contextlib.suppress(OSError):  # a running program has just removed it
@@ -102,7 +106,9 @@ class _Search:
     def _names_in(self, path: str) -> Collection[str]:
         with self._directory.folder(path) as folder:
             names = os.listdir(folder)
-        return names if _TOOL_MARKS.isdisjoint(names) else ()
+        if _TOOL_MARKS.isdisjoint(names):
+            return names
+        return ()
 
     def _is_output_folder(self, path: str) -> bool:
         tracked = self._work.tree.files
@@ -128,7 +134,8 @@ class _Search:
 
     def _is_mentioned(self, name: str) -> bool:
         """Return whether an edit adds this name to a file. A name without a suffix may be any word."""
-        word, contents = os.fsencode(name), self._work.tree.contents
+        word = os.fsencode(name)
+        contents = self._work.tree.contents
         return "." in name[1:] and any(
             word in (edit.content or b"") and not (edit.before and word in contents.read(edit.before.blob))
             for edit in self._edits.values()

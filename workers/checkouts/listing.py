@@ -24,7 +24,8 @@ from codeconvoy.workers.snapshots.path_rules import parents_of
 
 MAX_FILES = 500_000
 """Limit on the files in one checkout, including ignored files that must be examined."""
-_GIT, _RULES = ".git", ".gitignore"
+_GIT = ".git"
+_RULES = ".gitignore"
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,9 +49,9 @@ class Listing:
 
     def why_refused(self, path: str) -> str:
         """Return why a file can't be proposed from where it is; empty if it can."""
-        return (
-            "" if self.original(path) == path else "it is in a linked work tree, not in the checkout itself"
-        )
+        if self.original(path) == path:
+            return ""
+        return "it is in a linked work tree, not in the checkout itself"
 
 
 def list_files(
@@ -88,8 +89,11 @@ class _Walk:
     def __init__(
         self, directory: Directory, tracked: FileTable, rules: IgnoreRules, overlay: Overlay | None
     ) -> None:
-        self._directory, self._tracked, self._overlay = directory, tracked, overlay
-        self._wanted, self._rules = set[str](), rules
+        self._directory = directory
+        self._tracked = tracked
+        self._overlay = overlay
+        self._wanted = set[str]()
+        self._rules = rules
         differing = tracked.since(overlay.layer.files) if overlay else {}
         self._differing = set(differing).union(*map(parents_of, differing))
         """Paths for which the layer does not hold what is tracked."""

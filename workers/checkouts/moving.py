@@ -60,7 +60,8 @@ class Mover:
     """Moves one checkout."""
 
     def __init__(self, work: CheckoutFiles, newer: Newer) -> None:
-        self._work, self._newer = work, newer
+        self._work = work
+        self._newer = newer
 
     async def move_to(self, number: int, *, with_markers: bool, all_rules: bool) -> Moved:
         """Move as far as `Checkout.move_to` describes, and try again if the program was in the way."""
@@ -84,8 +85,11 @@ class Mover:
         listing = await asyncio.to_thread(work.list, {*changed, *newest.files.since(work.tree.files)})
         differences = await asyncio.to_thread(find_edits, work, listing)
         edits = {edit.path: edit for edit in differences.changes}
-        best, conflicts = Move(work.tree), dict[str, str]()
-        low, high, target = work.tree.number + 1, number, number
+        best = Move(work.tree)
+        conflicts = dict[str, str]()
+        low = work.tree.number + 1
+        high = number
+        target = number
         while low <= high:
             tree = newest if target == number else await self._newer.read(target)
             move = await asyncio.to_thread(plan_move, work.tree, tree, edits, all_rules)
@@ -98,9 +102,11 @@ class Mover:
                 if path.rpartition("/")[2] == ".gitignore" and not path.startswith(apart):
                     move.conflicts[path] = "its new rules may hide files that the program creates"
             if with_markers or not move.conflicts:
-                best, low = move, target + 1
+                best = move
+                low = target + 1
             else:
-                conflicts, high = move.conflicts, target - 1
+                conflicts = move.conflicts
+                high = target - 1
             target = (low + high + 1) // 2
         is_moved = best.tree is not work.tree
         if is_moved and not await asyncio.to_thread(
@@ -151,7 +157,9 @@ class Mover:
         """Make the newer snapshot the base of the checkout, and of its `.git`."""
         work = self._work
         # The files are replaced already, so a failure below must not leave the older snapshot as their base.
-        older, tree, before = work.tree, move.tree, work.commits.snapshot
+        older = work.tree
+        tree = move.tree
+        before = work.commits.snapshot
         work.tree = tree
         work.known.forget(move.files)
         known = {
@@ -170,7 +178,8 @@ class Mover:
         snapshot = tree.commit(before, *taken)
         work.commits.snapshot = snapshot
         branch, tip = current_branch(directory)
-        committed, commit = tree, snapshot
+        committed = tree
+        commit = snapshot
         if tip != before:  # if its commits lacked others' changes, `git reset --hard` would take those back
             committed = with_edits(tree, self._committed(move, differences))
             commit = committed.commit(snapshot, subject=MOVED_COMMITS)
@@ -191,7 +200,8 @@ class Mover:
         """Yield the edits that a program has added to its own commits, as they are after a move."""
         for edit in differences.changes:
             if self._work.index.holds(edit.path, edit.after):
-                after, content = move.files.get(edit.path, edit.after), edit.content
+                after = move.files.get(edit.path, edit.after)
+                content = edit.content
                 if after is not None and after != edit.after:
                     content = move.tree.contents.read(after.blob)
                 yield FileChange(edit.path, edit.before, after, content)

@@ -22,7 +22,8 @@ class Overlay:
     """A checkout on top of a layer. A file is *shared* until the kernel copies it up for its first write."""
 
     def __init__(self, sandbox: Sandbox, layer: Layer, needs_all_reads: bool) -> None:
-        self.layer, self._path = layer, sandbox.checkout
+        self.layer = layer
+        self._path = sandbox.checkout
         self._upper = Directory(sandbox.checkout)  # opened before the mount, so it never shows the layer
         self.opened = OpenedFiles(layer.files, is_exact=needs_all_reads)
 

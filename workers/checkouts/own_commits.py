@@ -76,7 +76,8 @@ class CommitGraph:
             tip: the commit to begin at.
             replaced: for some commits, another one that counts as the first parent.
         """
-        waiting, seen = [(tip, False)], set[str]()
+        waiting = [(tip, False)]
+        seen = set[str]()
         while waiting:
             commit, has_parents_listed = waiting.pop()
             if has_parents_listed:
@@ -92,7 +93,10 @@ class OwnCommits:
     """The commits of one checkout's program."""
 
     def __init__(self, path: Path, git: GitRunner | None, tree: SnapshotTree) -> None:
-        self._path, self._git, self._history, self._shared = path, git, tree.history, tree.shared
+        self._path = path
+        self._git = git
+        self._history = tree.history
+        self._shared = tree.shared
         self.snapshot = tree.commit()
         """The commit that stands for the checkout's snapshot."""
         self._replaced: dict[str, str] = {}
@@ -137,7 +141,8 @@ class OwnCommits:
     @property
     def messages(self) -> Sequence[str]:
         """The messages of the commits that HEAD contained at the last `read`, the oldest first."""
-        graph, commits = self._graph, self._graph.commits
+        graph = self._graph
+        commits = self._graph.commits
         # `git commit --amend --no-edit` gives the commit of a move another id.
         by_message = {commits[new].message: old for new, old in self._replaced.items() if new in commits}
         amended = {
@@ -158,9 +163,11 @@ class OwnCommits:
         Raises:
             UnreadableCheckout: git can't read the commits.
         """
-        history, repo = self._history, self._history.store.repo
+        history = self._history
+        repo = self._history.store.repo
         with Directory(self._path) as directory:
-            head, (branch, tip) = detached_head(directory), current_branch(directory)
+            head = detached_head(directory)
+            (branch, tip) = current_branch(directory)
         if _ID.fullmatch(head) and head in repo:
             return head
         tip = tip or head

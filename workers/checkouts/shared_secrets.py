@@ -35,7 +35,9 @@ class SharedSecrets:
             if any(form in content for form in forms) and not self._is_committed(secret):
                 return path
         copied = content.strip() if self._copies else b""
-        return self._copies[copied] if copied in self._copies and not self._is_committed(copied) else ""
+        if copied in self._copies and not self._is_committed(copied):
+            return self._copies[copied]
+        return ""
 
     def why_refused(self, path: str, content: bytes) -> str:
         name = os.fsencode(path)
@@ -44,19 +46,24 @@ class SharedSecrets:
         tokens = {*find_tokens(content), *find_tokens(name)}
         if tokens and (entry := self._tree.files.get(path)) and entry.mode is not Mode.SUBMODULE:
             tokens -= set(find_tokens(self._tree.contents.read(entry.blob)))  # whatever the file's size
-        return "" if all(map(self._is_committed, tokens)) else HOLDS_TOKEN
+        if all(map(self._is_committed, tokens)):
+            return ""
+        return HOLDS_TOKEN
 
     def holds_secret(self, content: bytes) -> bool:
         """Return whether content from outside the repository, such as a conversation, holds a secret."""
         return bool(self.why_refused("", content))
 
     def safe_name(self, path: str) -> str:
-        return MARK if self.holds_secret(os.fsencode(path)) else path
+        if self.holds_secret(os.fsencode(path)):
+            return MARK
+        return path
 
     def _is_committed(self, value: bytes) -> bool:
         """Return whether a tracked file holds a value, as `.env.example` does with the defaults."""
         if value not in self._committed:
-            contents, blobs = self._tree.contents, (entry.blob for entry in self._tree.files.values())
+            contents = self._tree.contents
+            blobs = (entry.blob for entry in self._tree.files.values())
             self._committed[value] = any(
                 contents.length(blob) <= _MAX_SEARCHED_BYTES and value in contents.read(blob)
                 for blob in blobs

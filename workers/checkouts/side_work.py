@@ -53,7 +53,8 @@ async def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> S
 
     Whatever git can't read in time is named without a patch.
     """
-    deadline, room = asyncio.get_running_loop().time() + checkout.commits.timeout_seconds, _MAX_BYTES
+    deadline = asyncio.get_running_loop().time() + checkout.commits.timeout_seconds
+    room = _MAX_BYTES
     try:
         graph = await checkout.commits.read(deadline)
     except UnreadableCheckout as error:
@@ -79,7 +80,8 @@ def _ranges(graph: CommitGraph) -> Iterator[_Range]:
         yield from (_Range(place, _EMPTY_TREE, untracked) for untracked in parents[2:])
     unmerged = graph.commits.keys() - graph.ancestry(graph.head, {})
     for name, tip in graph.branches.items():
-        fork, walked = tip, set[str]()
+        fork = tip
+        walked = set[str]()
         while fork in unmerged and fork not in walked:
             walked.add(fork)
             fork = next(iter(graph.commits[fork].parents), _EMPTY_TREE)
@@ -90,7 +92,8 @@ def _ranges(graph: CommitGraph) -> Iterator[_Range]:
 def _parse_changes(output: bytes) -> Iterator[tuple[bytes, FileChange]]:
     """Yield the changes that `_SHOW_CHANGES` has printed, each after the content that it replaces."""
     listing, _, batch = output.partition(b"\0\0")
-    stream, blobs = io.BytesIO(batch.removeprefix(b"\0")), dict[str, bytes]()
+    stream = io.BytesIO(batch.removeprefix(b"\0"))
+    blobs = dict[str, bytes]()
     for line in stream:
         if header := _BLOB.fullmatch(line):
             blobs[header[1].decode()] = stream.read(min(int(header[2]), len(batch)))
@@ -115,7 +118,9 @@ def _find_unapplied(
 ) -> dict[tuple[str, Entry | None], LeftOut]:
     """Return the changes in git's output that the files lack, by their paths and results."""
     missing: dict[tuple[str, Entry | None], LeftOut] = {}
-    edited, secrets, room = {edit.path: edit for edit in edits}, checkout.secrets, _MAX_BYTES
+    edited = {edit.path: edit for edit in edits}
+    secrets = checkout.secrets
+    room = _MAX_BYTES
     with object_store() as store:
         for base, change in _parse_changes(output):
             path = change.path
@@ -132,11 +137,9 @@ def _find_unapplied(
 def _is_applied(checkout: Checkout, edit: FileChange | None, base: bytes, change: FileChange) -> bool:
     """Return whether merging a change would leave its file as it is, as after `git stash apply` or a
     squash."""
-    now, before, after = (
-        edit.after if edit else checkout.tree.committed.get(change.path),
-        change.before,
-        change.after,
-    )
+    now = edit.after if edit else checkout.tree.committed.get(change.path)
+    before = change.before
+    after = change.after
     if now == after or now is None or after is None or after.mode is Mode.SUBMODULE:
         return now == after
     if before is not None and before.mode != after.mode != now.mode:

@@ -72,7 +72,9 @@ class KnownVersions:
 
     def read_in(self, tree: SnapshotTree) -> Mapping[str, int]:
         """Return the snapshot in which each file was read. If reads are not recorded, all files count."""
-        return self.reads.single if self.reads.are_recorded else dict.fromkeys(tree.files, tree.number)
+        if self.reads.are_recorded:
+            return self.reads.single
+        return dict.fromkeys(tree.files, tree.number)
 
     def recall_reads(self, reads: Mapping[str, int], tree: SnapshotTree) -> None:
         # Nobody can read a deleted file again: it would keep the program's edits from landing for ever.
@@ -87,7 +89,9 @@ class CheckoutFiles:
     def __init__(
         self, path: Path, tree: SnapshotTree, overlay: Overlay | None, git: GitRunner | None
     ) -> None:
-        self.path, self.tree, self.overlay = path, tree, overlay
+        self.path = path
+        self.tree = tree
+        self.overlay = overlay
         self.secrets = SharedSecrets(tree)
         are_recorded = records_reads(path, time.time_ns())
         written, self.template, index = tree.write(path, overlay.layer if overlay else None)

@@ -43,7 +43,9 @@ def assign_blame(history: Sequence[Observation]) -> Blame:
     controls = [index for index, run in enumerate(history) if run is Observation.PASSES_WITHOUT]
     if not controls or Observation.FAILS_WITH not in earlier[: controls[-1]]:
         return Blame.RUN_WITHOUT
-    return Blame.CHANGE if latest is Observation.FAILS_WITH else Blame.RUN_WITH
+    if latest is Observation.FAILS_WITH:
+        return Blame.CHANGE
+    return Blame.RUN_WITH
 
 
 async def investigate(

@@ -64,4 +64,6 @@ def declared_packages(paths: Iterable[str], read: Callable[[str], bytes]) -> set
 def remedy_for_prepare(command: str, output: str) -> str:
     """Return the remedy for a failed `prepare`, which differs from a check in having a network."""
     remedy = diagnose_check(command, 1, output).remedy
-    return _MIRROR if remedy == NETWORK_REMEDY or "CONVOY_SANDBOX_MIRRORS" in output else remedy
+    if remedy == NETWORK_REMEDY or "CONVOY_SANDBOX_MIRRORS" in output:
+        return _MIRROR
+    return remedy

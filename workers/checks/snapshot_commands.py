@@ -150,8 +150,10 @@ class SnapshotCommands:
         Raises:
             AgentError: `prepare` could not run now, and the task may be retried.
         """
-        name, files = part.name if part else "", _describe_files(tree)
-        result = ending = "was interrupted"
+        name = part.name if part else ""
+        files = _describe_files(tree)
+        result = "was interrupted"
+        ending = "was interrupted"
         with self.log.section(
             lambda: CommandRun(name=name, files=files, result=result, ending=ending)
         ) as log:
@@ -224,7 +226,9 @@ class SnapshotCommands:
         needs_junit: bool = True,
         is_check: bool = False,
     ) -> CommandOutcome:
-        setup, report, warm = self.setup, self.setup.check_report, None
+        setup = self.setup
+        report = self.setup.check_report
+        warm = None
         if not self.is_fresh:
             warm = await self.preparations.warm_start(
                 setup.prepare, tree, prepared, directory=setup.directory
@@ -283,7 +287,8 @@ class SnapshotCommands:
         Raises:
             Unavailable: there is no sandbox, or a service has failed.
         """
-        policy, limits = self.preparations.policy, _limits_on(tree, seconds)
+        policy = self.preparations.policy
+        limits = _limits_on(tree, seconds)
         async with sandbox_for(tree, policy, limits, self.log, prepared, tools) as project:
             await fill_sandbox(tree, prepared, project.sandbox, clone)
             if tools is not None:
@@ -293,31 +298,43 @@ class SnapshotCommands:
 
 
 def _clone_of(prepared: Prepared | None) -> FreshClone | None:
-    return prepared.manifest.clone if prepared else FreshClone.new()
+    if prepared:
+        return prepared.manifest.clone
+    return FreshClone.new()
 
 
 def _name_of(prepared: Prepared | None) -> str:
-    return prepared.directory.name if prepared else ""
+    if prepared:
+        return prepared.directory.name
+    return ""
 
 
 def _describe_files(tree: SnapshotTree) -> str:
     snapshot = f"snapshot {tree.number}" if tree.number else "the base commit"
     paths = first_names([shorten(path) for path in sorted(tree.edited)], _PATHS_SHOWN)
-    return f"{snapshot} with edits of {paths}" if paths else f"{snapshot} without edits"
+    if paths:
+        return f"{snapshot} with edits of {paths}"
+    return f"{snapshot} without edits"
 
 
 def _describe_result(outcome: CommandOutcome) -> str:
     if outcome.failed_prerequisite is not None:
-        return "prepare failed" if outcome.has_prepared else "could not run"
+        if outcome.has_prepared:
+            return "prepare failed"
+        return "could not run"
     if outcome.timed_out:
         return "timed out"
-    return "failed" if outcome.exit_code else "passed"
+    if outcome.exit_code:
+        return "failed"
+    return "passed"
 
 
 def _describe_ending(outcome: CommandOutcome) -> str:
     if (result := _describe_result(outcome)) == "failed":
         return f"failed with exit status {outcome.exit_code}"
-    return "has passed before" if outcome.is_remembered else result
+    if outcome.is_remembered:
+        return "has passed before"
+    return result
 
 
 def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:

@@ -13,7 +13,8 @@ MIN_SHARERS = 3
 """Most changes pass, so even few agents get no warm run that takes nearly as long as one from scratch."""
 WASTED_RUNS = 2
 """About the runs from scratch that are saved if a failure is found after a turn, and not by the gate."""
-OVERDUE_FACTOR, MIN_OVERDUE_SECONDS = 3, 120.0
+OVERDUE_FACTOR = 3
+MIN_OVERDUE_SECONDS = 120.0
 MIN_SLOWDOWN = 2
 """Below `OVERDUE_FACTOR`, since the run without a change may itself be a little slower than usual."""
 SILENT_SHARE = 0.25

@@ -27,7 +27,9 @@ def judge_edits_of(
     """Judge some edits of a snapshot. With a campaign's `task`, also find silencing. Reads files."""
 
     def content(entry: Entry | None) -> bytes | None:
-        return None if entry is None else tree.contents.read(entry.blob)
+        if entry is None:
+            return None
+        return tree.contents.read(entry.blob)
 
     def read(path: str) -> bytes | None:
         return content(tree.files.get(path))

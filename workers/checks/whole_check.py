@@ -25,7 +25,8 @@ async def run_check(
     Raises:
         AgentError: `prepare` could not run now, and the task may be retried.
     """
-    named, prepare = check_commands(commands.setup.check or "true"), SharedPrepare()
+    named = check_commands(commands.setup.check or "true")
+    prepare = SharedPrepare()
     if "" in named:
         outcome = await commands.run(named[""], tree, seconds, part=CheckPart("", reuse, prepare))
         return replace(outcome, durations=_durations({"": outcome}))

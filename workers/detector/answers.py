@@ -33,8 +33,12 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
 
     A repeated record is answered again, under the same id.
     """
-    payload, answer, conflict = record.payload, verdict.answer, verdict.conflict
-    job_id, task_id, round_ = record.job_id, record.task_id, record.round
+    payload = record.payload
+    answer = verdict.answer
+    conflict = verdict.conflict
+    job_id = record.job_id
+    task_id = record.task_id
+    round_ = record.round
     if not job_id or isinstance(payload, WorkspaceOpened):
         return None
     if isinstance(payload, Close):
@@ -96,7 +100,9 @@ def _fact(record: ProposalRecord, fact_id: str, payload: FactPayload) -> JobFact
 
 def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> RoundAnswered:
     """Return the answer of a round, with the result of its task if this record has brought it."""
-    answer, conflict, proposed = verdict.answer, verdict.conflict, record.payload
+    answer = verdict.answer
+    conflict = verdict.conflict
+    proposed = record.payload
     assert answer is not None, "checked by the caller"
     answered = RoundAnswered(task_id=record.task_id, round=record.round, answer=answer)
     has_landed = answer.kind is AnswerKind.LANDED

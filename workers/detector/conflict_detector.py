@@ -36,7 +36,8 @@ class Detector(workspace_fields.WorkspaceFold[Workspace]):
     name = DETECTOR
 
     def __init__(self, codec: Codec, topics: Topics) -> None:
-        self._codec, self._topics = codec, topics
+        self._codec = codec
+        self._topics = topics
         self._proposals = ReadAhead(codec, ProposalRecord)
         self.topic = topics.proposals
         self.partitions = topics.partitions

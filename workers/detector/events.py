@@ -38,7 +38,8 @@ def events_of(record: ProposalRecord, verdict: Verdict, before: Workspace, offse
         before: the workspace that it was folded into.
         offset: see above.
     """
-    answer, conflict = verdict.answer, verdict.conflict
+    answer = verdict.answer
+    conflict = verdict.conflict
     if verdict.is_repeat:
         return
     # Of other files than the record names, the detector may have nothing in memory.
@@ -101,7 +102,9 @@ def _type_of(changed: Changed, proposed: Proposed) -> EventType:
             return EventType.FILE_DELETED
         case Worked(is_test=True):
             return EventType.TEST_WRITTEN
-    return EventType.CODE_GENERATED if changed.before is None else EventType.CODE_MODIFIED
+    if changed.before is None:
+        return EventType.CODE_GENERATED
+    return EventType.CODE_MODIFIED
 
 
 def _unresolved(

@@ -52,7 +52,8 @@ def command_for_some_tests(check: str, files: ProjectFiles) -> str:
         if (simple := _SIMPLE_COMMAND.fullmatch(step)) is None:
             break
         for ecosystem in ECOSYSTEMS:
-            command, separator = simple[1], ""
+            command = simple[1]
+            separator = ""
             if not any(earlier.startswith("cd ") for earlier in steps[:count]):
                 with suppress(BadInput):  # a manifest that does not parse has no scripts
                     command, separator = ecosystem.script_of(command, files) or (command, "")
@@ -71,7 +72,8 @@ def default_inputs(command: str) -> tuple[str, ...]:
     while rest:
         for step, inputs in steps:
             if match := re.match(rf"\(?(?:{step})\)? && ", rest):
-                globs, rest = [*globs, *inputs], rest[match.end() :]
+                globs = [*globs, *inputs]
+                rest = rest[match.end() :]
                 break
         else:
             return ()

@@ -153,7 +153,8 @@ def find_symptom(fault: Fault, output: str, names: Container[str] | None = None)
 
 def error_lines(output: str) -> Iterator[str]:
     """Yield the lines that may report an error. A `KeyError` of `os.environ` begins with `environ: `."""
-    lines, mark = _lines(output), ""
+    lines = _lines(output)
+    mark = ""
     for number, marked in enumerate(lines):
         line = marked.removeprefix("E ").lstrip()
         if _HEADING.match(marked):  # around pytest's marked errors are source code, logs and warnings

@@ -141,7 +141,9 @@ def server_login(server: Element) -> str:
         if header.findtext("name") == "Authorization":
             return header.findtext("value", "")
     user = server.findtext("username")
-    return basic_login(user, server.findtext("password", "")) if user else ""
+    if user:
+        return basic_login(user, server.findtext("password", ""))
+    return ""
 
 
 JVM = Ecosystem(

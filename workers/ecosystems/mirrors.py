@@ -33,7 +33,9 @@ class WebOrigin(NamedTuple):
     @property
     def address(self) -> str:
         """Host and port, as CONNECT takes them."""
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        if ":" in self.host:
+            return f"[{self.host}]:{self.port}"
+        return f"{self.host}:{self.port}"
 
     @property
     def authority(self) -> str:
@@ -75,6 +77,6 @@ def basic_login(user: str, password: str) -> str:
 
 def login_in(url: str) -> str:
     parts = urlsplit(url)
-    return (
-        "" if parts.username is None else basic_login(unquote(parts.username), unquote(parts.password or ""))
-    )
+    if parts.username is None:
+        return ""
+    return basic_login(unquote(parts.username), unquote(parts.password or ""))

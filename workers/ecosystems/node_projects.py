@@ -122,7 +122,9 @@ def _rebuild(files: ProjectFiles, manager: str, manifest: str) -> str:
         ):
             steps.append(f"{manager} run {name}")
     command = " && ".join(steps)
-    return f"(cd {shlex.quote(f'./{folder}')} && {command})" if folder and command else command
+    if folder and command:
+        return f"(cd {shlex.quote(f'./{folder}')} && {command})"
+    return command
 
 
 def _with_member_reports(kind: ProjectKind, files: ProjectFiles, manager: str, prefix: str) -> ProjectKind:
@@ -151,7 +153,9 @@ def _with_member_reports(kind: ProjectKind, files: ProjectFiles, manager: str, p
         part = ProjectKind(kind.name, "", run, reporting, member=folder)
         parts.append(part.after(" && ".join((*builds, f"cd {shlex.quote(f'./{folder}')}"))))
     caveat = "the check may list the members. After adding one, run `convoy init --force`"
-    return replace(kind, parts=tuple(parts), caveat=caveat) if reporters else kind
+    if reporters:
+        return replace(kind, parts=tuple(parts), caveat=caveat)
+    return kind
 
 
 def _keep_going(files: ProjectFiles, manager: str, check: str, steps: list[str]) -> list[str]:
@@ -278,7 +282,9 @@ def _reporter(files: ProjectFiles, manifest: str) -> _Reporter | None:
         return _JEST
     # The names in Node's report lack their files, so it serves only to keep a workspace's members apart.
     is_node = "--test" in last and not any(word.startswith("--test-reporter") for word in last)
-    return _NODE_TEST if is_node and manifest != _PACKAGE else None
+    if is_node and manifest != _PACKAGE:
+        return _NODE_TEST
+    return None
 
 
 def _report_node(check: str, manager: str, reporter: _Reporter | None) -> Reporting | None:

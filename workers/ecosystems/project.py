@@ -75,7 +75,9 @@ class ProjectKind:
         """Return the kind with a step before each command that runs tests."""
 
         def extend(command: str) -> str:
-            return f"{build} && {command}" if build and command else command
+            if build and command:
+                return f"{build} && {command}"
+            return command
 
         reporting = self.reporting
         if reporting is not None:
@@ -107,7 +109,9 @@ class ProjectFiles:
         return any(path in self.paths for path in paths)
 
     def text(self, path: str) -> str:
-        return self.read(path).decode("utf-8-sig", "replace") if self.has(path) else ""
+        if self.has(path):
+            return self.read(path).decode("utf-8-sig", "replace")
+        return ""
 
     def table(self, path: str, *keys: str) -> Mapping[str, Any]:
         """Return a nested table of a TOML, JSON or YAML file; empty if there is none.
@@ -118,7 +122,8 @@ class ProjectFiles:
         import yaml  # slow to load, and only `convoy init` needs it here
 
         parsers: Mapping[str, Callable[[str], Any]] = {"json": json.loads, "yaml": yaml.safe_load}
-        text, parse = self.text(path), parsers.get(path.rpartition(".")[2]) or tomllib.loads
+        text = self.text(path)
+        parse = parsers.get(path.rpartition(".")[2]) or tomllib.loads
         try:
             value = parse(text) if text else {}
         except (ValueError, RecursionError, yaml.YAMLError) as error:
@@ -126,7 +131,9 @@ class ProjectFiles:
             raise BadInput(path, f"it does not parse: {error}", remedy) from error
         for key in keys:
             value = value.get(key) if isinstance(value, dict) else None
-        return value if isinstance(value, dict) else {}
+        if isinstance(value, dict):
+            return value
+        return {}
 
 
 def is_below(path: str, folders: Iterable[str]) -> bool:
@@ -135,7 +142,9 @@ def is_below(path: str, folders: Iterable[str]) -> bool:
 
 def strings(value: object) -> list[str]:
     """Return the texts of a manifest's list, which may be absent or malformed."""
-    return [entry for entry in value if isinstance(entry, str)] if isinstance(value, list) else []
+    if isinstance(value, list):
+        return [entry for entry in value if isinstance(entry, str)]
+    return []
 
 
 def is_listed(folder: str, globs: object) -> bool:

@@ -73,7 +73,9 @@ def _read_uv(settings: ToolSettings) -> None:
     def login(index: str) -> str:
         prefix = f"UV_INDEX_{variable_name(index)}_"
         user, password = (settings.environment.get(prefix + part, "") for part in ("USERNAME", "PASSWORD"))
-        return basic_login(user, password) if user or password else ""
+        if user or password:
+            return basic_login(user, password)
+        return ""
 
     own = settings.locate("UV_CONFIG_FILE", settings.locate("XDG_CONFIG_HOME", ".config") / "uv/uv.toml")
     kept: dict[str, Any] = {}

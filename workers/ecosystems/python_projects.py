@@ -98,7 +98,9 @@ def _detect_python(files: ProjectFiles) -> ProjectKind | None:
         return None
     usual = detect(files, wants_all=False)
     wider = detect(files, wants_all=True)
-    return usual if wider == usual else replace(usual, with_all_packages=wider)
+    if wider == usual:
+        return usual
+    return replace(usual, with_all_packages=wider)
 
 
 def _is_package(files: ProjectFiles) -> bool:
@@ -382,7 +384,9 @@ def _check(files: ProjectFiles, python: str) -> str:
         return f"{python} -m pytest" + "".join(f" --ignore={shlex.quote(folder)}" for folder in apart)
     if arguments := _django_tests(files):
         return f"{python} {arguments}"
-    return f"{python} -m unittest {shlex.join(tests)}" if (tests := _tests(files)) else ""
+    if tests := _tests(files):
+        return f"{python} -m unittest {shlex.join(tests)}"
+    return ""
 
 
 def _report_pytest(check: str) -> Reporting:

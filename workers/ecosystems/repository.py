@@ -41,11 +41,15 @@ class Project:
     kind: ProjectKind
 
     def __str__(self) -> str:
-        return f"{self.kind.name} in {self.folder}/" if self.folder else self.kind.name
+        if self.folder:
+            return f"{self.kind.name} in {self.folder}/"
+        return self.kind.name
 
     def from_top(self, command: str) -> str:
         folder = f"./{self.folder}" if self.folder.startswith("-") else self.folder
-        return f"cd {shlex.quote(folder)} && {command}" if folder else command
+        if folder:
+            return f"cd {shlex.quote(folder)} && {command}"
+        return command
 
     def covers(self, other: "Project") -> bool:
         folders = (posixpath.join(self.folder, member) for member in self.kind.covered)
@@ -120,7 +124,9 @@ def _why_left_out(project: Project, chosen: Sequence[Project]) -> str:
         is_generic = kind.rank in (Rank.BUILD_SYSTEM, Rank.WRAPPER)
         if is_generic or other.kind.language == kind.language:
             return f"{other.kind.name} tests that folder"
-    return f"a check has at most {MAX_COMMANDS} commands" if len(chosen) == MAX_COMMANDS else ""
+    if len(chosen) == MAX_COMMANDS:
+        return f"a check has at most {MAX_COMMANDS} commands"
+    return ""
 
 
 def _only_delegates(top: Project, others: Sequence[Project], files: ProjectFiles) -> bool:
@@ -183,4 +189,6 @@ def _check_name(project: Project, taken: Container[str]) -> str:
     words = re.findall(r"[A-Za-z0-9]+", f"{project.folder}/{project.kind.member}")
     name = "-".join(words)[-_NAME_CHARS:].lstrip("-") or project.kind.name.split()[0].lower()
     numbered = (f"{name}-{number}" for number in count(2))
-    return next(other for other in numbered if other not in taken) if name in taken else name
+    if name in taken:
+        return next(other for other in numbered if other not in taken)
+    return name

@@ -27,7 +27,8 @@ from codeconvoy.workers.ecosystems.project import (
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings, read_existing, variable_name
 
 _CARGO_SOURCES = ("registry", "index", "local-registry", "directory")
-_TESTS, _LINTS = "cargo (?:test|nextest)", "cargo(?! test| nextest)"
+_TESTS = "cargo (?:test|nextest)"
+_LINTS = "cargo(?! test| nextest)"
 
 
 def _detect(files: ProjectFiles) -> ProjectKind | None:

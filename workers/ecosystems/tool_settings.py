@@ -39,7 +39,9 @@ class ToolSettings:
 
     def locate(self, variable: str, default: str | Path) -> Path:
         named = self.environment.get(variable, "")
-        return Path(named) if os.path.isabs(named) else self.home / default
+        if os.path.isabs(named):
+            return Path(named)
+        return self.home / default
 
     def add_sources(self, value: str, authorization: str = "") -> str:
         """Record the mirrors and local directories in a setting, and return it without logins."""

@@ -118,4 +118,6 @@ class Backlog:
 
     def _due(self, entry: QueueEntry) -> float:
         ticket = self._tickets.get(entry.proposal)
-        return -math.inf if ticket is None or ticket.due is None else ticket.due
+        if ticket is None or ticket.due is None:
+            return -math.inf
+        return ticket.due

@@ -151,7 +151,9 @@ def with_prefix(
 ) -> SnapshotTree:
 
     def content(blob: str) -> bytes:
-        return stack.blobs[blob] if blob in stack.blobs else tree.contents.read(blob)
+        if blob in stack.blobs:
+            return stack.blobs[blob]
+        return tree.contents.read(blob)
 
     edits = (
         FileChange(path, tree.files.get(path), after, content(after.blob) if after else None)

@@ -91,9 +91,14 @@ class Gate:
         """
         self._jobs = jobs
         self._are_checking = are_checking
-        self._snapshots, self._quotas = snapshots, quotas
-        self._files, self._records, self._checks, self._width = files, records, checks, width
-        self._workspaces, self._writer = files.workspaces, checks.writer
+        self._snapshots = snapshots
+        self._quotas = quotas
+        self._files = files
+        self._records = records
+        self._checks = checks
+        self._width = width
+        self._workspaces = files.workspaces
+        self._writer = checks.writer
         self._memories = LRUCache[str, CheckMemory](MAX_REMEMBERED)
         """The remembered runs of each workspace's check."""
 
@@ -140,13 +145,16 @@ class Gate:
             job = await self._jobs.job(job_id) if self._jobs and job_id else None
         except TornState:
             return None
-        return tasks_on_the_way(job) if job else []
+        if job:
+            return tasks_on_the_way(job)
+        return []
 
     async def check_head(
         self, head: WorkspaceView, task: Task, work: CheckWork, log: CommandLog | None = None
     ) -> Checked:
         """Run a job's last check, unless its changes have passed the gate in the way that it asks for."""
-        green, clock = head.gate.green, asyncio.get_running_loop().time
+        green = head.gate.green
+        clock = asyncio.get_running_loop().time
         is_enough = work.has_changes and (head.gate.fresh == green or not work.is_fresh)
         if green is not None and green >= task.after and head.gate.is_green_at(green) and is_enough:
             if log is not None:
@@ -156,7 +164,9 @@ class Gate:
             )
         seconds = task.deadline_seconds * 2 / 3
         runs: list[CheckRun] = []
-        stack, ends, took = Stack.on(self._workspaces, head), clock() + seconds, 0.0
+        stack = Stack.on(self._workspaces, head)
+        ends = clock() + seconds
+        took = 0.0
         began = clock()
         while clock() + took < ends:
             waited = clock() - began
@@ -194,7 +204,8 @@ class Gate:
         await self._record_head(head, run)
 
     async def _record_head(self, head: WorkspaceView, run: CheckRun) -> None:
-        gate, is_fresh = head.gate, run.is_fresh and run.has_passed
+        gate = head.gate
+        is_fresh = run.is_fresh and run.has_passed
         is_known = gate.is_green_at(head.changes) if run.has_passed else gate.red == head.changes
         if not is_known or (is_fresh and gate.fresh != head.changes):
             output = "" if run.has_passed else run.output
@@ -269,7 +280,9 @@ class Gate:
         passed, returned = await self._quotas.screen(replace(stack, items=items))
         if returned is not None and not passed:
             await self._write([returned])
-        return stack if passed == len(items) else replace(stack, items=items[:passed])
+        if passed == len(items):
+            return stack
+        return replace(stack, items=items[:passed])
 
     async def _land(self, stack: Stack, memory: CheckMemory, size: int, basis: Basis) -> None:
         """Land a batch, unless a proposal has to go back first because it weakens tests."""
@@ -277,7 +290,8 @@ class Gate:
         stack = replace(stack, is_fresh=is_fresh)
         if basis is Basis.PASSED:
             await self._note_wrong_caches(stack, memory, size)
-        records, is_current = stack.batch(size, basis), partial(self._is_current, stack, size)
+        records = stack.batch(size, basis)
+        is_current = partial(self._is_current, stack, size)
         if self._snapshots is not None:
             inspection = Inspection(self._snapshots, self._checks, stack, memory, self._step_id(stack.head))
             records = await run_while(is_current, inspection.records(size, basis), math.inf) or []

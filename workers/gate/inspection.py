@@ -66,10 +66,8 @@ class Inspection:
         return self.stack.head.base.gate
 
     async def _judge(self, head: SnapshotTree, position: int, size: int, basis: Basis) -> Proposed:
-        proposed, own = (
-            self.stack.items[position - 1].proposed,
-            await self._diff(head, position - 1, position),
-        )
+        proposed = self.stack.items[position - 1].proposed
+        own = await self._diff(head, position - 1, position)
         changed = list[CheckFinding]()
         if basis is Basis.UNCHECKED:  # a later change may fix the rest, and the job would then succeed
             outputs = (text for run in self.memory.runs_on(0) for text in (run.output, run.cause))
@@ -113,12 +111,14 @@ class Inspection:
     async def _without_idle_skips(self, diff: TestDiff, prefix: int) -> TestDiff:
         if not self._settings.check_report:
             return diff
-        before, after = await self._result(0), await self._result(prefix)
+        before = await self._result(0)
+        after = await self._result(prefix)
         return await asyncio.to_thread(by_runs.without_idle_skips, diff, before, after)
 
     async def _author(self, head: SnapshotTree, finding: CheckFinding, size: int) -> int:
         """Return the position of the proposal with which a finding of the whole batch appears."""
-        without, with_it = 0, size
+        without = 0
+        with_it = size
         while with_it - without > 1:
             middle = (without + with_it) // 2
             if finding in await self._by_runs(head, middle):
@@ -146,7 +146,8 @@ class Inspection:
         diff = await self._without_idle_skips((await self._diff(head, 0, prefix)).tests, prefix)
         findings = list[CheckFinding]()
         if self._settings.check_report:
-            before, after = await self._result(0), await self._result(prefix)
+            before = await self._result(0)
+            after = await self._result(prefix)
             findings += await asyncio.to_thread(by_runs.lost_tests, diff, before, after)
         if diff.alters_tests or (diff.moves_tests and not self._settings.check_report):
             before = await self._result(0)
@@ -204,7 +205,8 @@ def _result_of(run: CheckRun) -> RunResult:
 
 def _returned(item: Stacked, *, is_first: bool) -> ProposalRecord | None:
     """Return the record that sends a proposal back to its agent or its reviewers; None if it may land."""
-    queued, judged = item.record.payload, item.proposed
+    queued = item.record.payload
+    judged = item.proposed
     assert isinstance(queued, Proposed), "only proposals are queued"
     if not must_explain(judged):
         is_known = {(finding.kind, finding.name) for finding in judged.weakened} <= {

@@ -82,7 +82,9 @@ class QuotaRule:
                 return Screened(high)
         middle = (low + high) // 2
         first = await self._screen(stack, low, middle)
-        return first if first.size < middle else await self._screen(stack, middle, high)
+        if first.size < middle:
+            return first
+        return await self._screen(stack, middle, high)
 
     async def _judge(self, stack: Stack, position: int, finder: Finder) -> Screened:
         """Judge one change. A miss counts only if it recurs after a new run of the finder on the head."""
@@ -104,9 +106,9 @@ class QuotaRule:
         elif (miss := await self._hidden_stop(stack, position, position + 1, finder, before, after)) is None:
             change = _change_of(item)._replace(written=await self._written(stack, position))
             miss = await asyncio.to_thread(judge_change, before, after, change)
-        return (
-            Screened(position + 1) if miss is None else Screened(position, self._returned(stack, item, miss))
-        )
+        if miss is None:
+            return Screened(position + 1)
+        return Screened(position, self._returned(stack, item, miss))
 
     async def _written(self, stack: Stack, position: int) -> Collection[tuple[str, int]]:
         head = await self.snapshots.read(stack.head.name, stack.head.changes)
@@ -121,7 +123,8 @@ class QuotaRule:
             return None
         if not (sources := [*filter(early_stops.has_parser, paths)]):
             return None
-        old, new = await self._tree(stack, low), await self._tree(stack, high)
+        old = await self._tree(stack, low)
+        new = await self._tree(stack, high)
         for path in await asyncio.to_thread(early_stops.broken_files, old, new, sources):
             if await early_stops.hides_syntax_errors(partial(self._run, stack, finder), new, after, path):
                 return Miss(f"with this change {path} has a syntax error, which the finder does not report")
@@ -166,7 +169,8 @@ class QuotaRule:
 
 
 def _change_of(item: Stacked) -> ClaimedChange:
-    quota, paths = item.proposed.terms.quota, {path for path, _, _ in item.changed}
+    quota = item.proposed.terms.quota
+    paths = {path for path, _, _ in item.changed}
     assert quota is not None, "only a campaign's change is judged"
     return ClaimedChange(
         frozenset(quota.claims),
@@ -188,7 +192,8 @@ def written_lines(stack: Stack, position: int, read: Callable[[str], bytes]) -> 
 
     written = set[tuple[str, int]]()
     for path, before, after in stack.items[position].changed:
-        old, new = lines(before), lines(after)
+        old = lines(before)
+        new = lines(after)
         added = Counter(new) - Counter(old)
         # Only a diff tells a copy from its original.
         blocks = SequenceMatcher(None, old, new).get_matching_blocks()

@@ -33,7 +33,8 @@ class RecordedChecks:
 
     async def run(self, request: CheckRequest, step: str, earlier: Sequence[CheckRun]) -> CheckRun:
         """Run the check once. `earlier` are the runs on the same tree."""
-        head, clock = request.stack.head, asyncio.get_running_loop().time
+        head = request.stack.head
+        clock = asyncio.get_running_loop().time
         begun = CheckBegun(
             run_id=ids.derived("run", step, request.prefix, len(earlier)),
             head=head.changes,
@@ -41,7 +42,8 @@ class RecordedChecks:
             is_recheck=bool(request.tests or request.unedited) or request.is_warm,
             step=step,
         )
-        started, run = clock(), CheckRun(CheckOutcome.CANCELLED)
+        started = clock()
+        run = CheckRun(CheckOutcome.CANCELLED)
         try:
             await self.write(head.name, begun)
             run = await self.checker.run(

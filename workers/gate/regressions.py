@@ -73,4 +73,6 @@ def _lost(head: JunitReport, report: JunitReport, deleted: Collection[str]) -> s
 def _unit(report: str) -> str:
     """Return what a module's reports have in common. Maven and Gradle write a file for each class."""
     folder, name = posixpath.split(report)
-    return folder if name.startswith("TEST-") else report
+    if name.startswith("TEST-"):
+        return folder
+    return report

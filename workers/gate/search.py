@@ -110,7 +110,9 @@ def _go_one_at_a_time(evidence: Evidence) -> Move:
         if Doubt.HEAD not in evidence.first.expired:
             return Postpone(Doubt.HEAD, head)
         # The head may have recovered during the other runs.
-        return _RUN_HEAD if head.order < alone.order else SendBack(head, Doubt.HEAD)
+        if head.order < alone.order:
+            return _RUN_HEAD
+        return SendBack(head, Doubt.HEAD)
     if _is_worse(evidence, 1, alone):
         return _judge_first(evidence)
     if evidence.needs_check:
@@ -124,7 +126,9 @@ def _land_on_red(evidence: Evidence, run: CheckRun, move: Move) -> Move:
     *_, before, latest = failures
     is_steady = _failure_of(before) == _failure_of(latest) or len(failures) >= FLAKY_FAILURES
     is_later = latest.order > run.order or latest is run  # a prefix may have exactly the head's files
-    return move if is_steady and is_later else _RUN_HEAD
+    if is_steady and is_later:
+        return move
+    return _RUN_HEAD
 
 
 def _failure_of(run: CheckRun) -> object:
@@ -163,7 +167,9 @@ def _find_culprit(evidence: Evidence, failing: int) -> Move:
     last_good = max((prefix for prefix in signs if prefix < first_bad), default=0)
     if first_bad - last_good > 1:
         return replace(guide, prefixes=_spread(last_good, first_bad, evidence.width))
-    return RunChecks((last_good,)) if last_good else _judge_first(evidence)
+    if last_good:
+        return RunChecks((last_good,))
+    return _judge_first(evidence)
 
 
 def _choose_guide(evidence: Evidence, failing: int) -> RunChecks | None:
@@ -173,7 +179,9 @@ def _choose_guide(evidence: Evidence, failing: int) -> RunChecks | None:
     arguments = tuple(sorted({verdict.arguments.get(test, "") for test in tests}))
     if evidence.can_recheck and tests and all(arguments):
         return RunChecks((), tests, arguments)
-    return RunChecks((), is_warm=True) if evidence.prefers_warm else None
+    if evidence.prefers_warm:
+        return RunChecks((), is_warm=True)
+    return None
 
 
 def _read_guide(evidence: Evidence, guide: RunChecks, failing: int) -> dict[int, bool]:
@@ -181,7 +189,9 @@ def _read_guide(evidence: Evidence, guide: RunChecks, failing: int) -> dict[int,
 
     def has_failed(run: CheckRun) -> bool:
         # `recheck` also fails on a prefix that doesn't have such a test yet, and a warm run on a red head.
-        return not run.failed_tests.isdisjoint(run.tests) if run.tests else _is_worse(evidence, 1, run)
+        if run.tests:
+            return not run.failed_tests.isdisjoint(run.tests)
+        return _is_worse(evidence, 1, run)
 
     return {
         prefix: has_failed(run)
@@ -237,11 +247,15 @@ def _show_early(evidence: Evidence) -> Move | None:
     if not is_possible or any(map(_doubt_about, evidence.runs_on(1))):
         return None
     if not (warm := [run for run in evidence.runs_on(1) if run.is_warm]):
-        return RunChecks((1,), is_warm=True) if evidence.prefers_warm else None
+        if evidence.prefers_warm:
+            return RunChecks((1,), is_warm=True)
+        return None
     if warm[-1].status is not CheckOutcome.FAILED:
         return None
     if not (controls := [run for run in evidence.runs_on(0) if run.is_warm and run.order > warm[-1].order]):
-        return RunChecks((0,), is_warm=True) if evidence.prefers_warm else None
+        if evidence.prefers_warm:
+            return RunChecks((0,), is_warm=True)
+        return None
     if not controls[-1].has_passed:
         return None
     return SendBack(warm[-1], Doubt.CACHE, evidence.regressions(1, warm[-1]))
@@ -250,7 +264,9 @@ def _show_early(evidence: Evidence) -> Move | None:
 def _doubt_about(run: CheckRun) -> Doubt | None:
     if run.failed_prerequisite is not None:
         return Doubt.INSTALL
-    return Doubt.SLOW if run.is_cut_short else None
+    if run.is_cut_short:
+        return Doubt.SLOW
+    return None
 
 
 def _has_failed_before(evidence: Evidence, last: CheckRun) -> bool:

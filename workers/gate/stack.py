@@ -88,7 +88,8 @@ class Stack(Workspaces):
         return {path: after for item in self.items[:prefix] for path, _, after in item.changed}
 
     def batch(self, size: int, basis: Basis) -> list[ProposalRecord]:
-        head, items = self.head.changes, self.items[:size]
+        head = self.head.changes
+        items = self.items[:size]
         batch = ids.sha256(
             msgspec.json.encode((head, [(item.entry.proposal, item.changed) for item in items]))
         )

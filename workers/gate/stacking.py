@@ -73,7 +73,9 @@ async def _merge_onto(stack: Stack, item: Stacked, files: FileReader, records: R
 
 
 def _merge_task(item: Stacked, strategy: Strategy, files: tuple[str, ...]) -> Task:
-    entry, terms, earlier = item.entry, item.proposed.terms, item.proposed.merge
+    entry = item.entry
+    terms = item.proposed.terms
+    earlier = item.proposed.merge
     number = earlier.number if earlier else 1
     merge = MergeTry(strategy=strategy, number=number)
     return Task(

@@ -51,7 +51,9 @@ class Attributes:
     def filter_of(self, path: str) -> str:
         """Return the name of the filter driver that git would run on a file; empty: none."""
         named = self._get(path, "filter")
-        return named if isinstance(named, str) else ""
+        if isinstance(named, str):
+            return named
+        return ""
 
     def is_crlf(self, path: str) -> bool:
         return self._get(path, "eol") == "crlf" and self._get(path, "text") is not False
@@ -63,7 +65,9 @@ class Attributes:
     def missing_filter(self, path: str, entry: Entry) -> str:
         """Return why new content can't be committed; empty if it can."""
         driver = self.filter_of(path) if entry.mode in (Mode.FILE, Mode.EXECUTABLE) else ""
-        return f"git stores it by the filter {driver!a}, which is never run here" if driver else ""
+        if driver:
+            return f"git stores it by the filter {driver!a}, which is never run here"
+        return ""
 
     def stored(self, path: str, content: bytes, before: Callable[[], bytes]) -> bytes:
         """Return the content as `git add` would store it: with the line ends that the attributes ask for.
@@ -82,10 +86,14 @@ class Attributes:
             text = True
         if text == "auto" and (is_binary(content) or _CRLF in before()):
             return content
-        return content.replace(_CRLF, b"\n") if text in (True, "auto") else content
+        if text in (True, "auto"):
+            return content.replace(_CRLF, b"\n")
+        return content
 
     def _get(self, path: str, name: str) -> bool | str | None:
-        return self._repo.get_attr(path, name, _FLAGS, self._commit) if self._repo else None
+        if self._repo:
+            return self._repo.get_attr(path, name, _FLAGS, self._commit)
+        return None
 
 
 def names_above(paths: Iterable[str]) -> tuple[str, ...]:

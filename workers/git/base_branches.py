@@ -7,7 +7,8 @@ import pygit2
 
 from codeconvoy.workers.git.source import Remote, Source
 
-HEADS, REMOTES = "refs/heads/", "refs/remotes/"
+HEADS = "refs/heads/"
+REMOTES = "refs/remotes/"
 _ORIGIN = "origin"
 _USUAL_DEFAULTS = ("main", "master", "trunk", "develop")
 
@@ -73,7 +74,9 @@ def _declared_default(repo: pygit2.Repository, remote: str) -> str:
         name = repo.references[f"{folder}HEAD"].resolve().name
     except (KeyError, ValueError, pygit2.GitError):
         return ""
-    return name.removeprefix(folder) if name.startswith(folder) and name != f"{folder}HEAD" else ""
+    if name.startswith(folder) and name != f"{folder}HEAD":
+        return name.removeprefix(folder)
+    return ""
 
 
 def _tips(repo: pygit2.Repository, names: Iterable[str]) -> dict[str, str]:

@@ -199,7 +199,9 @@ def default_branch(url: str) -> str:
     """
     listed = git(_NO_REPOSITORY, ["ls-remote", "--symref", "--", url, "HEAD"], deadline=_LS_REMOTE_SECONDS)
     match = re.search(r"(?m)^ref: (\S+)\tHEAD$", listed)
-    return match[1] if match else ""
+    if match:
+        return match[1]
+    return ""
 
 
 def remote_refs(url: str) -> dict[str, str]:
@@ -218,7 +220,8 @@ def _failure(complaint: str) -> GitFailed:
     """Make the error of a command from its standard error, without git's hints."""
     lines = complaint.splitlines()
     kept = [line.strip() for line in lines if line.strip() and not line.startswith("hint:")]
-    output, half = "\n".join(kept), _MAX_ERROR_CHARS // 2
+    output = "\n".join(kept)
+    half = _MAX_ERROR_CHARS // 2
     if len(output) > _MAX_ERROR_CHARS:
         output = f"{output[:half]}\n[{len(output) - 2 * half:,} characters left out]\n{output[-half:]}"
     return GitFailed("; ".join(kept[-4:])[-1000:] or "git gave no reason", output)

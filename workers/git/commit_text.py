@@ -116,7 +116,8 @@ def _shortened(sentence: str) -> str:
 
 def _excerpt(paragraphs: list[str]) -> str:
     """Return the first whole sentences, without one that only announces what is left out."""
-    kept, room = "", MAX_EXCERPT_CHARS
+    kept = ""
+    room = MAX_EXCERPT_CHARS
     for paragraph in paragraphs:
         sentences = _SENTENCE_END.split(paragraph)
         fitting = sum(1 for length in accumulate(map(len, sentences)) if length <= room)
@@ -127,7 +128,9 @@ def _excerpt(paragraphs: list[str]) -> str:
         if fitting < len(sentences):
             break
     kept = kept.strip()
-    return kept.rpartition("\n\n")[0] if kept.endswith(":") else kept
+    if kept.endswith(":"):
+        return kept.rpartition("\n\n")[0]
+    return kept
 
 
 def _wrapped(line: str) -> str:

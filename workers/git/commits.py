@@ -73,7 +73,9 @@ class Rules:
             return "it is a directory of files whose names are not UTF-8"
         if not is_normal(path):  # the log can't name it, so it is from people
             return ""
-        return "" if entry.blob in self.committed else self.attributes.missing_filter(path, entry)
+        if entry.blob in self.committed:
+            return ""
+        return self.attributes.missing_filter(path, entry)
 
     def check(self, changes: Sequence[Change]) -> None:
         """Refuse changes that leave a file which can't be written.
@@ -178,14 +180,18 @@ class _Writer:
         if path in self.written:
             return self.written[path][0]
         there = entry_at(self.repo, self.parent, path)
-        return there.blob if there else ""
+        if there:
+            return there.blob
+        return ""
 
     def _content(self, path: str) -> bytes:
         blob, content = self.written.get(path, ("", None))
         if content is not None:
             return content
         stored = self.repo.get(blob or self._blob(path) or "0" * 40)
-        return stored.data if isinstance(stored, pygit2.Blob) else b""
+        if isinstance(stored, pygit2.Blob):
+            return stored.data
+        return b""
 
 
 def _address_of(role: str) -> str:

@@ -90,7 +90,9 @@ def link_packs(source: Path, target: Path) -> None:
 
 def shallow_commits(git_directory: Path) -> list[str]:
     file = git_directory / "shallow"
-    return file.read_text().split() if file.exists() else []
+    if file.exists():
+        return file.read_text().split()
+    return []
 
 
 def _completeness(source: Path) -> str:
@@ -107,7 +109,9 @@ def _nearest_ancestor(repo: pygit2.Repository, wanted: Path) -> Path | None:
     for other in sorted(known, key=lambda other: other.commit_time, reverse=True):
         if commit in repo and repo.descendant_of(commit, other.id):
             copy = copies[str(other.id)]
-            return copy if len(list((copy / _PACKS).glob("*.pack"))) < _MAX_PACKS else None
+            if len(list((copy / _PACKS).glob("*.pack"))) < _MAX_PACKS:
+                return copy
+            return None
     return None
 
 

@@ -73,7 +73,9 @@ def choose_identity(
     def person(role: str) -> Person | None:
         email = _clean(settings.email or configured(role, "email") or environment.get("EMAIL", ""))
         name = _clean(settings.name or configured(role, "name"))
-        return Person(name or email.partition("@")[0] or email, email) if email else None
+        if email:
+            return Person(name or email.partition("@")[0] or email, email)
+        return None
 
     signing: dict[str, str] = {}
     if settings.signing_key or config.get("commit.gpgsign", "").lower() not in _FALSE:

@@ -38,7 +38,9 @@ class Lineage:
     @property
     def rewritten(self) -> int:
         """The last change whose commit people may have replaced; 0: they never rewrote the branch."""
-        return self.published.rewritten if self.published else 0
+        if self.published:
+            return self.published.rewritten
+        return 0
 
     def number_of(self, commit: pygit2.Commit) -> int | None:
         """Return the change that a commit holds; None if the workspace has not made the commit."""
@@ -48,13 +50,17 @@ class Lineage:
         if not 0 < trailers.change - self.since <= len(self.changes):
             return None
         change = self.changes[trailers.change - self.since - 1]
-        return trailers.change if (trailers.task, trailers.job) == (change.task_id, change.job_id) else None
+        if (trailers.task, trailers.job) == (change.task_id, change.job_id):
+            return trailers.change
+        return None
 
     def newest_in(self, repo: pygit2.Repository, tip: str, hidden: Sequence[str] = ()) -> tuple[str, int]:
         """Return the newest own commit that another one contains, with its change; else the base, and 0."""
-        known, number = self.base, 0
+        known = self.base
+        number = 0
         if self.published and contains(repo, tip, self.published.commit):
-            known, number = self.published.commit, self.published.change
+            known = self.published.commit
+            number = self.published.change
         for commit in walk(repo, tip, [known, *hidden]):
             change = self.number_of(commit)
             if change is not None and change > self.rewritten:
@@ -63,9 +69,11 @@ class Lineage:
 
     def heads(self, repo: pygit2.Repository, tip: str) -> list[str]:
         """Return the newest commits whose changes the workspace holds, as far as `tip` may build on them."""
-        known, since = [self.base], 0
+        known = [self.base]
+        since = 0
         if self.published and self.published.commit in repo:
-            known, since = [self.published.commit], self.published.change
+            known = [self.published.commit]
+            since = self.published.change
         known += [change.commit for change in self.after(since) if change.commit and change.commit in repo]
         own, _ = self.newest_in(repo, tip, known)
         return list(dict.fromkeys((*known, own)))

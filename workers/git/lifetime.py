@@ -56,7 +56,9 @@ def why_discarded(repo: pygit2.Repository, lineage: Lineage, red_tip: str | None
     if published is None or not published.red_branch or red_tip is not None:
         return ""
     is_merged_back = any(lineage.newest_in(repo, commit)[1] > published.change for commit in kept)
-    return "" if is_merged_back else f"{published.red_branch} was deleted"
+    if is_merged_back:
+        return ""
+    return f"{published.red_branch} was deleted"
 
 
 def why_unfit(base: Base, asked: Base) -> str:
@@ -83,14 +85,18 @@ def why_not_pending(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: 
     has_unpublished = any(change.number > published.change for change in work)
     if not published.change:  # no branch was written
         is_outdated = not has_unpublished and tip is None and ref != base.commit
-        return "the last job changed nothing" if is_outdated else ""
+        if is_outdated:
+            return "the last job changed nothing"
+        return ""
     last = tip or published.commit
     is_all_by_agents = last == published.commit and all(
         change.taken_from != base.branch for change in lineage.changes
     )
     tasks = {change.task_id for change in work if is_all_by_agents and change.number <= published.change}
     if last not in repo or not is_merged(repo, last, ref, tasks):
-        return f"{base.branch} was deleted" if tip is None else ""
+        if tip is None:
+            return f"{base.branch} was deleted"
+        return ""
     if has_unpublished and contains(repo, last, published.commit):
         return ""
     return f"{base.ref} already has all that {base.branch} held"

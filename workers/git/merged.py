@@ -30,7 +30,8 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[
         return False
     changed = changed_files(repo, str(fork), branch)
     before = {path: old for path, (old, _) in changed.items() if is_utf8(path)}
-    unnamed, tried = set(tasks), set()
+    unnamed = set(tasks)
+    tried = set()
     for commit in walk(repo, ref, [branch]):
         unnamed -= {line.strip().removeprefix("Convoy-Task: ") for line in text_of(commit).split("\n")}
         if tasks and not unnamed:

@@ -39,7 +39,8 @@ def check_outgoing(
         BadInput: names the files or the commit, and the option that allows them.
     """
     for commit in walk(repo, tip, [base, *filter(None, [pushed])]):
-        short, text = str(commit.id)[:12], text_of(commit)
+        short = str(commit.id)[:12]
+        text = text_of(commit)
         if text.strip() == UNCOMMITTED_MESSAGE and not wanted.allow_uncommitted:
             reason = f"commit {short} holds files that were uncommitted"
             raise BadInput("pull_request", reason, "Commit them, or push them with --allow-uncommitted")

@@ -30,7 +30,9 @@ def picked_trees(
 def pick(repo: pygit2.Repository, commits: Sequence[pygit2.Commit], onto: str) -> str | None:
     """Return a child of `onto` with the changes of these commits; None if they conflict."""
     trees = picked_trees(repo, commits, onto)
-    return None if trees is None else scratch_commit(repo, trees[-1], [onto])
+    if trees is None:
+        return None
+    return scratch_commit(repo, trees[-1], [onto])
 
 
 def base_without(repo: pygit2.Repository, result: str, head: str, left_out: Sequence[pygit2.Commit]) -> str:

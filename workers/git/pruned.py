@@ -72,7 +72,8 @@ def restore(source: Source, commits: Iterable[str], cache: Path) -> None:
 
 def _lacking(copy: pygit2.Repository, commit: str, objects: pygit2.Odb) -> Iterator[pygit2.Oid]:
     """Yield the objects to write, each after those that it names, so that a crash leaves no gap."""
-    waiting, seen = [(pygit2.Oid(hex=commit), False)], set[pygit2.Oid]()
+    waiting = [(pygit2.Oid(hex=commit), False)]
+    seen = set[pygit2.Oid]()
     while waiting:
         oid, is_ready = waiting.pop()
         if is_ready:

@@ -55,7 +55,9 @@ def branch_tip(source: Source, branch: str) -> str | None:
         return tip
     name = _resolved(source.repo, name)
     reference = source.repo.references.get(name)
-    return None if reference is None else str(reference.peel(pygit2.Commit).id)
+    if reference is None:
+        return None
+    return str(reference.peel(pygit2.Commit).id)
 
 
 def move_branch(source: Source, branch: str, current: str | None, tip: str) -> bool:

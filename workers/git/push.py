@@ -58,7 +58,8 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
         BadInput: the remote refuses; has all of its lines, and names where the commits are.
         Unavailable: the remote can't be reached, or the branch is checked out there.
     """
-    name, mirror = f"refs/heads/{branch}", Path(source.repo.path)
+    name = f"refs/heads/{branch}"
+    mirror = Path(source.repo.path)
     try:
         git(mirror, push_arguments(url, branch, current, tip))
     except GitFailed as failed:

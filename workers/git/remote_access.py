@@ -50,7 +50,9 @@ class Transport:
         except OSError:  # git runs the same command next, and reports why it fails
             return ""
         match = re.search(r"(?m)^hostname ([\w.:-]+)$", done.stdout.decode(errors="replace"))
-        return match[1].lower() if match else ""
+        if match:
+            return match[1].lower()
+        return ""
 
     def _entries(self, has_token: bool) -> Iterator[tuple[str, str]]:
         # git reads the user's files once more. An empty value clears the list that they have begun.

@@ -75,7 +75,9 @@ def check_signing(identity: Identity) -> None:
 
 
 def _signature(person: Person | None, default: pygit2.Signature) -> pygit2.Signature:
-    return default if person is None else pygit2.Signature(person.name, person.email, default.time, 0)
+    if person is None:
+        return default
+    return pygit2.Signature(person.name, person.email, default.time, 0)
 
 
 def _sign(scratch: Path, objects: Path, commit: _Commit, signing: Mapping[str, str]) -> str:

@@ -182,7 +182,9 @@ def common_directory(repo: pygit2.Repository) -> Path:
     one."""
     own = Path(repo.path)
     shared = own / "commondir"
-    return (own / shared.read_text().strip()).resolve() if shared.exists() else own
+    if shared.exists():
+        return (own / shared.read_text().strip()).resolve()
+    return own
 
 
 def ref_name(source: Source, ref: str) -> str:
@@ -197,12 +199,16 @@ def ref_name(source: Source, ref: str) -> str:
     if reference is None:
         return ref
     short = _lookup(source.repo, reference.shorthand)  # a tag of the same name comes first
-    return reference.shorthand if short is not None and short.name == reference.name else reference.name
+    if short is not None and short.name == reference.name:
+        return reference.shorthand
+    return reference.name
 
 
 def _head_name(source: Source) -> str:
     if isinstance(source.location, Local):
-        return source.commit if source.opened.head_is_detached else source.opened.head.name
+        if source.opened.head_is_detached:
+            return source.commit
+        return source.opened.head.name
     try:
         return default_branch(source.location.url) or "HEAD"
     except GitFailed as failed:
@@ -332,7 +338,9 @@ def _around(path: Path, reason: str) -> Path | None:
         if unread is not None:
             raise unread from error
         return None
-    return Path(repo.workdir or repo.path) if repo else None
+    if repo:
+        return Path(repo.workdir or repo.path)
+    return None
 
 
 def unread_format(reason: str) -> BadInput | None:

@@ -63,7 +63,9 @@ class Trailers:
 def one_line(text: str, limit: int) -> str:
     """Return the text as one line without control characters, at most `limit` characters."""
     line = _UNPRINTABLE.sub(" ", text).strip()
-    return line if len(line) <= limit else line[: limit - 1].rstrip() + "…"
+    if len(line) <= limit:
+        return line
+    return line[: limit - 1].rstrip() + "…"
 
 
 def message(
@@ -122,9 +124,12 @@ def text_of(commit: pygit2.Commit) -> str:
 def of_commit(commit: pygit2.Commit) -> Trailers | None:
     """Return the trailers of a commit by codeconvoy; None for other commits, and for amended or rebased
     ones."""
-    text, committer = text_of(commit), commit.committer
+    text = text_of(commit)
+    committer = commit.committer
     if digest := re.search(rf"\n{_DIGEST}: (\w+)", text):
         is_ours = digest[1] == _digest(str(commit.tree_id), [str(parent) for parent in commit.parent_ids])
     else:
         is_ours = (committer.raw_name, committer.raw_email) == tuple(part.encode() for part in COMMITTER)
-    return parse(text) if is_ours else None
+    if is_ours:
+        return parse(text)
+    return None

@@ -84,7 +84,9 @@ class GitServer:
         """
         arguments = push_arguments(self.url, branch, current, tip)
         link = _LINK.search(self._git(source, "pushing to", arguments))
-        return link[1] if link else ""
+        if link:
+            return link[1]
+        return ""
 
     def _git(self, source: Source, doing: str, arguments: Sequence[str], seconds: float = 600.0) -> str:
         token = self.login.token.get() if self.login else ""

@@ -41,7 +41,9 @@ def entry_at(repo: pygit2.Repository, commit: str, path: str) -> Entry | None:
     if path not in tree:
         return None
     item = tree[path]
-    return None if isinstance(item, pygit2.Tree) else _entry(item.id, item.filemode)
+    if isinstance(item, pygit2.Tree):
+        return None
+    return _entry(item.id, item.filemode)
 
 
 def hides_files(repo: pygit2.Repository, commit: str, path: str) -> bool:
@@ -85,7 +87,9 @@ def changed_paths(commit: pygit2.Commit) -> set[str]:
 
 
 def _side(file: pygit2.DiffFile) -> Entry | None:
-    return _entry(file.id, file.mode) if file.mode else None
+    if file.mode:
+        return _entry(file.id, file.mode)
+    return None
 
 
 def _entry(oid: pygit2.Oid, mode: int) -> Entry:

@@ -63,7 +63,8 @@ class OwnPrice:
 
     def nano_usd(self, tokens: Tokens) -> int:
         """Return billionths of a dollar, rounded up."""
-        more, written = tokens.surcharges, self.into * _WRITE if self.written is None else self.written
+        more = tokens.surcharges
+        written = self.into * _WRITE if self.written is None else self.written
         usd = (
             self.into * (tokens.into - tokens.cached - tokens.written)
             + self.cached * tokens.cached
@@ -123,8 +124,10 @@ def check_prices(role: Role) -> None:
 def own_price(role: Role) -> OwnPrice | None:
     options = role.options
     if "price_in" in options and "price_out" in options:
-        into, written = Decimal(options["price_in"]), options.get("price_cache_write")
-        cached, out = Decimal(options.get("price_cached", into)), Decimal(options["price_out"])
+        into = Decimal(options["price_in"])
+        written = options.get("price_cache_write")
+        cached = Decimal(options.get("price_cached", into))
+        out = Decimal(options["price_out"])
         return OwnPrice(into, cached, out, None if written is None else Decimal(written))
     return None
 
@@ -150,7 +153,8 @@ def _cloud_price(cloud: Cloud, model: str) -> ListPrice:
 
     name = next((own for own, other in cloud.overrides.items() if other == model), model)
     name = _CLOUDS_VERSION.sub("", name).replace("@", "-")  # the table knows old models only by exact names
-    price, region = _price_by_name(name) or dearest_price("anthropic", model), cloud.region_of(model)
+    price = _price_by_name(name) or dearest_price("anthropic", model)
+    region = cloud.region_of(model)
     is_global = cloud.platform is Platform.FOUNDRY or region == "global" or "global.anthropic." in model
     if is_global:
         percent = 100
@@ -160,7 +164,8 @@ def _cloud_price(cloud: Cloud, model: str) -> ListPrice:
         percent = _REGIONAL_PERCENT
     if cloud.platform is Platform.BEDROCK and percent != _GOVERNMENT_PERCENT:
         with suppress(LookupError):  # AWS's list has the regional prices, and dearer ones for old models
-            price, percent = ListPrice(calc_price(Usage(), model, provider_id="aws").model_price), 100
+            price = ListPrice(calc_price(Usage(), model, provider_id="aws").model_price)
+            percent = 100
     return replace(price, percent=percent * (2 if cloud.is_priority else 1))
 
 
@@ -170,7 +175,8 @@ def _price_by_name(model: str) -> ListPrice | None:
 
     if (match := _VENDORS_NAME.search(model.lower())) is None:
         return None
-    name, vendor = match[0], _VENDORS[match[1]]
+    name = match[0]
+    vendor = _VENDORS[match[1]]
     for listed in (name, _PRICED_AS.get(_DATE_OR_WINDOW.sub("", name), name)):
         with suppress(LookupError):
             return ListPrice(calc_price(Usage(), listed, provider_id=vendor).model_price)
@@ -226,4 +232,6 @@ def _family(model: str) -> frozenset[str]:
 def _version(model: str) -> tuple[int, ...]:
     """Return major and minor version; a date in the name is neither."""
     match = re.search(r"(?<!\d)(\d)(?:[.-](\d\d?))?(?!\d)", model)
-    return (int(match[1]), int(match[2] or 0)) if match else ()
+    if match:
+        return int(match[1]), int(match[2] or 0)
+    return ()

@@ -184,9 +184,11 @@ class RedisPrompts(PromptStore):
     """Conversations in Redis. The workspace is part of every key, so that it can be forgotten."""
 
     def __init__(self, redis: Redis, prefix: str, keep: Keep) -> None:
-        self._redis, self._keep = redis, keep
+        self._redis = redis
+        self._keep = keep
         self._base = f"{{{prefix}:kept}}"
-        self._put, self._drop = redis.register_script(_PUT), redis.register_script(_DROP)
+        self._put = redis.register_script(_PUT)
+        self._drop = redis.register_script(_DROP)
 
     @override
     async def keep(self, origin: Origin, call: KeptCall, prompt: KeptPrompt, reply: str) -> bool:
@@ -253,7 +255,9 @@ class RedisPrompts(PromptStore):
     async def _text(self, workspace: str, sha: str, kind: type[T]) -> T | None:
         with unavailable_on_error():
             raw = await cast("Any", self._redis.get(self._key("text", workspace, sha)))
-        return decoding.from_msgpack(zlib.decompress(raw), type=kind) if raw else None
+        if raw:
+            return decoding.from_msgpack(zlib.decompress(raw), type=kind)
+        return None
 
     def _accounts(self) -> tuple[str, str]:
         """Return the Redis keys that record the age and the size of each entry."""
@@ -282,10 +286,14 @@ def prompt_of(request: Call, redact: Redact) -> KeptPrompt:
 
 def reply_key(text: str) -> str:
     """Return the key under which a reply is stored; empty for an empty reply."""
-    return sha256(text.encode("utf-8", "replace")).hexdigest() if text else ""
+    if text:
+        return sha256(text.encode("utf-8", "replace")).hexdigest()
+    return ""
 
 
 def _packed(text: object) -> bytes | None:
     plain = msgspec.msgpack.encode(text)
     packed = zlib.compress(plain, _LEVEL) if len(plain) <= MAX_PLAIN_BYTES else b""
-    return packed if 0 < len(packed) <= MAX_TEXT_BYTES else None
+    if 0 < len(packed) <= MAX_TEXT_BYTES:
+        return packed
+    return None

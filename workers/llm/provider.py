@@ -278,7 +278,9 @@ class CallFailed(AgentError):
         refused: frozenset[str] = frozenset(),
         at_once: int = 0,
     ) -> None:
-        self.failure, self.server, self.cause = failure, server, whole_characters(cause)
+        self.failure = failure
+        self.server = server
+        self.cause = whole_characters(cause)
         message = f"{server}: {self.cause}" if server else self.cause
         super().__init__(message, retryable=failure not in FINAL)
         self.status = status

@@ -61,7 +61,9 @@ def valid_tokens(into: object, cached: object, out: object, written: object) -> 
     ):
         return None
     has_input = 0 < into < _TOO_MANY and min(cached, written) >= 0 and cached + written <= into
-    return Tokens(into, cached, out, written) if has_input and 0 <= out < _TOO_MANY else None
+    if has_input and 0 <= out < _TOO_MANY:
+        return Tokens(into, cached, out, written)
+    return None
 
 
 def percent_of(fields: Mapping[str, object]) -> int:

@@ -49,7 +49,8 @@ class MovedCalls:
     @contextmanager
     def go(self, task: Task) -> Iterator[Spent]:
         """Add up the usage of the calls in one attempt at a task."""
-        key, spent = (task.task_id, task.round), Spent(task.role)
+        key = (task.task_id, task.round)
+        spent = Spent(task.role)
         self._goes[key] = spent
         try:
             yield spent

@@ -60,7 +60,8 @@ def read_names(
 
 def read_uses(language: str, content: bytes) -> frozenset[str]:
     """Return the names that a file uses, without those that it imports, and without members of something."""
-    pending, uses = [Parser(Language(GRAMMARS[language].load())).parse(content).root_node], set[str]()
+    pending = [Parser(Language(GRAMMARS[language].load())).parse(content).root_node]
+    uses = set[str]()
     while pending:
         node = pending.pop()
         if node.type in _NAMES and node.text is not None:

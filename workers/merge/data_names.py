@@ -75,7 +75,8 @@ def _yaml(content: bytes) -> Sequence[object]:
     import yaml
 
     documents: list[object] = []
-    opened, anchors = [documents], list[tuple[object, object]]()
+    opened = [documents]
+    anchors = list[tuple[object, object]]()
     try:
         for event in yaml.parse(content, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader)):
             if isinstance(event, yaml.AliasEvent):

@@ -67,7 +67,9 @@ def compiled_language(path: str) -> str:
     """Return the language of a program whose names a compiler looks up; empty for all others. Python has
     ruff."""
     module, name = _FORMATS.get(PurePosixPath(path).suffix.lower(), ("", ""))
-    return name if module == "code_names" and name != "python" else ""
+    if module == "code_names" and name != "python":
+        return name
+    return ""
 
 
 def _doubles(read: Read, content: bytes) -> Counter[str]:

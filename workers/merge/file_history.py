@@ -172,7 +172,8 @@ def split_lines(text: bytes) -> list[bytes]:
 
 
 def _hunks(before: bytes, after: bytes) -> Iterator[_Hunk]:
-    old, new = split_lines(before), split_lines(after)
+    old = split_lines(before)
+    new = split_lines(after)
     flags = DiffOption.FORCE_TEXT | DiffOption.INDENT_HEURISTIC
     patch = pygit2.Patch.create_from(b"".join(old), b"".join(new), flag=flags, context_lines=0)
     for hunk in patch.hunks:

@@ -91,7 +91,8 @@ class _AgentEdits:
         new = [line for before, after in places for line in (after - before).elements()]
         if (_code(old) - _code(new)) & _code(rewritten) & _added_code(theirs) & own_code:
             return True
-        prose, kept = _prose(theirs.new) - _prose(theirs.old), _prose(new)
+        prose = _prose(theirs.new) - _prose(theirs.old)
+        kept = _prose(new)
         own_words = (Counter(line.prose) & prose for line in rewritten)
         return any(words and 2 * (words - kept).total() >= words.total() for words in own_words)
 
@@ -112,7 +113,8 @@ class _AgentEdits:
 
 
 def _edits(change: TextChange, nearby: int = 0) -> list[_Edit]:
-    old, new = _lines(change.path, change.before), _lines(change.path, change.after)
+    old = _lines(change.path, change.before)
+    new = _lines(change.path, change.after)
     return [
         _Edit([old[n] for n in hunk.old if any(old[n])], [new[n] for n in hunk.new if any(new[n])])
         for hunk in hunks(as_utf_8(change.before), as_utf_8(change.after), nearby)
@@ -122,11 +124,10 @@ def _edits(change: TextChange, nearby: int = 0) -> list[_Edit]:
 def _lines(path: str, content: bytes) -> list[_Line]:
     text = as_utf_8(content).decode(errors="replace")
     rows = text.split("\n")
-    codes = (
-        [""] * len(rows)
-        if path.lower().endswith(_PROSE_SUFFIXES)
-        else without_comments(path, text).split("\n")
-    )
+    if path.lower().endswith(_PROSE_SUFFIXES):
+        codes = [""] * len(rows)
+    else:
+        codes = without_comments(path, text).split("\n")
     lines = []
     for row, code in zip(rows, codes, strict=False):
         tokens = _TOKEN.findall(code)

@@ -113,7 +113,8 @@ _TARGETS = frozenset({"identifier", "attribute", "subscript"})
 
 
 def _python_function(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-    name, decorators = _name(node), [_text(mark) for mark in marks]
+    name = _name(node)
+    decorators = [_text(mark) for mark in marks]
     if name == "_":
         return
     accessor = next((match[0] for decorator in decorators if (match := _ACCESSOR.search(decorator))), "")
@@ -302,7 +303,9 @@ def _java_type(parameter: Node) -> str:
     """Return the type of a parameter, as the compiled class has it."""
     if parameter.type == "spread_parameter":
         kinds = [child for child in parameter.named_children if child.type != "modifiers"]
-        return f"{_erased(kinds[0])}[]" if kinds else ""
+        if kinds:
+            return f"{_erased(kinds[0])}[]"
+        return ""
     return _erased(parameter.child_by_field_name("type")) + _text(parameter.child_by_field_name("dimensions"))
 
 
@@ -360,7 +363,9 @@ def _rust_impl(node: Node, marks: Sequence[Node]) -> Iterator[str]:
 
 def _rust_holder(node: Node) -> str:
     trait, kind = (_text(node.child_by_field_name(field)) for field in ("trait", "type"))
-    return f"<{kind} as {trait}>" if trait else kind
+    if trait:
+        return f"<{kind} as {trait}>"
+    return kind
 
 
 def _rust_use(node: Node, marks: Sequence[Node]) -> Iterator[str]:

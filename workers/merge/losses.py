@@ -64,12 +64,14 @@ def find_loss(
     may_pick = is_own or bool(
         (names_in(path, side) & names_in(path, other or b"")) - names_in(path, base or b"")
     )
-    nothing_held, first = True, ""
+    nothing_held = True
+    first = ""
     for hunk in hunks(before.content, now.content):
         added = [number for number in hunk.new if before.lacks(now, number)]
         lost = [number for number in added if not after.holds(now, number, before, beside)]
         removed = [number for number in hunk.old if now.lacks(before, number)]
-        all_lost, nothing_held = len(lost) == len(added), nothing_held and len(lost) == len(added)
+        all_lost = len(lost) == len(added)
+        nothing_held = nothing_held and len(lost) == len(added)
         line = _shown(now.rows[lost[0]]) if lost else ""
         first = first or line
         if removed:  # a line that was changed may be changed again, but not back to what it was
@@ -77,7 +79,9 @@ def find_loss(
                 return line or f"the removal of {_shown(before.rows[removed[0]])}"
         elif lost and (all_lost or not may_pick):
             return line
-    return first if is_own and nothing_held and result == other else ""
+    if is_own and nothing_held and result == other:
+        return first
+    return ""
 
 
 def _shown(row: str) -> str:

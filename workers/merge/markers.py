@@ -40,7 +40,9 @@ def new_marker(content: bytes, sides: Sequence[bytes]) -> str:
 
 def without_examples(path: str, content: bytes) -> bytes:
     """Remove the code blocks of a Markdown file, in which manuals show what a conflict looks like."""
-    return _CODE_BLOCK.sub(b"", content) if path.endswith((".md", ".mdx")) else content
+    if path.endswith((".md", ".mdx")):
+        return _CODE_BLOCK.sub(b"", content)
+    return content
 
 
 def take_own_side(content: bytes) -> bytes:
@@ -56,10 +58,13 @@ def drop_settled(content: bytes) -> bytes:
 
 def take_other_side(content: bytes) -> tuple[bytes, list[range]]:
     """Return the text with the others' side of each conflict, and the lines that each side takes in it."""
-    spans, line, position = [], 0, 0
+    spans = []
+    line = 0
+    position = 0
     for region in _REGION.finditer(content):
         start = line + content.count(b"\n", position, region.start())
-        line, position = start + region["others"].count(b"\n"), region.end()
+        line = start + region["others"].count(b"\n")
+        position = region.end()
         spans.append(range(start, line))
     return _REGION.sub(lambda region: region["others"], content), spans
 
@@ -83,4 +88,6 @@ def aside_of(path: str, blocking_file: str = "") -> str:
 
 def original_of(path: str) -> str:
     """Return the path that a file had before it was set aside; empty if it was not."""
-    return path.replace(_ASIDE, "", 1) if f"{_ASIDE}/" in f"{path}/" else ""
+    if f"{_ASIDE}/" in f"{path}/":
+        return path.replace(_ASIDE, "", 1)
+    return ""

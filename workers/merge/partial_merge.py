@@ -9,8 +9,12 @@ MAX_REGIONS = 20
 MAX_REGION_BYTES = 64 * 1024
 """Limit on the total size of base and sides in the regions. Larger conflicts are not resolved hunk by
 hunk."""
-_OPEN, _BASE, _DIVIDER, _CLOSE = b"<<<<<<<", b"|||||||", b"=======", b">>>>>>>"
-_ENDED, _UNENDED = b" ", b"!"
+_OPEN = b"<<<<<<<"
+_BASE = b"|||||||"
+_DIVIDER = b"======="
+_CLOSE = b">>>>>>>"
+_ENDED = b" "
+_UNENDED = b"!"
 
 
 def partial_merge(sides: Sides) -> PartialMerge:

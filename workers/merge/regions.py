@@ -60,7 +60,8 @@ class PartialMerge:
         if not content.startswith(first):
             return "it changes lines before the first conflicting region"
         last = self.texts[-1]
-        at, end = len(first), len(content) - len(last)
+        at = len(first)
+        end = len(content) - len(last)
         if end < at or not content.endswith(last) or (last and not _starts_line(content, end, at)):
             return "it changes lines after the last conflicting region"
         for number, text in enumerate(between[:-1], start=1):

@@ -69,7 +69,9 @@ class ConcurrentWork:
 
     def restore(self, edits: Sequence[Changed], is_protected: Callable[[FileVersion], bool]) -> Restoration:
         """Put back the protected changes that edits of the newest versions would undo."""
-        return _Restorer(self, edits, is_protected).restore() if self.histories else Restoration()
+        if self.histories:
+            return _Restorer(self, edits, is_protected).restore()
+        return Restoration()
 
     def find_gone(
         self, edits: Sequence[Changed], is_protected: Callable[[FileVersion], bool]
@@ -82,7 +84,8 @@ class _Restorer:
     def __init__(
         self, work: ConcurrentWork, edits: Sequence[Changed], is_protected: Callable[[FileVersion], bool]
     ) -> None:
-        self._work, self._is_protected = work, is_protected
+        self._work = work
+        self._is_protected = is_protected
         self._edits = {edit.path: edit for edit in edits}
         self._result = Restoration()
 
@@ -126,7 +129,8 @@ class _Restorer:
 
         `counts` chooses among those of which it lacks only lines.
         """
-        now, steps = history[-1], range(1, len(history))
+        now = history[-1]
+        steps = range(1, len(history))
         if edited.entry is None:
             indices = set(steps)
         elif now.entry is None:
@@ -179,7 +183,9 @@ class _Restorer:
         moved, now, mine = (
             self._worded_lines(version.entry) for version in (history[min(named)], history[-1], edited)
         )
-        return named if 2 * len(moved & now - mine) > len(moved & now) else set()
+        if 2 * len(moved & now - mine) > len(moved & now):
+            return named
+        return set()
 
     def _worded_lines(self, entry: Entry | None) -> set[bytes]:
         """Return the lines that are more than brackets. A binary file or a link is one line."""
@@ -206,7 +212,9 @@ class _Restorer:
 
     def _put_back(self, history: History, edited: FileVersion, lacking: set[int]) -> str | None:
         """Restore one file. Return the question for the agent, if any, or None if nothing was lacking."""
-        now, before, files = history[-1], history[min(lacking) - 1], self._result.files
+        now = history[-1]
+        before = history[min(lacking) - 1]
+        files = self._result.files
         if edited.entry is None:
             files[now.path] = now.entry
             return DELETED if before.entry is not None else self._doubt(history, lacking)
@@ -231,7 +239,8 @@ class _Restorer:
                 return self._set_aside(edited, now, "the file is binary, or a link")
             base, mine, others = map(self._read, (before.entry, edited.entry, now.entry))
             marked = mark_conflicts(base, mine, others, (YOURS, OTHERS))
-            merged, question = self._keep(marked, self._mode_for(history, edited.entry, lacking)), MARKED
+            merged = self._keep(marked, self._mode_for(history, edited.entry, lacking))
+            question = MARKED
         if path != edited.path and path in self._edits and self._is_copy(now):
             merged = self._join(now.entry, merged, files.get(path, self._edits[path].after), path)
             if merged is None:
@@ -253,27 +262,35 @@ class _Restorer:
             return None
         # Under an old name it may also have written another file, such as one that forwards to the new name.
         pair = (Changed("old", old.entry, None), Changed("new", None, edited.entry))
-        return now.path if find_renames(pair, self._work.contents) else None
+        if find_renames(pair, self._work.contents):
+            return now.path
+        return None
 
     def _mode_for(self, history: History, edited: Entry, lacking: set[int]) -> Mode:
         now = history[-1].entry
         has_changed = lacking & _last_change(history, lambda version: version.entry and version.entry.mode)
-        return now.mode if now is not None and has_changed else edited.mode
+        if now is not None and has_changed:
+            return now.mode
+        return edited.mode
 
     def _merge(self, history: History, edited: Entry, lacking: set[int], path: str) -> Entry | None:
         """Apply the lacking changes to the agent's version; None if they conflict with it."""
-        mode, now = self._mode_for(history, edited, lacking), history[-1].entry
+        mode = self._mode_for(history, edited, lacking)
+        now = history[-1].entry
         # The first lacking change may rewrite the lines of an earlier one, which the agent lacks too.
         for start in dict.fromkeys((min(lacking), 1)):
             content = self._cherry_pick(history, start, edited, path)
             if content is not None:
                 edited_content = self._read(edited)
-                kept_content = (
-                    edited_content if only_repeats(content, edited_content, self._read(now)) else content
-                )
+                if only_repeats(content, edited_content, self._read(now)):
+                    kept_content = edited_content
+                else:
+                    kept_content = content
                 merged = self._keep(kept_content, mode)
                 keeps_kind = (mode is Mode.SYMLINK) == (edited.mode is Mode.SYMLINK)
-                return merged if keeps_kind or merged == now else None
+                if keeps_kind or merged == now:
+                    return merged
+                return None
         return None
 
     def _cherry_pick(self, history: History, start: int, edited: Entry, path: str) -> bytes | None:
@@ -281,28 +298,37 @@ class _Restorer:
         indices = _with_content(history)
         for earlier, index in pairwise(indices):
             if content is not None and index >= start and self._is_protected(history[index]):
-                base, after = history[earlier].entry, history[index].entry
+                base = history[earlier].entry
+                after = history[index].entry
                 is_text = all(map(self._is_text, (base, after, edited)))
                 sides = Sides(self._read(base) if base else None, self._read(after), content)
                 content = self._merge_sides(sides, path, is_text=is_text)
         return content
 
     def _merge_sides(self, sides: Sides, path: str, *, is_text: bool) -> bytes | None:
-        base, ours, theirs = sides.base, sides.ours or b"", sides.theirs or b""
+        base = sides.base
+        ours = sides.ours or b""
+        theirs = sides.theirs or b""
         if base in (ours, theirs) or ours == theirs:
-            return theirs if base == ours else ours
+            if base == ours:
+                return theirs
+            return ours
         if not is_text:
             return None
         if path in self._work.unions:
             return merge_text(sides, "union")
         merged = merge_files(base, ours, theirs, path)
-        return None if merged.refusal else merged.content
+        if merged.refusal:
+            return None
+        return merged.content
 
     def _join(self, base: Entry, left: Entry, right: Entry | None, path: str) -> Entry | None:
         """Merge what the agent has written under two names of one file."""
         sides = Sides(*map(self._read, (base, left, right)))
         content = self._merge_sides(sides, path, is_text=all(map(self._is_text, (base, left, right))))
-        return None if content is None else self._keep(content, left.mode)
+        if content is None:
+            return None
+        return self._keep(content, left.mode)
 
     def _only_extends(self, history: History, edited: FileVersion, lacking: set[int]) -> bool:
         """Return whether the agent has seen the changes, and all of them is still in this file.
@@ -321,7 +347,8 @@ class _Restorer:
             for line in self._telling_lines(edit.after)
         }
         for index in lacking:
-            before, version = history[index - 1], history[index]
+            before = history[index - 1]
+            version = history[index]
             earlier = history[_with_content(history[:index])[-1]]
             added = self._telling_lines(version.entry) - self._telling_lines(earlier.entry)
             # Nobody writes from memory the lines of a change that they have never seen.
@@ -339,7 +366,8 @@ class _Restorer:
 
     def _set_aside(self, edited: FileVersion, now: FileVersion, reason: str) -> str:
         """Restore the others' version of a file, with the agent's beside it. Return the question."""
-        files, aside = self._result.files, aside_of(edited.path)
+        files = self._result.files
+        aside = aside_of(edited.path)
         files.update({edited.path: None, aside: edited.entry})
         if edited.path == now.path or not self._is_copy(now):
             files[now.path] = now.entry
@@ -351,7 +379,8 @@ class _Restorer:
         for index, undoing in enumerate(self._result.undoings):
             restored = undoing.path
             for path, _, after in self._edits.values() if files.get(restored) else ():
-                is_below, entry = path.startswith(f"{restored}/"), files.get(path, after)
+                is_below = path.startswith(f"{restored}/")
+                entry = files.get(path, after)
                 if entry is not None and (is_below or restored.startswith(f"{path}/")):
                     aside = aside_of(path, restored if is_below else "")
                     files.update({path: None, aside: entry})
@@ -362,7 +391,9 @@ class _Restorer:
         if entry is None or entry.mode is Mode.SUBMODULE:
             return b""
         new_contents = self._result.contents
-        return new_contents[entry.blob] if entry.blob in new_contents else self._work.contents[entry.blob]
+        if entry.blob in new_contents:
+            return new_contents[entry.blob]
+        return self._work.contents[entry.blob]
 
     def _keep(self, content: bytes, mode: Mode) -> Entry:
         blob = blob_id(content)

@@ -75,7 +75,9 @@ def mark_conflicts(base: bytes | None, ours: bytes, theirs: bytes, labels: tuple
     marked = mark_text(Sides(base, ours, theirs), labels=labels)
     if marked is not None and not marked.conflicts and base is not None:
         marked = mark_text(Sides(None, ours, theirs), labels=labels)
-    return ours if marked is None else marked.content
+    if marked is None:
+        return ours
+    return marked.content
 
 
 def whole_sides(ours: bytes, theirs: bytes) -> bytes:

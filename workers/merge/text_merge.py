@@ -32,15 +32,21 @@ class MarkedText(NamedTuple):
 def merge_text(sides: Sides, style: Style = "") -> bytes | None:
     """Merge two versions of a text. Return None if they conflict, or are binary."""
     if sides.base is not None and sides.base in (sides.ours, sides.theirs):
-        return sides.ours if sides.base == sides.theirs else sides.theirs
+        if sides.base == sides.theirs:
+            return sides.ours
+        return sides.theirs
     marked = mark_text(sides, style)
-    return None if marked is None or marked.conflicts else marked.content
+    if marked is None or marked.conflicts:
+        return None
+    return marked.content
 
 
 def conflict_reason(path: str, sides: Sides) -> str:
     if is_lock_file(path):
         return f"both sides changed a lock file: {REGENERATE}"
-    return "both sides created it" if sides.base is None else "both sides changed the same or adjacent lines"
+    if sides.base is None:
+        return "both sides created it"
+    return "both sides changed the same or adjacent lines"
 
 
 def mark_text(sides: Sides, style: Style = "", labels: tuple[str, str] = LABELS) -> MarkedText | None:
@@ -67,4 +73,6 @@ def mark_text(sides: Sides, style: Style = "", labels: tuple[str, str] = LABELS)
             raise Unavailable("git", str(late), "Is the machine overloaded?") from late
     if done.status < 0:  # its output is incomplete
         raise Unavailable("git", f"it was killed by signal {-done.status}", "Is there enough memory?")
-    return None if done.status > _MAX_CONFLICTS else MarkedText(done.stdout, done.status)
+    if done.status > _MAX_CONFLICTS:
+        return None
+    return MarkedText(done.stdout, done.status)

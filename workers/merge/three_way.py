@@ -93,7 +93,9 @@ def merge_trees(base: Tree, ours: Tree, theirs: Tree, contents: Mapping[str, byt
 
 def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
     """Keep the lines of both sides in the clashing files for which the repository asks for that."""
-    files, merged, clashes = dict(tree.files), list(tree.merged), []
+    files = dict(tree.files)
+    merged = list(tree.merged)
+    clashes = []
     for clash in tree.clashes:
         content = merge_text(clash.sides, "union") if clash.sides and is_union(clash.path) else None
         if clash.sides is None or content is None:
@@ -110,7 +112,10 @@ def merge_by_structure(tree: MergedTree, *, is_checked_later: bool = False) -> M
     from codeconvoy.workers.merge.structural.files import merge_structure
     from codeconvoy.workers.merge.structural.items import Unmergeable
 
-    files, merged, clashes, rules = dict(tree.files), list(tree.merged), [], set(tree.rules)
+    files = dict(tree.files)
+    merged = list(tree.merged)
+    clashes = []
+    rules = set(tree.rules)
     for clash in tree.clashes:
         if clash.sides is None:
             clashes.append(clash)
@@ -139,7 +144,8 @@ def needed_contents(base: Tree, ours: Tree, theirs: Tree) -> frozenset[str]:
     for side in (ours, theirs):
         # To git, a symlink that becomes a file is a deletion and a new file.
         retyped = {path for path in base.keys() & side.keys() if _kind(base[path]) != _kind(side[path])}
-        deleted, added = base.keys() - side.keys() | retyped, side.keys() - base.keys() | retyped
+        deleted = base.keys() - side.keys() | retyped
+        added = side.keys() - base.keys() | retyped
         if deleted and added:
             needed = [side[path] for path in added]
             needed += [tree[path] for path in deleted for tree in (base, ours, theirs) if path in tree]
@@ -148,7 +154,9 @@ def needed_contents(base: Tree, ours: Tree, theirs: Tree) -> frozenset[str]:
 
 
 def _kind(entry: Entry) -> Mode:
-    return Mode.FILE if entry.mode in _TEXT else entry.mode
+    if entry.mode in _TEXT:
+        return Mode.FILE
+    return entry.mode
 
 
 @dataclass(frozen=True, slots=True)

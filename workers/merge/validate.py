@@ -86,7 +86,9 @@ def _flaws(path: str, merged: bytes, sides: Sequence[bytes]) -> tuple[str, ...]:
         flaws = (f"the merged file does not parse, and all sides did: {flaw}",)
     elif suffix in _PYTHON:
         flaws = _new_findings(suffix, merged, sides, parse)
-    return flaws if flaws and not any(_flaw(parse, side) for side in sides) else ()
+    if flaws and not any(_flaw(parse, side) for side in sides):
+        return flaws
+    return ()
 
 
 def _new_findings(

@@ -160,7 +160,9 @@ class WarmStart:
             )
 
     def _build(self, tool: BuildTool, command: str, was_killed: bool) -> Build:
-        tree, older, now = self.tree, self.found.get(tool), time.time_ns()
+        tree = self.tree
+        older = self.found.get(tool)
+        now = time.time_ns()
         # This run may not have rebuilt all that the older cache held of the files that had changed.
         differing = older.difference.paths if older else frozenset(tree.committed.changes)
         has_landed_work = tree.committed.changes or (older and older.build.workspace)
@@ -181,7 +183,8 @@ class WarmStart:
 
 
 def _compare(tree: SnapshotTree, prepared: Prepared | None, build: Build) -> SourceChanges:
-    store, files = tree.history.store, tree.files
+    store = tree.history.store
+    files = tree.files
     paths = {*build.differing, *tree.committed.changes}
     if build.commit != store.first:
         paths.update(changed_files(store.repo, build.commit, store.first))

@@ -29,7 +29,8 @@ class PreparedCache:
     """A directory with one folder for each result. A process that uses a result holds a shared lock on it."""
 
     def __init__(self, directory: Path, max_bytes: int) -> None:
-        self._directory, self.max_bytes = directory.resolve(), max_bytes
+        self._directory = directory.resolve()
+        self.max_bytes = max_bytes
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)  # it may hold private packages
 
     def find(self, key: str, accept: Callable[[Manifest], bool]) -> Prepared | None:

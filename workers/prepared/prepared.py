@@ -103,7 +103,8 @@ class Prepared:
     @staticmethod
     def joined(parts: Sequence["Prepared"], outdated: frozenset[str], built_ns: int) -> "Prepared":
         """Return a result together with build caches. Of two files at one path, the first is taken."""
-        first, size = parts[0], sum(part.manifest.size for part in parts)
+        first = parts[0]
+        size = sum(part.manifest.size for part in parts)
         manifest = msgspec.structs.replace(first.manifest, size=size)
         return Prepared(first.directory, manifest, parts, outdated, built_ns)
 
@@ -232,7 +233,8 @@ def store_files(
 
 def measure(path: Path) -> int:
     """Return the bytes of memory that a copy of a file or directory takes."""
-    size, waiting = 0, [str(path)]
+    size = 0
+    waiting = [str(path)]
     while waiting:
         status = os.lstat(name := waiting.pop())
         size += in_pages(status.st_size)
@@ -268,7 +270,8 @@ def copy_new(
     waiting = [(str(source), str(target))]
     while waiting:
         old, new = waiting.pop()
-        old_status, exists = os.lstat(old), os.path.lexists(new)
+        old_status = os.lstat(old)
+        exists = os.path.lexists(new)
         if not exists and shortcut(old, new, old_status):
             continue
         if stat.S_ISDIR(old_status.st_mode):

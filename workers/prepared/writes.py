@@ -23,14 +23,16 @@ class WriteFinder:
     """Compares a checkout before and after a command. No program may run during its calls."""
 
     def __init__(self, checkout: Path, tree: SnapshotTree) -> None:
-        self._checkout, self._files = checkout, tree.files
+        self._checkout = checkout
+        self._files = tree.files
         self._before = self._scan()
         self.begun_ns = time.time_ns()
         """Whatever the command changes has a later change time."""
         time.sleep(TICK_SECONDS)
 
     def finish(self) -> Writes:
-        before, after = self._before, self._scan()
+        before = self._before
+        after = self._scan()
         changed = tuple(path for path in self._files if after.get(path) != before.get(path))
         return Writes(changed, tuple(sorted((after.keys() - before.keys()) | (after.keys() & changed))))
 

@@ -54,9 +54,10 @@ def check_codemod(role: Role) -> None:
     family, _, codes = rules.partition(":")
     if role.kind not in _KINDS.get(family, ()):
         known = _RULE_SETS.get(role.kind)
-        remedy = (
-            f"For this kind use {known}" if known else "Name another provider: no rule set does this kind"
-        )
+        if known:
+            remedy = f"For this kind use {known}"
+        else:
+            remedy = "Name another provider: no rule set does this kind"
         raise BadInput(
             f"{field}.rules", f"{rules!r} can't do the tasks of a role of kind {role.kind}", remedy
         )
@@ -103,7 +104,9 @@ def _refusal(select: str, target: str) -> str:
     """
     done = run_ruff(*CHECK_INPUT, "--select", select, "--target-version", target)
     done.check((0, 1, REFUSED))  # 1: findings, such as a missing docstring
-    return (done.errors.strip() or "it gives no reason") if done.status == REFUSED else ""
+    if done.status == REFUSED:
+        return done.errors.strip() or "it gives no reason"
+    return ""
 
 
 def _prefixes() -> list[str]:

@@ -81,7 +81,9 @@ def make_agent(
         with _naming_field(role, place):
             agent = _agent(entry, credentials, wrap, count, measure)
         choices.append(Choice(name, entry.provider, entry.model, agent))
-    return FailoverAgent(choices, switched) if len(choices) > 1 else choices[0].agent
+    if len(choices) > 1:
+        return FailoverAgent(choices, switched)
+    return choices[0].agent
 
 
 def check_role(role: Role, credentials: Credentials) -> None:
@@ -173,18 +175,23 @@ def open_provider(role: Role, credentials: Credentials) -> "OpenAIProvider | Ant
     Raises:
         BadInput: the role can't be done as it is declared.
     """
-    return _openai(role, credentials) if role.provider == "openai" else _anthropic(role, credentials)
+    if role.provider == "openai":
+        return _openai(role, credentials)
+    return _anthropic(role, credentials)
 
 
 class _UnsetField(BadInput):
     def __init__(self, role: Role, name: str, reason: str, choices: Collection[str] = ()) -> None:
-        self._name, self._choices = name, choices
+        self._name = name
+        self._choices = choices
         place = f"roles.{role.name}"
         super().__init__(f"{place}.{name}", reason, self.remedy_in(f"[{place}] or [defaults]"))
 
     def remedy_in(self, tables: str) -> str:
         remedy = f"Set {self._name} under {tables} in the roles file"
-        return f"{remedy}: {', '.join(self._choices)}" if self._choices else remedy
+        if self._choices:
+            return f"{remedy}: {', '.join(self._choices)}"
+        return remedy
 
 
 @contextmanager
@@ -211,7 +218,8 @@ def _agent(
             return _codemod(role)
         case "openai" | "anthropic":
             make = _openai if role.provider == "openai" else _anthropic
-            wrapped, validators = wrap(role, make(role, credentials)), _validators(role)
+            wrapped = wrap(role, make(role, credentials))
+            validators = _validators(role)
             return ModelAgent(role, wrapped, validators=validators, count=count, measure=measure)
         case "command":
             _check_options(role, _COMMAND_OPTIONS)

@@ -91,8 +91,10 @@ class Handlers:
         is_broker_down: Callable[[], bool] = lambda: False,
     ) -> None:
         """`agent_id` names the process in the logs: its role and instance."""
-        self._fleet, self._agent_id = fleet, agent_id
-        self._waiters, self._is_broker_down = waiters, is_broker_down
+        self._fleet = fleet
+        self._agent_id = agent_id
+        self._waiters = waiters
+        self._is_broker_down = is_broker_down
         self._reader = fleet.bus.reader()
         self.workspaces = fleet.workspaces(self._reader)
         self.records = fleet.records(self._reader)
@@ -134,16 +136,19 @@ class Handlers:
         )
 
     def _git_tasks(self, describe: Describe) -> Executor:
-        fleet, settings = self._fleet, self._fleet.settings
+        fleet = self._fleet
+        settings = self._fleet.settings
         access = WorkspaceAccess(
             self.workspaces, self.writer, settings.cache, fleet.tracing, settings.identity, fleet.jobs()
         )
         return GitTasks(access, fleet.jobs(), os.environ, describe)
 
     def _runner_tasks(self) -> Executor:
-        redact, settings = self._fleet.redact, self._fleet.settings
+        redact = self._fleet.redact
+        settings = self._fleet.settings
         outputs = CommandOutputs(self.writer, redact)
-        preparations, snapshots = preparations_of(settings), Snapshots(self.files)
+        preparations = preparations_of(settings)
+        snapshots = Snapshots(self.files)
         finders = SandboxFinders(preparations)
         sandboxed = SandboxTasks(
             self.files,
@@ -174,15 +179,18 @@ class Handlers:
         )
         if role.kind is RoleKind.MERGE:
             return MergeTasks(self.files, self.records, agent)
-        contexts, mapper = ContextReader(self.files, self.records), self._mapper(role)
-        calls, tracing = chain.metrics.moved, self._fleet.tracing
+        contexts = ContextReader(self.files, self.records)
+        mapper = self._mapper(role)
+        calls = chain.metrics.moved
+        tracing = self._fleet.tracing
         worker = ContextAgent(
             agent, contexts, calls, self._agent_id, self._waiters, mapper, tracing, self._fleet.jobs()
         )
         return AgentTasks(worker, HeldProposals(self.files, self.records), role.lens)
 
     def _coding_agent_tasks(self, role: Role, chain: Chain, pause: Pause | None) -> Executor:
-        fleet, settings = self._fleet, self._fleet.settings
+        fleet = self._fleet
+        settings = self._fleet.settings
         program, _ = coding_agent(role, fleet.credentials)
         access = agent_access(role, fleet.credentials)
         proxy = ModelProxy(program.model, access, chain, has_internet=program.has_internet, pause=pause)
@@ -211,5 +219,6 @@ class Handlers:
         if not (tokens := map_tokens(role)):
             return None
         # A map is kept as long as the replies to the prompts that hold it.
-        fleet, ttl = self._fleet, int(role.options.get("reply_ttl_seconds", TTL_SECONDS))
+        fleet = self._fleet
+        ttl = int(role.options.get("reply_ttl_seconds", TTL_SECONDS))
         return Mapper(fleet.jobs(), self.workspaces, RedisMaps(fleet.redis, fleet.redis_prefix, ttl), tokens)

@@ -253,7 +253,9 @@ def _option(value: str | bool | int | float | list[str]) -> str:
     """Return an option's value as text; a list as a shell would quote it (for `argv`)."""
     if isinstance(value, list):
         return shlex.join(value)
-    return str(value).lower() if isinstance(value, bool) else str(value)
+    if isinstance(value, bool):
+        return str(value).lower()
+    return str(value)
 
 
 def _with_defaults(role: Role, defaults: _Defaults, further: tuple[NextProvider, ...]) -> Role:

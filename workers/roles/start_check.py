@@ -80,7 +80,8 @@ def _checked(place: str, role: Role, failed: CallFailed | None) -> ModelCheck:
         return ModelCheck(server)
     skip = "check_at_start = false leaves this check out"
     if isinstance(failed, NoCredentials):
-        reason, remedy = f"{failed.error.service}: {failed.error.reason}", failed.error.remedy
+        reason = f"{failed.error.service}: {failed.error.reason}"
+        remedy = failed.error.remedy
         return ModelCheck(server, BadInput(f"{place}.provider", reason, remedy))
     # A key that may call models, but not list them, is enough for a coding agent.
     if failed.failure is Failure.KEY or (role.model and failed.status == 403):

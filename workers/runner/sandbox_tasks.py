@@ -61,8 +61,12 @@ class SandboxTasks:
         snapshots: Snapshots | None = None,
     ) -> None:
         """Call this in a running event loop. Without `outputs`, the commands' whole output is not stored."""
-        self._files, self._agent_id, self._outputs = files, agent_id, outputs
-        self._preparations, self._finders, self._held = preparations, finders, held
+        self._files = files
+        self._agent_id = agent_id
+        self._outputs = outputs
+        self._preparations = preparations
+        self._finders = finders
+        self._held = held
         self._snapshots = snapshots or Snapshots(files)
         places = (Path(tempfile.gettempdir()),)
         self._cleaning = asyncio.create_task(asyncio.to_thread(remove_left_over, places))
@@ -71,7 +75,9 @@ class SandboxTasks:
         await self._cleaning
 
     def recording(self, task: Task) -> AbstractAsyncContextManager[CommandLog]:
-        return self._outputs.recording(task) if self._outputs else nullcontext(CommandLog())
+        if self._outputs:
+            return self._outputs.recording(task)
+        return nullcontext(CommandLog())
 
     def propose(self, task: Task, snapshot: int, result: Result, reads: tuple[str, ...] = ()) -> Proposed:
         return Proposed(
@@ -113,7 +119,8 @@ class SandboxTasks:
 
     async def trial(self, task: Task, work: TrialWork) -> Proposed:
         """Run the check with a tester's tests. It is not a regression if it also failed without them."""
-        head, tree = await self._head(task), await self._tree_of(task, work.held)
+        head = await self._head(task)
+        tree = await self._tree_of(task, work.held)
         reuse = iter([Reuse.SAME_TREE])  # blame needs new runs
 
         async def run(files: SnapshotTree) -> CommandOutcome:
@@ -134,7 +141,8 @@ class SandboxTasks:
             return self.propose(task, tree.number, await _check(self._commands(task, log), task, work, tree))
 
     async def find(self, task: Task, work: FindWork) -> Proposed:
-        head, is_last = await self._head(task), work.published != UNKNOWN_SNAPSHOT
+        head = await self._head(task)
+        is_last = work.published != UNKNOWN_SNAPSHOT
         tree = await self._snapshots.read(task.workspace, work.published if is_last else head)
         seconds = task.deadline_seconds * 2 / 3
         async with self.recording(task) as log:
@@ -148,7 +156,8 @@ class SandboxTasks:
         return self.propose(task, head, result)
 
     def _commands(self, task: Task, log: CommandLog) -> SnapshotCommands:
-        setup, wait = CheckSetup.of_task(task), task.deadline_seconds / WAIT_SHARE
+        setup = CheckSetup.of_task(task)
+        wait = task.deadline_seconds / WAIT_SHARE
         return SnapshotCommands(self._preparations, setup, log, job_id=task.job_id, max_core_wait=wait)
 
     async def _head(self, task: Task) -> int:
@@ -208,7 +217,8 @@ async def _compare(
                 return True
         return False
 
-    blame, outcome = await investigate(fails_on_tree, passes_on_baseline), outcomes[-1]
+    blame = await investigate(fails_on_tree, passes_on_baseline)
+    outcome = outcomes[-1]
     if blame is Blame.NONE:
         verdict = "passed" if outcome.has_passed else "not_executed"
     elif blame is Blame.BASELINE and outcome.failed_prerequisite is not None:

@@ -40,7 +40,9 @@ async def permitted_address(
     except OSError as error:
         if error.errno == socket.EAI_AGAIN and not by_proxy:
             raise
-        return host if by_proxy and "." in host.strip(".") else None
+        if by_proxy and "." in host.strip("."):
+            return host
+        return None
     return choose_address(resolved, here)
 
 

@@ -48,7 +48,9 @@ _NO_LEAK_CHECK = {"LSAN_OPTIONS": "detect_leaks=0"}
 
 
 def inside(directory: str, stage: str) -> str:
-    return _INSIDE[directory] if stage == STAGE else f"{stage}/{directory}"
+    if stage == STAGE:
+        return _INSIDE[directory]
+    return f"{stage}/{directory}"
 
 
 def environment_of(stage: str, toolchains: Toolchains, variables: Mapping[str, str]) -> dict[str, str]:

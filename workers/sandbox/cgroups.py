@@ -83,7 +83,9 @@ def create(memory_bytes: int, processes: int, proc: Path = Path("/proc/self")) -
     }
     # A group that holds processes can't have limited children (but for the root): a sibling then.
     group = _make(directories[""], name, both) or _make(directories[""].parent, name, both)
-    return (group,) if group else ()
+    if group:
+        return (group,)
+    return ()
 
 
 def homes(cgroup: str, mountinfo: str) -> Mapping[str, Path]:

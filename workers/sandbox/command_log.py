@@ -25,13 +25,15 @@ class CommandLog:
     ) -> None:
         """Begin an empty log. `echo` gets all that is written, and `on_prepare` why `prepare` runs."""
         self._on_prepare = on_prepare
-        self._echo, self._half = echo, limit // 2
+        self._echo = echo
+        self._half = limit // 2
         self.turn = 0
         """The turn of a coding agent whose edits are being judged."""
         self._clear()
 
     def _clear(self) -> None:
-        self._head, self._tail = bytearray(), bytearray()
+        self._head = bytearray()
+        self._tail = bytearray()
         self._written = 0
         self._runs: list[CommandRun] = []
         self._is_at_line_start = True

@@ -22,7 +22,8 @@ class ContentFile:
             stored: the length of each stored content.
             load: reads a stored content.
         """
-        self._stored, self._load = stored, load
+        self._stored = stored
+        self._load = load
         with tempfile.TemporaryFile(dir=place_for(size)) as file:
             self._file = os.dup(file.fileno())
         self._places: dict[str, tuple[int, int]] = {}
@@ -46,7 +47,9 @@ class ContentFile:
 
     def length(self, blob: str) -> int:
         """Bytes of a content."""
-        return self._stored[blob] if blob in self._stored else self._places[blob][1]
+        if blob in self._stored:
+            return self._stored[blob]
+        return self._places[blob][1]
 
     def read(self, blob: str) -> bytes:
         if blob in self._stored:
@@ -63,4 +66,5 @@ class ContentFile:
         offset, length = self._places[blob]
         while length:
             copied = os.sendfile(target, self._file, offset, min(length, _CHUNK))
-            offset, length = offset + copied, length - copied
+            offset = offset + copied
+            length = length - copied

@@ -17,13 +17,16 @@ class DownloadRules:
     """The rules for one sandbox. They need no look-up, so a refused name never reaches a name server."""
 
     def __init__(self, web: WebAccess, *, is_enabled: bool) -> None:
-        self._web, self._is_enabled = web, is_enabled
+        self._web = web
+        self._is_enabled = is_enabled
         self._redirects: deque[tuple[WebOrigin, str]] = deque(maxlen=_MAX_REDIRECTS)
 
     def judge_server(self, origin: WebOrigin) -> str:
         """Return why no request may go to a server, with the remedy; empty if some may."""
         if not self._web.is_mirror(origin):
-            return "" if any(origin == target for target, _ in self._redirects) else _no_registry(origin)
+            if any(origin == target for target, _ in self._redirects):
+                return ""
+            return _no_registry(origin)
         if not self._is_enabled:
             return f"'{origin}' was refused, since downloads are off. Set CONVOY_AGENT_DOWNLOADS=true"
         return ""

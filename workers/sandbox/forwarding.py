@@ -75,7 +75,9 @@ class Forwarding:
         rules = DownloadRules(policy.toolchains.web, is_enabled=policy.agent_downloads)
         variables = await self._start_proxy(policy.refused, rules)
         variables["npm_config_update_notifier"] = "false"
-        return variables if policy.agent_downloads else variables | _FROM_CACHES
+        if policy.agent_downloads:
+            return variables
+        return variables | _FROM_CACHES
 
     async def _start_proxy(self, refused: Collection[str], downloads: DownloadRules | None) -> dict[str, str]:
         web = self._sandbox.toolchains.web
@@ -92,7 +94,8 @@ class Forwarding:
 
     def _variables(self, port: int, certificates: Certificates) -> dict[str, str]:
         """Return the variables that lead programs to the proxy and to the trusted certificates."""
-        sandbox, url = self._sandbox, f"http://{_HERE}:{port}"
+        sandbox = self._sandbox
+        url = f"http://{_HERE}:{port}"
         variables = {"https_proxy": url, "http_proxy": url, "no_proxy": f"{_HERE},localhost,0.0.0.0"}
         variables |= {name.upper(): value for name, value in variables.items()}
         variables |= {"YARN_HTTPS_PROXY": url, "YARN_HTTP_PROXY": url}  # Yarn 2 and later read no others

@@ -35,7 +35,8 @@ class _Queue:
     """An inotify instance, and a thread that reads its events as they come: they carry no time."""
 
     def __init__(self) -> None:
-        self.lock, self.users = threading.Lock(), 0
+        self.lock = threading.Lock()
+        self.users = 0
         self.folders: dict[int, tuple[OpenedFiles, str]] = {}
         """The checkout and the folder of each watch."""
         with contextlib.ExitStack() as stack:
@@ -50,7 +51,8 @@ class _Queue:
     def read(self) -> None:
         """Pass the waiting events on to their checkouts. Hold `lock`."""
         # The queue only overflows during a search, and searched files are not part of a read set.
-        events, now = self.inotify.read(timeout=0), time.time_ns()
+        events = self.inotify.read(timeout=0)
+        now = time.time_ns()
         for event in events:
             if event.mask == flags.OPEN and event.wd in self.folders:
                 checkout, folder = self.folders[event.wd]
@@ -114,7 +116,8 @@ class OpenedFiles:
 
     def __init__(self, files: Container[str], *, is_exact: bool = False) -> None:
         """Report only these paths. Unless it `is_exact`, it may lose its last watches to other checkouts."""
-        self._files, self.is_exact = files, is_exact
+        self._files = files
+        self.is_exact = is_exact
         self._watches: list[int] = []
         self._opened: dict[str, int] = {}
         self._queue: _Queue | None = None
@@ -157,7 +160,8 @@ class OpenedFiles:
         with queue.lock:
             if self._queue is not None:  # else it was closed meanwhile
                 queue.read()
-            opened, self._opened = self._opened, {}
+            opened = self._opened
+            self._opened = {}
         return opened
 
     def close(self) -> None:

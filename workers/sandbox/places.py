@@ -24,4 +24,6 @@ def place_for(size: int, memory: Path = MEMORY) -> Path:
     except OSError:
         return usual
     has_room = status.f_bavail * status.f_frsize >= MEMORY_TIMES * size
-    return memory if has_room and os.access(memory, os.W_OK | os.X_OK) else usual
+    if has_room and os.access(memory, os.W_OK | os.X_OK):
+        return memory
+    return usual

@@ -24,12 +24,14 @@ class _Reporter:
     """Reports the outermost run of tests in this process: tests may run tests of their own."""
 
     def __init__(self, pipe: str) -> None:
-        self.pipe, self.process = pipe, os.getpid()
+        self.pipe = pipe
+        self.process = os.getpid()
         self.depth = 0
         """Runs that have begun and not ended, one inside the other."""
         self.open = False
         """True after `began`, until `ended`."""
-        self.passed = self.failed = 0
+        self.passed = 0
+        self.failed = 0
 
     def begin(self) -> None:
         if self.depth:
@@ -41,7 +43,9 @@ class _Reporter:
 
     def announce(self) -> None:
         if not self.open:
-            self.open, self.passed, self.failed = True, 0, 0
+            self.open = True
+            self.passed = 0
+            self.failed = 0
             self._send("began")
 
     def end(self) -> None:
@@ -92,8 +96,11 @@ def pytest_unconfigure(config: Any) -> None:
 
 def _watch_unittest(main: Any) -> None:
     """Report what `unittest.main` and programs with unittest's runner do."""
-    program, runner = main.TestProgram, main.runner.TextTestRunner
-    start, run_tests, run = program.__init__, program.runTests, runner.run
+    program = main.TestProgram
+    runner = main.runner.TextTestRunner
+    start = program.__init__
+    run_tests = program.runTests
+    run = runner.run
 
     def reporting_start(self: Any, *arguments: Any, **named: Any) -> None:
         _reporter.begin()
@@ -116,7 +123,9 @@ def _watch_unittest(main: Any) -> None:
         _reporter.end_unittest(result)
         return result
 
-    program.__init__, program.runTests, runner.run = reporting_start, reporting_run_tests, reporting_run
+    program.__init__ = reporting_start
+    program.runTests = reporting_run_tests
+    runner.run = reporting_run
 
 
 class _UnittestFinder:

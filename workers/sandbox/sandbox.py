@@ -85,7 +85,8 @@ def _apparmor_remedy() -> str:
     """
     with contextlib.suppress(OSError):
         if APPARMOR_RESTRICTION.read_text().strip() == "1":
-            python, file = os.path.realpath(sys.executable), "/etc/apparmor.d/codeconvoy"
+            python = os.path.realpath(sys.executable)
+            file = "/etc/apparmor.d/codeconvoy"
             profile = f'abi <abi/4.0>, profile codeconvoy "{python}" flags=(unconfined) {{ userns, }}'
             return (
                 "AppArmor restricts user namespaces, and a profile for bwrap is not enough. "
@@ -104,7 +105,9 @@ async def _probe(program: str) -> str:
         async with await _open(program, Limits(wall_seconds=_PROBE_SECONDS), lenient) as sandbox:
             session = await sandbox.start([sys.executable, "-c", ""])
             code = await session.wait()
-            return session.errors().decode(errors="replace").strip() or f"exit status {code}" if code else ""
+            if code:
+                return session.errors().decode(errors="replace").strip() or f"exit status {code}"
+            return ""
     except Unavailable as why:
         return why.reason
 
@@ -142,12 +145,17 @@ class Sandbox:
         limits: Limits,
         policy: SandboxPolicy,
     ) -> None:
-        self._program, self._made, self._groups = program, storage, groups
-        self._limits, self._lenient = limits, policy.unsandboxed
-        self.policy, self.toolchains = policy, policy.toolchains
+        self._program = program
+        self._made = storage
+        self._groups = groups
+        self._limits = limits
+        self._lenient = policy.unsandboxed
+        self.policy = policy
+        self.toolchains = policy.toolchains
         self.layers: Sequence[Path] = ()
         """The directories of the host that are mounted beneath `root`."""
-        self._renames, self._callbacks = False, contextlib.ExitStack()
+        self._renames = False
+        self._callbacks = contextlib.ExitStack()
         self.variables: Mapping[str, str] = {}
         """A job's variables for all programs. They are set inside, so they have no effect on the launcher."""
         self.checkout_path = CHECKOUT_PATH
@@ -185,7 +193,9 @@ class Sandbox:
     @property
     def library(self) -> str:
         """A directory that programs may only read, as they see it. It is `LIBRARY` below the root."""
-        return LIBRARY_INSIDE if self.is_isolated else f"{self._stage}/{places.LIBRARY}"
+        if self.is_isolated:
+            return LIBRARY_INSIDE
+        return f"{self._stage}/{places.LIBRARY}"
 
     @property
     def is_isolated(self) -> bool:
@@ -225,7 +235,8 @@ class Sandbox:
         if self.layers or not isinstance(self._made, Namespaces):
             return False
         if await self.in_thread(self._made.add_layers, directories, renames):
-            self.layers, self._renames = directories, renames
+            self.layers = directories
+            self._renames = renames
         return bool(self.layers)
 
     def on_close(self, callback: Callable[[], None]) -> None:
@@ -391,9 +402,10 @@ class Sandbox:
 
     def _plan(self, report: int, spaces: Sequence[int], command: "_Command") -> LaunchPlan:
         limits = self._limits
-        held_limits = (
-            ["processes"] if isinstance(self._made, Namespaces) and self._made.counts_processes else []
-        )
+        if isinstance(self._made, Namespaces) and self._made.counts_processes:
+            held_limits = ["processes"]
+        else:
+            held_limits = []
         return LaunchPlan(
             worker=os.getpid(),
             report=report,

@@ -96,13 +96,24 @@ _TIOCSTI = 0x5412
 """The ioctl request that types into a terminal."""
 _TIOCLINUX = 0x541C
 """The ioctl request that can paste into a virtual console."""
-_UNIX, _INET, _INET6, _NETLINK = 1, 2, 10, 16
-_STREAM, _DATAGRAM = 1, 2
+_UNIX = 1
+_INET = 2
+_INET6 = 10
+_NETLINK = 16
+_STREAM = 1
+_DATAGRAM = 2
 _PROTOCOLS = (0, 1, 6, 17, 58)
 """The allowed protocols of internet sockets: the type's default, ICMP, TCP, UDP, ICMPv6."""
 
-_LOAD, _EQUAL, _GREATER, _ANY_BIT, _AND, _RETURN = 0x20, 0x15, 0x25, 0x45, 0x54, 0x06
-_ALLOW, _KILL, _ERROR = 0x7FFF0000, 0x80000000, 0x00050000
+_LOAD = 0x20
+_EQUAL = 0x15
+_GREATER = 0x25
+_ANY_BIT = 0x45
+_AND = 0x54
+_RETURN = 0x06
+_ALLOW = 0x7FFF0000
+_KILL = 0x80000000
+_ERROR = 0x00050000
 
 _Code = list[tuple[int, int, int, int]]
 """Instructions: operation, jump if true, jump if false, operand."""

@@ -24,7 +24,8 @@ class PipeEnd:
     """The reading end of a pipe. A process with a pipe of asyncio's has not ended before that is read."""
 
     def __init__(self, reader: asyncio.StreamReader, transport: asyncio.BaseTransport) -> None:
-        self.reader, self._transport = reader, transport
+        self.reader = reader
+        self._transport = transport
 
     @classmethod
     async def open(cls) -> tuple["PipeEnd", int]:
@@ -55,7 +56,9 @@ class Session:
             output: the program's stdout.
             keep: bytes of the end of stderr that are kept.
         """
-        self._process, self._output, self._keep = process, output, keep
+        self._process = process
+        self._output = output
+        self._keep = keep
         self.unset_limits: tuple[str, ...] = ()
         """The limits that could not be enforced: `files`, `memory`, `processes`."""
         self.timed_out = False
@@ -162,7 +165,9 @@ class Session:
         self._timer.cancel()
         await self._reading
         code = self._process.returncode or 0
-        return code if code >= 0 else 128 - code
+        if code >= 0:
+            return code
+        return 128 - code
 
     def _signal(self, number: signal.Signals) -> None:
         """Send a signal to a process that runs. The method of `process` may take its exit status from

@@ -39,7 +39,9 @@ class _RefusalError(Exception):
     """The proxy answers a request itself."""
 
     def __init__(self, status: HTTPStatus, reason: str, *, as_json: bool = False) -> None:
-        self.status, self.reason, self.as_json = status, reason, as_json
+        self.status = status
+        self.reason = reason
+        self.as_json = as_json
 
 
 class WebProxy:
@@ -59,15 +61,21 @@ class WebProxy:
         With `downloads`, only requests that these rules allow are sent. Otherwise the whole web is open.
         Connections to `vendors` are always allowed, and never decrypted.
         """
-        self._web, self._certificates, self._refused, self._failures = web, certificates, refused, failures
-        self._downloads, self._vendors = downloads, vendors
+        self._web = web
+        self._certificates = certificates
+        self._refused = refused
+        self._failures = failures
+        self._downloads = downloads
+        self._vendors = vendors
 
     def reads_requests(self, origin: WebOrigin) -> bool:
         """Return whether the proxy is the other end of connections to a server, instead of a tunnel."""
         return self._rules_for(origin) is not None or self._web.has_login(origin)
 
     def _rules_for(self, origin: WebOrigin) -> DownloadRules | None:
-        return None if origin in self._vendors else self._downloads
+        if origin in self._vendors:
+            return None
+        return self._downloads
 
     async def serve(self, client: Streams) -> None:
         with self._answering_refusals(client):
@@ -249,7 +257,9 @@ def _encode(method: bytes, target: str, headers: list[tuple[bytes, bytes]]) -> b
 
 
 def _proxy_login(proxy: str) -> list[tuple[bytes, bytes]]:
-    return [(b"Proxy-Authorization", login.encode())] if (login := login_in(proxy)) else []
+    if login := login_in(proxy):
+        return [(b"Proxy-Authorization", login.encode())]
+    return []
 
 
 def _response(status: HTTPStatus, reason: str, *, as_json: bool = False) -> bytes:

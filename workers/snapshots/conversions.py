@@ -45,7 +45,9 @@ class Conversions:
         rules = {**rules, **{path: _RESET + rules.get(path, b"") for path in inner}}
         if not any(b"filter=" in text or b"eol=crlf" in text for text in rules.values()):
             rules = {}
-        return self if rules == self.rules else Conversions(self.lfs, rules)
+        if rules == self.rules:
+            return self
+        return Conversions(self.lfs, rules)
 
     def find(self, paths: Collection[str]) -> dict[str, Conversion]:
         if not self.rules:
@@ -80,18 +82,24 @@ class Conversions:
     def _smudge(self, how: Conversion, blob: bytes) -> bytes:
         if how.driver == LFS:
             return self.lfs.smudge(blob)
-        return blob.replace(b"\n", b"\r\n") if how.is_crlf and _is_normalised(blob) else blob
+        if how.is_crlf and _is_normalised(blob):
+            return blob.replace(b"\n", b"\r\n")
+        return blob
 
     def clean(self, how: Conversion, content: bytes, before: bytes) -> bytes:
         """Return the blob of a file. `before` is its blob in the snapshot; empty if the file is new."""
         if how.driver == LFS:
             return self.lfs.clean(content)
         is_converted = how.is_crlf and _is_normalised(before) and not is_binary(content)
-        return content.replace(b"\r\n", b"\n") if is_converted else content
+        if is_converted:
+            return content.replace(b"\r\n", b"\n")
+        return content
 
     def longest(self, how: Conversion, length: int) -> int:
         """Return the most bytes that a blob of this length can take on disk."""
-        return max(length, self.lfs.largest + 1) if how.driver == LFS else 2 * length
+        if how.driver == LFS:
+            return max(length, self.lfs.largest + 1)
+        return 2 * length
 
 
 def _is_normalised(blob: bytes) -> bool:

@@ -29,7 +29,8 @@ def rebase_draft(
     stored: StoredResult, edits: Sequence[FileChange], old: SnapshotTree, new: SnapshotTree, workspace: str
 ) -> Rebased:
     """Merge the edits of a draft, which were made on `old`, into the snapshot `new` of a workspace."""
-    draft, session = stored.proposal.payload, stored.session
+    draft = stored.proposal.payload
+    session = stored.session
     assert isinstance(draft, Proposed), "a draft holds edits"
     move, merged = merge_edits(edits, old, new)
     rebased = [
@@ -92,12 +93,14 @@ def with_known_files(stored: StoredResult, held: SnapshotTree, new: SnapshotTree
         held: the snapshot of the former workspace that the agent began with, and only its own changes on top.
         new: the snapshot of the new workspace.
     """
-    draft, session = stored.proposal.payload, stored.session
+    draft = stored.proposal.payload
+    session = stored.session
     assert isinstance(draft, Proposed), "a draft holds edits"
     record = replace(stored.proposal, payload=replace(draft, began=new.number, notices=()))
     if session is None:
         return replace(stored, proposal=record)
-    known, room = {file.path: file.content for file in session.known}, MAX_KNOWN_BYTES
+    known = {file.path: file.content for file in session.known}
+    room = MAX_KNOWN_BYTES
     differing = set(new.files.since(held.files)) - known.keys()
     for path in sorted(differing, key=lambda path: (path not in draft.reads, path)):
         entry = held.files.get(path)

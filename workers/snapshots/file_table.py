@@ -42,7 +42,9 @@ class FileTable(Mapping[str, Entry]):
         return entry
 
     def __contains__(self, path: object) -> bool:
-        return self.changes[str(path)] is not None if path in self.changes else path in self.base.files
+        if path in self.changes:
+            return self.changes[str(path)] is not None
+        return path in self.base.files
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._whole())
@@ -82,7 +84,8 @@ class FileTable(Mapping[str, Entry]):
 
     def total(self, name: str, measure: Callable[[str, Entry], int]) -> int:
         """Return the sum of a measure over all entries. The sum for the base is cached under `name`."""
-        files, totals = self.base.files, self.base.totals
+        files = self.base.files
+        totals = self.base.totals
         if name not in totals:
             totals[name] = sum(measure(path, entry) for path, entry in files.items())
         old = sum(measure(path, files[path]) for path in self.changes if path in files)
@@ -98,7 +101,9 @@ class FileTable(Mapping[str, Entry]):
         return counts
 
     def _whole(self) -> Files:
-        return present({**self.base.files, **self.changes}) if self.changes else self.base.files
+        if self.changes:
+            return present({**self.base.files, **self.changes})
+        return self.base.files
 
 
 def present(changes: Changes) -> dict[str, Entry]:

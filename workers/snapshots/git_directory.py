@@ -88,7 +88,8 @@ def make_submodule(
     directory: Directory, path: str, submodule: Submodule, known: Mapping[str, os.stat_result]
 ) -> None:
     """Write the git directory of a submodule. `known` is as for `GitIndex`, by paths in the checkout."""
-    history, files = submodule.history, submodule.history.store.files
+    history = submodule.history
+    files = submodule.history.store.files
     index = GitIndex(files, {name: known[whole] for name in files if (whole := f"{path}/{name}") in known})
     make_repository(directory, submodule.git_directory, history, history.heads[0], files, index.content)
     root = "../" * (path.count("/") + 1)
@@ -116,7 +117,9 @@ def _commit_at(directory: Directory, branch: str) -> str:
         return loose.decode("ascii", "replace").strip()
     packed = os.fsdecode(directory.read(".git/packed-refs", _MAX_REFS_BYTES) or b"")
     before, separator, _ = packed.partition(f" {branch.removeprefix('.git/')}\n")
-    return before[-40:] if separator else ""
+    if separator:
+        return before[-40:]
+    return ""
 
 
 def move_repository(

@@ -33,7 +33,8 @@ class GitIndex:
         """Encode the entries of a commit. `known` has the status of the files that match their entries."""
         entries = sorted((os.fsencode(path), path, entry) for path, entry in files.items() if can_write(path))
         rows = [_encode(name, entry, known.get(path)) for name, path, entry in entries]
-        self._files, self._paths = files, [path for _, path, _ in entries]
+        self._files = files
+        self._paths = [path for _, path, _ in entries]
         self._offsets = array("Q", accumulate(map(len, rows), initial=_HEADER.size))
         self.content = _index_file(len(rows), rows)
         self.modified_ns = next((status.st_mtime_ns for status in known.values()), 0)
@@ -46,9 +47,12 @@ class GitIndex:
             files: the entries.
             written: the files that were written since, each with its status if it matches its entry.
         """
-        paths, offsets, old = self._paths, self._offsets, memoryview(self.content)
+        paths = self._paths
+        offsets = self._offsets
+        old = memoryview(self.content)
         parts: list[bytes | memoryview] = []
-        count, done = len(paths), 0
+        count = len(paths)
+        done = 0
         for name, path in sorted(
             (os.fsencode(changed), changed) for changed in {*files.since(self._files), *written}
         ):
@@ -62,7 +66,9 @@ class GitIndex:
             if path in files and can_write(path):
                 parts.append(_encode(name, files[path], written.get(path)))
                 count += 1
-        return _index_file(count, [*parts, old[offsets[done] : offsets[-1]]]) if parts else self.content
+        if parts:
+            return _index_file(count, [*parts, old[offsets[done] : offsets[-1]]])
+        return self.content
 
 
 def _encode(name: bytes, entry: Entry, status: os.stat_result | None) -> bytes:
@@ -99,7 +105,8 @@ class IndexChanges:
         checksum = directory.read(".git/index", -_CHECKSUM_BYTES) or b""
         if checksum != self._checksum or not any(checksum):  # `index.skipHash` leaves zeros
             blobs = read_index(directory, ".git/index")
-            self._checksum, self._staged = checksum, {}
+            self._checksum = checksum
+            self._staged = {}
             if blobs is not None:
                 for path, entry in self._written.items():
                     if (blob := blobs.pop(path, None)) != entry.blob:
@@ -127,7 +134,10 @@ def read_index(directory: Directory, path: str) -> dict[str, str] | None:
     index = directory.read(path, _MAX_INDEX_BYTES) or b""
     if index[:8] not in (b"DIRC\0\0\0\2", b"DIRC\0\0\0\3", _COMPRESSED):
         return None
-    blobs, at, name, is_compressed = dict[str, str](), 12, b"", index.startswith(_COMPRESSED)
+    blobs = dict[str, str]()
+    at = 12
+    name = b""
+    is_compressed = index.startswith(_COMPRESSED)
     for _ in range(int.from_bytes(index[8:12])):
         start = at + (64 if index[at + 60 : at + 61] and index[at + 60] & _EXTENDED else 62)
         dropped, start = _read_varint(index, start) if is_compressed else (len(name), start)
@@ -144,4 +154,6 @@ def read_index(directory: Directory, path: str) -> dict[str, str] | None:
 def _read_varint(index: bytes, at: int) -> tuple[int, int]:
     """Return a number of one or two bytes in git's encoding, and the offset after it."""
     first, second = index[at : at + 2].ljust(2, b"\0")
-    return (first, at + 1) if first < 0x80 else ((first - 0x7F) << 7 | second, at + 2)
+    if first < 0x80:
+        return first, at + 1
+    return (first - 0x7F) << 7 | second, at + 2

@@ -67,7 +67,8 @@ class IgnoreRules:
     """Applies `generated_rules` and `.gitignore` files, and no rule of this machine. Close it after use."""
 
     def __init__(self, tracked: FileTable) -> None:
-        self._tracked, self._cleanup = tracked, ExitStack()
+        self._tracked = tracked
+        self._cleanup = ExitStack()
         self._unwritten: dict[str, bytes] = {}
         self._folders = {"": False}
         """Whether each directory is ignored that was asked about."""
@@ -81,7 +82,8 @@ class IgnoreRules:
         parent = path.rpartition("/")[0]
         if parent not in self._folders:
             self._folders[parent] = self.is_ignored(parent, is_folder=True)
-        path, tree = _as_text(path), self._repository.workdir
+        path = _as_text(path)
+        tree = self._repository.workdir
         if rules := self._unwritten.pop(_as_text(parent), None):
             Path(tree, _as_text(parent), ".gitignore").write_bytes(_with_wildcards(rules))
         if is_folder:  # libgit2 looks whether it is one

@@ -48,7 +48,8 @@ class Layer:
         weakref.finalize(self, scratch.remove_in_background)
         self.root = scratch.path
         """The directory to mount. It is laid out like the files of a sandbox."""
-        self.path, self.files = self.root / CHECKOUT, files
+        self.path = self.root / CHECKOUT
+        self.files = files
         self.path.mkdir()
         set_owner(self.path, owner)
         with Directory(self.path) as directory:
@@ -76,14 +77,17 @@ class Layer:
 
 
 def _interest(path: str) -> int:
-    return 0 if path.endswith(_SELDOM_READ) else 1
+    if path.endswith(_SELDOM_READ):
+        return 0
+    return 1
 
 
 class Layers:
     """The layers for the snapshots that build on one commit."""
 
     def __init__(self, parent: Path) -> None:
-        self._parent, self._lock = parent, asyncio.Lock()
+        self._parent = parent
+        self._lock = asyncio.Lock()
         self._kept: list[Layer] = []
         self.can_mount = True
         """False after the kernel has refused one of them."""
@@ -102,4 +106,5 @@ class Layers:
 
     def give_up(self) -> None:
         """Remove the layers, because they can't be mounted."""
-        self._kept, self.can_mount = [], False
+        self._kept = []
+        self.can_mount = False

@@ -36,7 +36,9 @@ class Pointer(NamedTuple):
     @classmethod
     def parse(cls, text: bytes) -> "Pointer | None":
         match = _POINTER.fullmatch(text)
-        return cls(int(match[2]), match[1].decode(), text) if match else None
+        if match:
+            return cls(int(match[2]), match[1].decode(), text)
+        return None
 
     @property
     def path(self) -> Path:
@@ -113,7 +115,9 @@ class LfsContents:
 
     def smudge(self, blob: bytes) -> bytes:
         """Return the content of a known pointer; any other blob as it is."""
-        return self._files[blob].read_bytes() if blob in self._files else blob
+        if blob in self._files:
+            return self._files[blob].read_bytes()
+        return blob
 
     def clean(self, content: bytes) -> bytes:
         """Return the pointer of a known content; any other content as it is."""

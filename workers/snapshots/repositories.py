@@ -79,7 +79,8 @@ class WorkspaceRepositories:
         self.workspace = workspace
         self.source = source
         """The repository at the base commit."""
-        self._cache, self._hosts = cache, hosts
+        self._cache = cache
+        self._hosts = hosts
         # In the cache, since hard links need one file system.
         parent = cache.resolve() / "checkouts"
         parent.mkdir(parents=True, exist_ok=True)
@@ -111,9 +112,10 @@ class WorkspaceRepositories:
             repo = self.store.repo
             # A person may have rebased the result branch onto a history with another root.
             related = [head for head in heads if repo.merge_base(head, commit) is not None]
-            differences = (
-                incoming(repo, commit, related) if related else changed_files(repo, heads[0], commit)
-            )
+            if related:
+                differences = incoming(repo, commit, related)
+            else:
+                differences = changed_files(repo, heads[0], commit)
             if differences is not None:
                 unlisted |= {path: sides for path, sides in differences.items() if not is_normal(path)}
                 heads = (commit, *(head for head in related if not contains(repo, commit, head)))
@@ -139,7 +141,8 @@ class WorkspaceRepositories:
         Raises:
             Unavailable: an allowed host can't be reached.
         """
-        result, room = Submodules(), MAX_TREE_BYTES - self.size
+        result = Submodules()
+        room = MAX_TREE_BYTES - self.size
         waiting = [("", files, Submodule(self.source, History(self.store, (), {}), ".git", self.size))]
         while waiting:
             folder, inside, parent = waiting.pop()
@@ -212,7 +215,8 @@ def _measure(repo: pygit2.Repository, files: Files, room: int) -> tuple[dict[str
     Raises:
         BadInput: they are too many or take more than `room`, or one is missing.
     """
-    lengths, size = dict[str, int](), 0
+    lengths = dict[str, int]()
+    size = 0
     if len(files) <= MAX_TREE_FILES:
         blobs = [entry.blob for entry in files.values() if entry.mode is not Mode.SUBMODULE]
         try:
@@ -234,4 +238,6 @@ def _branch_of(source: Source, ref: str) -> str:
         ref = ref_name(source, ref)
     name = HEADS + ref.removeprefix(HEADS)
     is_branch = is_normal(name) and pygit2.reference_is_valid_name(name) and name in source.repo.references
-    return name.removeprefix(HEADS) if is_branch else ""
+    if is_branch:
+        return name.removeprefix(HEADS)
+    return ""

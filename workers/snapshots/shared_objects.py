@@ -32,7 +32,8 @@ class SharedObjects:
 
     def __init__(self, directory: Path, kept: Path, commit: str) -> None:
         """Make the store in a new directory, from the copy of a commit's history (see `keep_history`)."""
-        self.directory, self._lock = directory, threading.Lock()
+        self.directory = directory
+        self._lock = threading.Lock()
         self.first = commit
         init_bare(directory)
         for folder in (directory, *directory.rglob("*/")):
@@ -59,11 +60,10 @@ class SharedObjects:
         tags: dict[str, str] = {}
         for name in source.raw_listall_references():
             # pygit2 can't look up a name that is not UTF-8.
-            ref = (
-                source.references.get(name.decode(errors="replace"))
-                if name.startswith(b"refs/tags/")
-                else None
-            )
+            if name.startswith(b"refs/tags/"):
+                ref = source.references.get(name.decode(errors="replace"))
+            else:
+                ref = None
             if ref is None or isinstance(ref.target, str):  # a symbolic ref is not a tag
                 continue
             target = ref.target

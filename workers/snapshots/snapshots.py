@@ -124,11 +124,14 @@ class SnapshotTree:
 
     def length(self, entry: Entry) -> int:
         """Return the bytes of an entry's content; 0 for a submodule."""
-        return 0 if entry.mode is Mode.SUBMODULE else self.contents.length(entry.blob)
+        if entry.mode is Mode.SUBMODULE:
+            return 0
+        return self.contents.length(entry.blob)
 
     def commit(self, *parents: str, subject: str = "Snapshot") -> str:
         """Return the id of a commit with these files, by default on top of the commits of people."""
-        store, heads = self.history.store, self.history.heads
+        store = self.history.store
+        heads = self.history.heads
         return store.commit(self.committed, self.contents, parents or heads, f"{subject} {self.number}")
 
     def why_refused(self, path: str) -> str:
@@ -137,7 +140,9 @@ class SnapshotTree:
                 if entry.mode is Mode.SUBMODULE:
                     return f"{other!a} is a submodule, which needs a job on its own repository"
                 return f"it would replace {other!a}, which can't be checked out"
-        return "" if is_normal(path) else "its name is reserved by git, or is not portable"
+        if is_normal(path):
+            return ""
+        return "its name is reserved by git, or is not portable"
 
     def write(self, path: Path, layer: Layer | None = None, *, cloned_ns: int = 0) -> WrittenTree:
         """Write the files and a `.git` to a directory that is empty, or shows nothing but a layer.
@@ -258,7 +263,8 @@ class Snapshots:
             raise AgentError(f"workspace {workspace!r} is not open", retryable=True)
         known = self._known.pop(workspace, None)
         if known is None or known.commit != view.base.commit:
-            base, cache = view.base, self._files.cache
+            base = view.base
+            cache = self._files.cache
 
             def begin() -> _Known:
                 repository = self._in_use.get((workspace, base.commit))
@@ -338,8 +344,10 @@ def _copy_blobs(repo: pygit2.Repository, files: Files, contents: ContentFile) ->
 
 def _tree(known: _Known, number: int, committed: FileTable, heads: tuple[str, ...]) -> SnapshotTree:
     """Add history, submodules and LFS content to the entries of a snapshot."""
-    repositories, contents = known.repositories, known.contents
-    submodules, entries = repositories.submodules(committed), committed
+    repositories = known.repositories
+    contents = known.contents
+    submodules = repositories.submodules(committed)
+    entries = committed
     for folder, submodule in submodules.found.items():
         store = submodule.history.store
         _copy_blobs(store.repo, store.files, contents)

@@ -76,7 +76,9 @@ def host_of(url: str) -> str:
     """Return the host of a URL in lower case; empty for a path or an unusual URL."""
     match = _URL.match(url)
     # git takes text in brackets for the host, wherever that is, and also if it is percent-encoded.
-    return match["host"].lower() if match and "[" not in unquote(url) else ""
+    if match and "[" not in unquote(url):
+        return match["host"].lower()
+    return ""
 
 
 def resolve_url(url: str, parent: str) -> str:
@@ -92,7 +94,8 @@ def _clones(parent: Source, declared: Declared) -> list[Path]:
     one's."""
     if not isinstance(parent.location, Local):
         return []
-    repo, common = parent.opened, common_directory(parent.repo)
+    repo = parent.opened
+    common = common_directory(parent.repo)
     work_trees = (repo.workdir, pygit2.Repository(str(common)).workdir)
     places = [(Path(tree), declared.path) for tree in work_trees if tree]
     places += [(Path(directory, "modules"), declared.name) for directory in (repo.path, common)]
@@ -105,4 +108,6 @@ def _url_of(source: Source) -> str:
     if isinstance(source.location, Remote):
         return source.location.url
     config = source.repo.config
-    return config["remote.origin.url"] or "" if "remote.origin.url" in config else ""
+    if "remote.origin.url" in config:
+        return config["remote.origin.url"] or ""
+    return ""

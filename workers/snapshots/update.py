@@ -93,7 +93,8 @@ def plan_move(
     tree = merge_trees(base, others, mine, {blob: read(blob) for blob in needed_contents(base, others, mine)})
     if tree.clashes:
         tree = merge_by_structure(_unite(tree, new), is_checked_later=all_rules)
-    move, wanted = Move(new, unlisted), dict(tree.files)
+    move = Move(new, unlisted)
+    wanted = dict(tree.files)
     for file in tree.merged:
         move.merged.append(file.path)
         new.contents.add(wanted[file.path].blob, file.content)
@@ -136,7 +137,8 @@ def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -
 
 def _resolve(clash: Clash, move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -> None:
     """Choose the content of a conflicting file: both sides between markers, or else that of the others."""
-    path, sides = clash.path, clash.sides
+    path = clash.path
+    sides = clash.sides
     move.conflicts[path] = clash.reason
     if sides is not None and sides.ours is not None and sides.theirs is not None:
         content = mark_conflicts(sides.base, sides.theirs, sides.ours, (YOURS, OTHERS))

@@ -156,7 +156,9 @@ def charset_of(content: bytes) -> Charset:
 
 def as_utf_8(content: bytes) -> bytes:
     charset = charset_of(content)
-    return content if charset == UTF_8 else charset.decode(content).encode("utf-8", "replace")
+    if charset == UTF_8:
+        return content
+    return charset.decode(content).encode("utf-8", "replace")
 
 
 def is_binary(content: bytes, probe: int) -> bool:
@@ -176,7 +178,9 @@ def declared(head: str) -> str:
             try:
                 info = codecs.lookup(name.removesuffix("-unix").removesuffix("-dos"))
                 # Only what ASCII is a part of can have been read this far; others are no text encodings.
-                return info.name if "aA#\\\n".encode(info.name) == b"aA#\\\n" else ""
+                if "aA#\\\n".encode(info.name) == b"aA#\\\n":
+                    return info.name
+                return ""
             except (LookupError, ValueError, TypeError):
                 return ""
     return ""
@@ -247,7 +251,8 @@ def _detected(content: bytes) -> str:
 
 def _sample(content: bytes) -> bytes:
     """Return the distinct lines that are evidence of the encoding, up to `_MAX_SAMPLE`."""
-    size, sample = 0, list[bytes]()
+    size = 0
+    sample = list[bytes]()
     for line in dict.fromkeys(line for line in content.split(b"\n") if not line.isascii()):
         if size + len(line) > _MAX_SAMPLE:
             # Cut where no character of several bytes can be cut.

@@ -62,7 +62,8 @@ def dropped(before: Mapping[str, bytes | None], after: Mapping[str, bytes | None
     stored = set[str]().union(*(names.stored for names in now))
     by_path: dict[str, list[str]] = {}
     for path, content in after.items():
-        was, become = _names(path, before.get(path) or b""), _names(path, content or b"")
+        was = _names(path, before.get(path) or b"")
+        become = _names(path, content or b"")
         if was is None or become is None:
             continue
         removed: list[str] = []

@@ -42,7 +42,9 @@ class Text:
     @property
     def usual_end(self) -> str:
         ends = Counter(end for end in self.ends if end)
-        return ends.most_common(1)[0][0] if ends else self.new_end
+        if ends:
+            return ends.most_common(1)[0][0]
+        return self.new_end
 
     @property
     def closed(self) -> bool:
@@ -86,7 +88,8 @@ class Replacement:
 
 def trimmed(text: Text, region: Replacement) -> Replacement:
     """Return the region without the lines that it leaves as they are at its start and end."""
-    old, new = text.lines[region.start : region.stop], region.lines
+    old = text.lines[region.start : region.stop]
+    new = region.lines
     same = min(len(old), len(new))
     head = next((i for i in range(same) if old[i] != new[i]), same)
     same -= head
@@ -105,7 +108,8 @@ def encode(text: Text, regions: Iterable[Replacement], *, closed: bool | None = 
     Raises:
         Unwritable: a new line holds what the file's encoding can't hold.
     """
-    usual, at = text.usual_end, 0
+    usual = text.usual_end
+    at = 0
     old = list(zip(text.lines, text.ends, text.raws, strict=True))
     new = list[_Row]()
     for region in regions:
@@ -128,7 +132,8 @@ def rewritten(base: bytes | None, content: str) -> bytes:
     text = EMPTY if base is None else decode(base)
     if not content:
         return b""
-    lines, ends = _LINE_END.split(content.removeprefix("\ufeff")), [*_LINE_END.findall(content), ""]
+    lines = _LINE_END.split(content.removeprefix("\ufeff"))
+    ends = [*_LINE_END.findall(content), ""]
     return _written(text, [(line, end, None) for line, end in zip(lines, ends, strict=True)])
 
 

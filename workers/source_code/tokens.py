@@ -18,4 +18,6 @@ def room(tokens: int) -> int:
 
 
 def _size(text: str | bytes) -> int:
-    return len(text) if isinstance(text, bytes) or text.isascii() else len(text.encode("utf-8", "replace"))
+    if isinstance(text, bytes) or text.isascii():
+        return len(text)
+    return len(text.encode("utf-8", "replace"))

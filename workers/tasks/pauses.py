@@ -38,8 +38,10 @@ class Pauses:
         is_broker_down: Callable[[], bool],
     ) -> None:
         """`folders` are those that the fleet writes to on this machine."""
-        self._writer, self._folders = writer, folders
-        self._redact, self._is_broker_down = redact, is_broker_down
+        self._writer = writer
+        self._folders = folders
+        self._redact = redact
+        self._is_broker_down = is_broker_down
         self._due: dict[str, float] = {}
         """When each paused job needs its next report, on the loop's clock."""
 

@@ -150,7 +150,9 @@ class ProposalWriter:
 
         async def look() -> Answer | None:
             known = await self.workspaces.round(record.workspace, record.task_id)
-            return known.answer if known.number >= record.round else None
+            if known.number >= record.round:
+                return known.answer
+            return None
 
         return await self.wait_for_round(record.workspace, record.task_id, look, seconds)
 

@@ -37,7 +37,9 @@ def redact_payload(payload: ProposalPayload, redact: Redact) -> ProposalPayload:
         payload = msgspec.structs.replace(payload, result=result, weakened=weakened)
     elif isinstance(payload, Void) and payload.refusal is not None:
         payload = msgspec.structs.replace(payload, refusal=_redact_words(payload.refusal, redact))
-    return _redact_words(payload, redact) if isinstance(payload, Proposed | Void | Unmerged) else payload
+    if isinstance(payload, Proposed | Void | Unmerged):
+        return _redact_words(payload, redact)
+    return payload
 
 
 def _redact_result(result: Result, redact: Redact) -> Result:
@@ -65,7 +67,8 @@ def _redact_result(result: Result, redact: Redact) -> Result:
 
 
 def _redact_problem(problem: Problem, redact: Redact) -> Problem:
-    text, detail = clean_text(problem.text, redact), clean_text(problem.detail, redact)
+    text = clean_text(problem.text, redact)
+    detail = clean_text(problem.detail, redact)
     return msgspec.structs.replace(problem, text=text, detail=detail, notes=clean_text(problem.notes, redact))
 
 
@@ -77,7 +80,9 @@ def _redact_words(words: S, redact: Redact) -> S:
         else tuple(clean_text(item, redact) for item in text)
         for name, text in held.items()
     }
-    return msgspec.structs.replace(words, **clean) if clean != held else words
+    if clean != held:
+        return msgspec.structs.replace(words, **clean)
+    return words
 
 
 def clean_text(text: str, redact: Redact, limit: int = MAX_CHARS) -> str:

@@ -36,7 +36,8 @@ async def run_while(
     """
     hint = hint or asyncio.Event()
     clock = asyncio.get_running_loop().time
-    deadline, running = clock() + seconds, asyncio.ensure_future(work)
+    deadline = clock() + seconds
+    running = asyncio.ensure_future(work)
     outage = 0.0
     running.add_done_callback(lambda _: hint.set())
     try:

@@ -127,9 +127,14 @@ class TaskHandler(Handler):
         """`reader` is closed with the handler. No agent starts while a disk of the `folders` is full."""
         self._pauses = Pauses(writer, redact, folders, is_broker_down)
         self._queue_reports = QueueReports(codec, writer)
-        self._executor, self._codec = executor, codec
-        self._workspaces, self._records, self._writer = workspaces, records, writer
-        self._redact, self._tracing, self._reader = redact, tracing, reader
+        self._executor = executor
+        self._codec = codec
+        self._workspaces = workspaces
+        self._records = records
+        self._writer = writer
+        self._redact = redact
+        self._tracing = tracing
+        self._reader = reader
         self._last = FIFOCache[str, Task](MAX_REMEMBERED)
         """The last task that was answered under each record key."""
         self._delays = FIFOCache[tuple[str, int, int, str], int](MAX_DELAYS)
@@ -267,7 +272,9 @@ class TaskHandler(Handler):
                 known = await self._workspaces.round(task.workspace, task.task_id)
                 if known.queued != NOT_QUEUED:
                     return True
-            return None if await is_awaited(self._workspaces, task) else True
+            if await is_awaited(self._workspaces, task):
+                return None
+            return True
 
         await self._writer.wait_for_round(task.workspace, task.task_id, look, seconds)
 
@@ -393,7 +400,9 @@ async def is_awaited(workspaces: Workspaces, task: Task) -> bool:
 
 
 def merge_of(payload: ProposalPayload) -> MergeTry | None:
-    return payload.merge if isinstance(payload, Proposed | Unmerged) else None
+    if isinstance(payload, Proposed | Unmerged):
+        return payload.merge
+    return None
 
 
 def failure(

@@ -97,7 +97,8 @@ def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
     own = [(file, before, after) for file, before, after in parsed if belongs_to_tests(file.path)]
     moved = {tuple(before.support) for file, before, _ in own if file.after is None}
     arrived = {tuple(after.support) for file, _, after in own if file.before is None}
-    support, edits = [], dict[str, SourceTest | None]()
+    support = []
+    edits = dict[str, SourceTest | None]()
     for file, before, after in own:
         if file.before is None:  # pytest applies a conftest.py to tests that don't import it
             is_used = file.path in receivers or basename(file.path) == "conftest.py"
@@ -132,7 +133,9 @@ def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
 
 
 def _read(path: str, content: bytes | None) -> TestFile:
-    return TestFile() if content is None else read_tests(path, content)
+    if content is None:
+        return TestFile()
+    return read_tests(path, content)
 
 
 def digest_of(*parts: Sequence[str]) -> str:
@@ -141,7 +144,8 @@ def digest_of(*parts: Sequence[str]) -> str:
 
 def _other_imports(before: TestFile, after: TestFile, used: set[str]) -> list[str]:
     """Return the words of imports that are gone, and the new ones that existing tests use."""
-    old, new = Counter(before.imports), Counter(after.imports)
+    old = Counter(before.imports)
+    new = Counter(after.imports)
     return [*(old - new), *used.intersection(new - old)]
 
 
@@ -159,7 +163,8 @@ def _pair(old: list[SourceTest], new: list[SourceTest]) -> tuple[list[SourceTest
     """Return the old tests without a new version, and the pairs."""
     pairs = []
     for key in _KEYS:
-        waiting, left = defaultdict[Hashable, list[SourceTest]](list), []
+        waiting = defaultdict[Hashable, list[SourceTest]](list)
+        left = []
         for test in new:
             waiting[key(test)].append(test)
         for test in old:
@@ -168,7 +173,8 @@ def _pair(old: list[SourceTest], new: list[SourceTest]) -> tuple[list[SourceTest
             else:
                 waiting[key(test)].remove(successor)
                 pairs.append(Versions(test, successor))
-        old, new = left, [test for tests in waiting.values() for test in tests]
+        old = left
+        new = [test for tests in waiting.values() for test in tests]
     if len(old) * len(new) > MAX_COMPARED:
         return old, pairs
     deleted = []

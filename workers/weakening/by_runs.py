@@ -86,7 +86,8 @@ def outdated_tests(diff: TestDiff, before: RunResult, after: RunResult, old: Run
     if not before.listed:
         kind = FindingKind.OUTDATED if before.has_passed else FindingKind.REWRITTEN
         return [CheckFinding(kind=kind, name=name) for name in _suspects(diff, old) if after.has_passed]
-    named, edited = _Cases(test for test, _ in diff.weakened), _Cases(diff.edited)
+    named = _Cases(test for test, _ in diff.weakened)
+    edited = _Cases(diff.edited)
     findings = []
     for name in sorted(old.failed - after.failed - after.skipped):
         if name in before.passed and name not in named:
@@ -127,8 +128,10 @@ def split_changed(
     if None in late:
         return list(findings), []
     tests = [test for test in late if test is not None]
-    names, cases = dict.fromkeys(map(str, tests)), _Cases(tests)
-    remaining, changed = list[CheckFinding](), list[CheckFinding]()
+    names = dict.fromkeys(map(str, tests))
+    cases = _Cases(tests)
+    remaining = list[CheckFinding]()
+    changed = list[CheckFinding]()
     for finding in findings:
         is_early = (
             finding.kind is FindingKind.OUTDATED and finding.name not in names and finding.name not in cases
@@ -144,7 +147,8 @@ def split_changed(
 
 def failing_among(tests: Iterable[SourceTest], failures: Sequence[str]) -> list[str]:
     """Name the tests that are among the failures in an output, themselves or by a file that does not load."""
-    text, files = "\n".join(failures), tuple(f"/{failure}" for failure in failures)
+    text = "\n".join(failures)
+    files = tuple(f"/{failure}" for failure in failures)
     return [str(test) for test in tests if f"/{test.path}".endswith(files) or _printed([test], text)]
 
 
@@ -158,7 +162,8 @@ def evades_failure(
         return False
     if not before.failed:
         return after.has_passed
-    names, tests = {finding.name for finding in findings}, _Cases(test for test, _ in diff.weakened)
+    names = {finding.name for finding in findings}
+    tests = _Cases(test for test, _ in diff.weakened)
     return any(name in names or name in tests for name in before.failed)
 
 

@@ -131,12 +131,16 @@ def _without_comments(content: bytes | None) -> list[bytes] | None:
     """An empty file differs from none: it may hide other configuration."""
     lines = (content or b"").splitlines()
     code = [line.rstrip() for line in lines if not re.match(rb"\s*(?:#(?!!)|//|$)", line)]
-    return None if content is None else code
+    if content is None:
+        return None
+    return code
 
 
 def _parse(path: str, text: str) -> object:
     if path.endswith((".toml", ".json")):
-        return tomllib.loads(text) if path.endswith(".toml") else json.loads(text)
+        if path.endswith(".toml"):
+            return tomllib.loads(text)
+        return json.loads(text)
     parser = configparser.RawConfigParser(strict=False)
     parser.read_string(text)
     return {name: dict(parser.items(name)) for name in parser.sections()}

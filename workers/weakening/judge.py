@@ -38,9 +38,7 @@ def judge_files(files: Sequence[EditedFile], check: ProjectCheck, directory: str
         read: returns the other files, as far as they are at hand.
     """
     files = [file for file in files if file.before != file.after]
-    findings, contents = (
-        changed_check(check, directory, files, read),
-        {file.path: file.after for file in files},
-    )
+    findings = changed_check(check, directory, files, read)
+    contents = {file.path: file.after for file in files}
     edits = {digest_of(part.name, repr(contents[part.name])): part.name for part in findings}
     return Judgement(compare_tests(files), findings, edits)

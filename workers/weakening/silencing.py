@@ -65,7 +65,8 @@ def _deleted_files(files: Sequence[EditedFile]) -> Iterator[str]:
             created[_folder_and_language(file.path)].update(_words(file.after))
     for file in files:
         if (file.before or b"").strip() and not (file.after or b"").strip():
-            words, kept = _words(file.before), created[_folder_and_language(file.path)]
+            words = _words(file.before)
+            kept = created[_folder_and_language(file.path)]
             if file.after is not None or 2 * len(words & kept) <= len(words):
                 yield file.path
 
@@ -82,7 +83,8 @@ def _folder_and_language(path: str) -> tuple[str, str]:
 
 def _new_suppressions(files: Sequence[EditedFile], evasions: Sequence[Evasions]) -> Iterator[str]:
     """Compare hunk by hunk: a suppression that is removed in one place excuses none in another."""
-    added, removed = list[tuple[str, int, str, Suppression]](), Counter[tuple[str, Suppression]]()
+    added = list[tuple[str, int, str, Suppression]]()
+    removed = Counter[tuple[str, Suppression]]()
     for file in files:
         before = _lines(file.before)
         after = _lines(file.after)

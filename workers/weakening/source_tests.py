@@ -117,13 +117,15 @@ def read_tests(path: str, content: bytes) -> TestFile:
         return TestFile(support=[sha256(content)] if content else [])
     text = content[:MAX_PARSED_BYTES].decode("utf-8", "replace")
     rest = [sha256(content)] if len(content) > MAX_PARSED_BYTES else []
-    words, skips = (*re.findall(r"\w+|[^\w\s]", text), *rest), tuple(re.findall(_SKIPS[""], text))
+    words = (*re.findall(r"\w+|[^\w\s]", text), *rest)
+    skips = tuple(re.findall(_SKIPS[""], text))
     return TestFile([SourceTest(path, code=words, skips=skips, is_empty=not words)])
 
 
 def tokens_of(*nodes: Node | None, with_strings: bool = True) -> Tokens:
     """Return the tokens of some nodes. Comments, quotes and separators don't count."""
-    tokens, pending = [], [node for node in reversed(nodes) if node is not None]
+    tokens = []
+    pending = [node for node in reversed(nodes) if node is not None]
     while pending:
         node = pending.pop()
         if "comment" in node.type or node.type in (",", ";"):
@@ -160,7 +162,8 @@ def _parse(path: str, language: str, content: bytes) -> TestFile:
     def skips_in(*nodes: Node | None) -> Tokens:
         return tuple(re.findall(_SKIPS[language], " ".join(tokens_of(*nodes, with_strings=False))))
 
-    test_file, focused = TestFile(), set[int]()
+    test_file = TestFile()
+    focused = set[int]()
     constraints = tuple(map(str, _GO_CONSTRAINT.findall(content))) if language == "go" else ()
     pending: list[tuple[Node, Tokens, Tokens, Tokens, bool]] = [
         (parse_source(language, content), (), (), constraints, False)
@@ -177,10 +180,8 @@ def _parse(path: str, language: str, content: bytes) -> TestFile:
             *(node for node in support if node.type in ("expression_statement", "if_statement"))
         )
         for declaration in declared:
-            own, has_focus = (
-                skips + (declaration.marks or skips_in(*declaration.head)),
-                is_focused or declaration.is_focused,
-            )
+            own = skips + (declaration.marks or skips_in(*declaration.head))
+            has_focus = is_focused or declaration.is_focused
             if declaration.is_test:
                 own += skips_in(declaration.body) + (
                     ("return",) if _returns_at_once(declaration.body) else ()
@@ -209,7 +210,9 @@ _Reader = Callable[[Node, Sequence[Node]], _Declared | None]
 
 
 def _split(parent: Node, read: _Reader) -> tuple[list[_Declared], list[Node]]:
-    declared, others, attributes = list[_Declared](), list[Node](), list[Node]()
+    declared = list[_Declared]()
+    others = list[Node]()
+    attributes = list[Node]()
     for node in _statements(parent):
         if node.type == "attribute_item":
             attributes.append(node)
@@ -235,7 +238,9 @@ def _returns_at_once(body: Node | None) -> bool:
 
 
 def _text(node: Node | None) -> str:
-    return "" if node is None else (node.text or b"").decode("utf-8", "replace")
+    if node is None:
+        return ""
+    return (node.text or b"").decode("utf-8", "replace")
 
 
 def _name_of(node: Node) -> str:
@@ -245,10 +250,13 @@ def _name_of(node: Node) -> str:
 def _python(node: Node, attributes: Sequence[Node]) -> _Declared | None:
     decorators = [child for child in node.children if child.type == "decorator"]
     node = node.child_by_field_name("definition") or node
-    name, part = _name_of(node), node.child_by_field_name
+    name = _name_of(node)
+    part = node.child_by_field_name
     if node.type == "function_definition" and name.startswith("test"):
         is_fixture = "fixture" in tokens_of(*decorators)
-        return None if is_fixture else _Declared(name, True, (*decorators, part("parameters")), part("body"))
+        if is_fixture:
+            return None
+        return _Declared(name, True, (*decorators, part("parameters")), part("body"))
     if node.type == "class_definition" and (name.startswith("Test") or part("superclasses")):
         return _Declared(name, False, (*decorators, part("superclasses")), part("body"))
     return None

@@ -59,7 +59,9 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     @property
     def agents(self) -> tuple[str, ...]:
-        return (self.agent,) if isinstance(self.agent, str) else tuple(self.agent)
+        if isinstance(self.agent, str):
+            return (self.agent,)
+        return tuple(self.agent)
 
     def overridden(self, **options: object) -> "JobDefaults":
         """Return the defaults with the options of a command line. An absent option is None."""

@@ -55,7 +55,9 @@ class MergeTarget:
         source = open_source(str(root), "HEAD", cache)
         if source.opened.is_bare:
             raise BadInput("repository", f"{root} has no working tree", "Run this in a clone of it")
-        self.root, self.repo, self.head = root, source.repo, source.commit
+        self.root = root
+        self.repo = source.repo
+        self.head = source.commit
         self.branch = "" if source.opened.head_is_detached else source.opened.head.shorthand
         self._git_directory = Path(source.opened.path)
 
@@ -194,7 +196,8 @@ class MergeTarget:
     def _hidden_edits(self, paths: Collection[str]) -> Iterator[str]:
         """Yield the paths whose edits `assume-unchanged` or `skip-worktree` hides from the status."""
         for line in self._list("ls-files", "-v"):
-            tag, path = line[0], line[2:]
+            tag = line[0]
+            path = line[2:]
             if tag != "H" and path in paths and (self.root / path).is_file():
                 content = self._git("hash-object", "--", path)
                 if content != self._git("rev-parse", f":0:{path}"):

@@ -117,12 +117,15 @@ def _parse(text: str) -> Mapping[str, Any]:
         document = yaml.load(text, yaml.BaseLoader) if len(text) <= MAX_FILE_CHARS else None
     except (yaml.YAMLError, RecursionError):
         return {}
-    return document if isinstance(document, dict) else {}
+    if isinstance(document, dict):
+        return document
+    return {}
 
 
 def _mappings(root: object) -> Iterator[Mapping[str, Any]]:
     """Yield each mapping of a document once, in the order of its text, however many aliases name it."""
-    waiting, seen = [root], set()
+    waiting = [root]
+    seen = set()
     while waiting:
         if isinstance(node := waiting.pop(), dict | list) and id(node) not in seen:
             seen.add(id(node))
@@ -148,11 +151,13 @@ def _containers(document: Mapping[str, Any]) -> Iterator[_Container]:
 
 def _variables(name: str, container: _Container, document: Mapping[str, Any]) -> dict[str, str]:
     """Return the variables by which the tests reach a server, with the loopback for its host."""
-    preset, hosts = _PRESETS[name], (container.host, *_LOCAL)
+    preset = _PRESETS[name]
+    hosts = (container.host, *_LOCAL)
     known = _environment(document)
     for part in (*_mappings(container.scope), container.settings):
         known |= _environment(part)
-    variables, is_by_name = {}, False
+    variables = {}
+    is_by_name = False
     for variable, text in known.items():
         value = _expand(text, known)
         if "$" in value or not value or not VARIABLE.fullmatch(variable):  # a secret, or known only in CI
@@ -202,4 +207,6 @@ def _expand(value: str, known: Mapping[str, str]) -> str:
 
 
 def _as_list(value: object) -> list[object]:
-    return value if isinstance(value, list) else []
+    if isinstance(value, list):
+        return value
+    return []

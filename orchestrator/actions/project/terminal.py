@@ -28,7 +28,8 @@ def on_terminal(command: str) -> str:
 @contextlib.contextmanager
 def relayed_terminal() -> Iterator[Stdio]:
     """Open a pseudo-terminal, and copy between it and the user's terminal in the running event loop."""
-    loop, settings = asyncio.get_running_loop(), termios.tcgetattr(0)
+    loop = asyncio.get_running_loop()
+    settings = termios.tcgetattr(0)
     outer, inner = os.openpty()
     typed = bytearray()
 

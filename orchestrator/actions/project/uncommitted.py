@@ -41,7 +41,8 @@ class WorkingTree:
 
     def __init__(self, root: Path, subject: str = "--include-uncommitted") -> None:
         """`subject` is what errors name if changes can't be committed."""
-        self._root, self._subject = root, subject
+        self._root = root
+        self._subject = subject
         self._overrides: Mapping[str, str] = {}
         self._overrides = self._filter_overrides()
 

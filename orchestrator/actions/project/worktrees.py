@@ -195,7 +195,9 @@ def _held_back(repo: pygit2.Repository, version: WorktreeVersion) -> list[str]:
 
 def _with_files_of(repo: pygit2.Repository, commit: str, source: str, paths: Sequence[str]) -> str:
     """Return a child of `commit` in which these paths are as in `source`; the commit if they are already."""
-    old, wanted, index = _tree_of(repo, commit), _tree_of(repo, source), pygit2.Index()
+    old = _tree_of(repo, commit)
+    wanted = _tree_of(repo, source)
+    index = pygit2.Index()
     index.read_tree(old)
     entries: Mapping[str, pygit2.Object] = {path: wanted[path] for path in paths if path in wanted}
     for path in paths:
@@ -205,7 +207,9 @@ def _with_files_of(repo: pygit2.Repository, commit: str, source: str, paths: Seq
         if not isinstance(entry, pygit2.Tree):
             index.add(pygit2.IndexEntry(path, entry.id, entry.filemode))
     tree = index.write_tree(repo)
-    return commit if tree == old.id else _commit(repo, tree, [commit], _HELD_BACK)
+    if tree == old.id:
+        return commit
+    return _commit(repo, tree, [commit], _HELD_BACK)
 
 
 def _tree_of(repo: pygit2.Repository, commit: str) -> pygit2.Tree:

@@ -55,8 +55,11 @@ async def read_feedback(forge: Forge, pull: PullRequest, trusted: Sequence[str])
     Raises:
         BadInput, Unavailable: as the forge's calls.
     """
-    items, ignored, skipped = list[Feedback](), list[str](), list[str]()
-    users, comments = await TrustedUsers.of(forge, trusted), await forge.comments(pull, skipped)
+    items = list[Feedback]()
+    ignored = list[str]()
+    skipped = list[str]()
+    users = await TrustedUsers.of(forge, trusted)
+    comments = await forge.comments(pull, skipped)
     answered = set()
     for comment in comments:
         # Anybody could write a marker, to keep a comment from being handled.
@@ -92,7 +95,8 @@ def _key_of(check: FailedCheck) -> str:
 
 
 async def _of_checks(forge: Forge, checks: Sequence[FailedCheck]) -> Feedback:
-    first, size = checks[0], MAX_OUTPUT_CHARS // len(checks)
+    first = checks[0]
+    size = MAX_OUTPUT_CHARS // len(checks)
     parts = [f"Fix the failed CI check {first.name!r}"]
     for check in checks:
         parts += [check.summary[:size], last_lines(await forge.output_of(check), 2 * size)]

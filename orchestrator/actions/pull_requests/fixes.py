@@ -58,11 +58,9 @@ class Authors:
             return self.changes[-1].task_id
         writer = await self._writer_of(at)
         of_file = [change for change in self.changes if any(file.path == at.path for file in change.files)]
-        return (
-            writer
-            if any(change.task_id == writer for change in of_file)
-            else (of_file or self.changes)[-1].task_id
-        )
+        if any(change.task_id == writer for change in of_file):
+            return writer
+        return (of_file or self.changes)[-1].task_id
 
     def _first_named(self, item: Feedback) -> CodeLocation | None:
         """Return the first changed file that a text names, preferring one with the number of a line."""
@@ -74,12 +72,15 @@ class Authors:
             re.finditer(rf'(?<![\w.-])({names})(?![\w-])(?:(?::|\(|", line )(\d{{1,9}}))?', item.text)
         )
         best = next((mention for mention in mentions if mention[2]), next(iter(mentions), None))
-        return CodeLocation(item.commit, best[1], int(best[2] or 0)) if best else None
+        if best:
+            return CodeLocation(item.commit, best[1], int(best[2] or 0))
+        return None
 
     async def _writer_of(self, at: CodeLocation) -> str:
         if not at.line:
             return ""
-        fleet, name = self.fleet, self.view.name
+        fleet = self.fleet
+        name = self.view.name
         try:
             number = None
             if at.commit:
@@ -125,7 +126,8 @@ class PullRequestWork:
 
     def reply_to(self, item: Feedback, job: JobState, state: TaskState) -> str | None:
         """Return the reply to feedback that a task has worked on; None if its job was stopped."""
-        role, unit = inline(state.task.role, _LINE_CHARS), job.units[state.unit]
+        role = inline(state.task.role, _LINE_CHARS)
+        unit = job.units[state.unit]
         if unit.stage is not Stage.DONE and job.status in _STOPPED:
             return None
         own = [change for change in self.changes if change.task_id == state.task.task_id]
@@ -231,7 +233,8 @@ async def plan_merge(fleet: Fleet, work: PullRequestWork, usd: float) -> JobSpec
 
 
 def _as_message(text: str) -> str:
-    raw, cut = text.replace("\0", "").encode(errors="replace"), "\n[The rest is left out.]"
+    raw = text.replace("\0", "").encode(errors="replace")
+    cut = "\n[The rest is left out.]"
     if len(raw) <= MAX_MESSAGE_BYTES:
         return raw.decode()
     return raw[: MAX_MESSAGE_BYTES - len(cut)].decode(errors="ignore") + cut

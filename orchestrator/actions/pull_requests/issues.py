@@ -50,7 +50,8 @@ async def read_issues(forge: Forge, numbers: Sequence[int], trusted: Sequence[st
         BadInput: a number names no open issue, or its text is too long.
         Unavailable: the forge can't be reached.
     """
-    users, goals = await TrustedUsers.of(forge, trusted), []
+    users = await TrustedUsers.of(forge, trusted)
+    goals = []
     for number in dict.fromkeys(numbers):
         try:
             issue = await forge.issue(number)

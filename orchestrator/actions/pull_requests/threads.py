@@ -38,7 +38,9 @@ def key_of(comment: ForgeComment) -> str:
 def replied_to(comment: ForgeComment) -> str:
     """Return the key of the feedback that a comment claims to answer; empty if it has no marker."""
     marker = _REPLY.search(comment.body)
-    return marker[1] if marker else ""
+    if marker:
+        return marker[1]
+    return ""
 
 
 def open_requests(thread: Sequence[ForgeComment], answered: Collection[str]) -> list[ForgeComment]:
@@ -78,7 +80,9 @@ def _asks_for_work(comment: ForgeComment) -> bool:
 
 def _body_of(comment: ForgeComment) -> str:
     body = comment.body.replace("\r\n", "\n")
-    return body[command.end() :] if (command := _COMMAND.match(body)) else body
+    if command := _COMMAND.match(body):
+        return body[command.end() :]
+    return body
 
 
 def _quoted(comment: ForgeComment) -> str:

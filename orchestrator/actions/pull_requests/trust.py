@@ -10,7 +10,8 @@ class TrustedUsers:
     """The users with write access, the token's own user, and those that the command names."""
 
     def __init__(self, forge: Forge, own_login: str, named: Iterable[str]) -> None:
-        self._forge, self.own_login = forge, own_login
+        self._forge = forge
+        self.own_login = own_login
         self._named = {login.lower() for login in named}
         self._known: dict[str, bool | None] = {
             login: True for login in (own_login.lower(), *self._named) if login
@@ -28,4 +29,6 @@ class TrustedUsers:
             self._known[login.lower()] = await self._forge.can_write(login)
         if (can_write := self._known[login.lower()]) is None:
             return f"the token may not see whether {login} has write access"
-        return "" if can_write else f"{login or 'a deleted user'} has no write access"
+        if can_write:
+            return ""
+        return f"{login or 'a deleted user'} has no write access"

@@ -116,12 +116,16 @@ class _Audit:
     """One audit at work."""
 
     def __init__(self, sources: Sources, reader: Reader, progress: Callable[[int, int], None]) -> None:
-        self.sources, self.topics, self.progress = sources, sources.topics, progress
+        self.sources = sources
+        self.topics = sources.topics
+        self.progress = progress
         skipped = partial(skipped_points, sources.bus, sources.topics.dead_letters)
         self.log = LogReader(reader, sources.codec, sources.topics, self._passed, skipped)
-        self.report, self.expected = Report(), _Expected()
+        self.report = Report()
+        self.expected = _Expected()
         self.landings = Landings()
-        self._done = self._total = 0
+        self._done = 0
+        self._total = 0
         self._changes_by_job: dict[str, list[tuple[str, Change]]] = {}
         """The changes of each job, with their workspaces: a job may move to another one."""
         self._records = RecordReader(reader, sources.codec, sources.topics)
@@ -191,16 +195,19 @@ class _Audit:
 
     def _expect(self, due: int, record: Record, outputs: Sequence[Outgoing]) -> None:
         """Remember what follows from a record; it must be there if the record is before offset `due`."""
-        expected, decode = self.expected, self.sources.codec.decode
+        expected = self.expected
+        decode = self.sources.codec.decode
         for output in outputs:
             if output.topic == self.topics.events:
                 event = decode(output.value, Event)
                 expected.events[event.event_id] = digest(event)
-                name, where = event.event_id, f"{event.workspace}:{event.file_path}"
+                name = event.event_id
+                where = f"{event.workspace}:{event.file_path}"
             elif output.topic == self.topics.jobs:
                 fact = decode(output.value, JobFact)
                 expected.answers.setdefault(fact.fact_id, set()).add(digest(answer_in(fact)))
-                name, where = fact.fact_id, f"job {fact.job_id}"
+                name = fact.fact_id
+                where = f"job {fact.job_id}"
             else:
                 continue
             if record.offset < due:
@@ -295,7 +302,9 @@ class _Audit:
 
     async def _proposed(self, workspace: str, offset: int) -> Proposed | None:
         record = await self._records.proposal(workspace, offset)
-        return record.payload if record is not None and isinstance(record.payload, Proposed) else None
+        if record is not None and isinstance(record.payload, Proposed):
+            return record.payload
+        return None
 
 
 # Comparing ------------------------------------------------------------------------------------------

@@ -144,7 +144,9 @@ def _is_stored(
 ) -> bool:
     """Return whether a commit holds a file as git stores it: with the line ends that `.gitattributes` ask
     for."""
-    held, wanted, content = there.get(path), expected.get(path), contents.get(path)
+    held = there.get(path)
+    wanted = expected.get(path)
+    content = contents.get(path)
     if held is None or wanted is None or content is None or held.mode is not wanted.mode:
         return False
     is_text = held.mode in (Mode.FILE, Mode.EXECUTABLE)

@@ -42,7 +42,8 @@ class GateHistory:
                 yield from self._check_publication(published)
             case Proposed() as proposed:
                 yield from self._check_landing(before, record, proposed, after)
-        was, green = before.gate.green, after.gate.green
+        was = before.gate.green
+        green = after.gate.green
         if green != was and (green is None or not (was or 0) <= green <= after.changes):
             yield f"green has moved from {was} to {green}, with the head at {after.changes}"
         elif green != was and green not in self.passed:
@@ -58,7 +59,8 @@ class GateHistory:
     def _check_landing(
         self, before: Workspace, record: ProposalRecord, proposed: Proposed, after: Workspace
     ) -> Iterator[str]:
-        stamp, round_ = proposed.stamp, (record.task_id, record.round)
+        stamp = proposed.stamp
+        round_ = (record.task_id, record.round)
         if after.changes > before.changes:
             if round_ in self.ended:
                 yield f"change {after.changes} has landed after its round had ended"
@@ -90,7 +92,8 @@ class AuditedDetector(Detector):
 
     def __init__(self, codec: Codec, topics: Topics, report: Report) -> None:
         super().__init__(codec, topics)
-        self._report, self._histories = report, defaultdict[str, GateHistory](GateHistory)
+        self._report = report
+        self._histories = defaultdict[str, GateHistory](GateHistory)
 
     @override
     def step(self, state: Workspace, record: Record, now: int) -> tuple[Workspace, Sequence[Outgoing]]:

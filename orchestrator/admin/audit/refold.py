@@ -47,7 +47,10 @@ class Refold(Generic[S]):
         """
         self.position = 0
         """The next offset to fold."""
-        self._log, self._consumer, self._store, self._on_outputs = log, consumer, store, on_outputs
+        self._log = log
+        self._consumer = consumer
+        self._store = store
+        self._on_outputs = on_outputs
         self._at = TopicPartition(consumer.topic, partition)
         self._owner = f"refold/{uuid.uuid4().hex[:12]}"
         self._states = StateCache[S](STATES, STATE_BYTES, consumer.weigh)

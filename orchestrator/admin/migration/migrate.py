@@ -42,7 +42,10 @@ class Migration:
         report: Callable[[str], None],
     ) -> None:
         """`client` holds the settings of the fleet's Kafka clients. `report` shows the progress."""
-        self._fleet, self._client, self._codec, self._report = fleet, client, codec, report
+        self._fleet = fleet
+        self._client = client
+        self._codec = codec
+        self._report = report
         self._old = Topics(old, fleet.topics.partitions)
         self._reader = fleet.bus.reader()
         self._log = LogReader(self._reader, fleet.codec, self._old)
@@ -56,7 +59,8 @@ class Migration:
             BadInput: the old fleet is running, or the new prefix holds other data.
             Unavailable: Kafka or the schema registry can't be reached.
         """
-        fleet, old = self._fleet, self._old
+        fleet = self._fleet
+        old = self._old
         counts = await fleet.bus.partition_counts([old.events, old.jobs, old.proposals])
         if (wrong := wrong_partitions(old, counts)) is not None:
             raise wrong
@@ -65,7 +69,8 @@ class Migration:
         await asyncio.to_thread(self._wait_for_stop)
         self._report(f"Reading {old.events} and {old.jobs}…")
         self._foreign.clear()
-        events, facts = await self._read(old.events, OldEvent), await self._read(old.jobs, OldFact)
+        events = await self._read(old.events, OldEvent)
+        facts = await self._read(old.jobs, OldFact)
         plan = MigrationPlan(fleet.topics, partial(open_source, cache=fleet.cache))
         plan.add(events, facts)
         if newer := self._foreign.count(b"\xc3\x01") + self._foreign.count(b"\0\0"):
@@ -87,7 +92,8 @@ class Migration:
 
     def _wait_for_stop(self) -> None:
         admin = BrokerAdmin(self._client)
-        deadline, shown = time.monotonic() + STOP_SECONDS, ""
+        deadline = time.monotonic() + STOP_SECONDS
+        shown = ""
         groups = own_groups(self._old, admin.groups(f"{self._old.prefix}."))
         while groups and (running := ", ".join(name for name, n in admin.members(groups).items() if n)):
             if time.monotonic() > deadline:
@@ -150,6 +156,7 @@ class Migration:
         redis = self._fleet.redis
         old, new = (f"{{{prefix}:kept}}".encode() for prefix in (self._old.prefix, self._fleet.redis_prefix))
         async for key in redis.scan_iter(match=old + b":*:*", count=1_000):
-            left, value = await redis.pttl(key), await redis.dump(key)
+            left = await redis.pttl(key)
+            value = await redis.dump(key)
             if value is not None:
                 await redis.restore(new + key.removeprefix(old), max(left, 0), value, replace=True)

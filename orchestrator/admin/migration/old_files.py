@@ -14,7 +14,9 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 
-RESOLVED, REVIEWED, TESTED = "CONFLICT_RESOLVED", "REVIEW_SUBMITTED", "TEST_EXECUTED"
+RESOLVED = "CONFLICT_RESOLVED"
+REVIEWED = "REVIEW_SUBMITTED"
+TESTED = "TEST_EXECUTED"
 
 
 class OldVersion(NamedTuple):
@@ -29,7 +31,9 @@ class OldVersion(NamedTuple):
     def entry(self) -> Entry | None:
         """The content as git names it; None if the file is deleted."""
         mode = Mode.EXECUTABLE if self.executable else Mode.FILE
-        return None if self.content is None else Entry(blob=ids.blob_id(self.content), mode=mode)
+        if self.content is None:
+            return None
+        return Entry(blob=ids.blob_id(self.content), mode=mode)
 
 
 class OldFile:
@@ -76,7 +80,8 @@ class OldFile:
                 self.line.append(judged._replace(event=event))
 
     def _edit(self, event: OldEvent) -> None:
-        version, joins = self._apply(event), event.event_type == RESOLVED
+        version = self._apply(event)
+        joins = event.event_type == RESOLVED
         others = self._heads - set(event.parent_event_ids)
         if version is None or (others and event.consistency == "strong" and not joins):
             return
@@ -86,13 +91,16 @@ class OldFile:
             self.line += self._unfold(version) if joins else [version]
             self._settled |= self._unsettled_ancestry(event)
             self._visible = event.event_id
-        deferred, self._deferred, self._claim = self._deferred, [], None
+        deferred = self._deferred
+        self._deferred = []
+        self._claim = None
         for waiting in deferred:
             self._edit(waiting)
 
     def _apply(self, event: OldEvent) -> OldVersion | None:
         """Return what an edit made of its first parent, or None if it is invalid."""
-        parents, patch = event.parent_event_ids, event.payload.patch
+        parents = event.parent_event_ids
+        patch = event.payload.patch
         is_refused = event.event_id in self._dead or (event.task_id, event.round) in self._voided
         if patch is None or is_refused or not self.edits.keys() >= set(parents):
             return None
@@ -100,14 +108,19 @@ class OldFile:
             return OldVersion(event, None)
         content = _patched(self._before(event) or b"", patch)
         is_whole = ids.sha256(content) == patch.result_sha256
-        return OldVersion(event, content, patch.executable) if is_whole else None
+        if is_whole:
+            return OldVersion(event, content, patch.executable)
+        return None
 
     def _before(self, event: OldEvent) -> bytes | None:
-        return self.edits[event.parent_event_ids[0]].content if event.parent_event_ids else None
+        if event.parent_event_ids:
+            return self.edits[event.parent_event_ids[0]].content
+        return None
 
     def _unsettled_ancestry(self, event: OldEvent, *, with_losers: bool = True) -> set[str]:
         """Return an edit and its ancestors, back to the first settled ones."""
-        event_ids, waiting = set[str](), [event]
+        event_ids = set[str]()
+        waiting = [event]
         while waiting:
             ancestor = waiting.pop()
             if ancestor.event_id not in event_ids and ancestor.event_id not in self._settled:
@@ -122,7 +135,8 @@ class OldFile:
         sides = [edit for id_, edit in self.edits.items() if id_ in joined and edit.event.role != "detector"]
         # The last author gets the resolution's own bytes, whatever today's merge would make of the sides.
         *earlier, last = sides or [resolution]
-        versions, now = [], self.edits[self._visible].content
+        versions = []
+        now = self.edits[self._visible].content
         for side in earlier:
             base = self._before(side.event)
             if base is None or now is None or side.content is None:

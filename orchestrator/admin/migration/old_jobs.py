@@ -60,7 +60,8 @@ class OldJob:
         # Each job had a branch of its own. Now the branch belongs to the workspace.
         self.spec = replace(spec, workspace=workspace, branch="")
         [end, *_] = [*self._all("JobFinished"), {"status": "cancelled", "reason": UNFINISHED}]
-        self.status, self.reason = JobStatus(end["status"]), end["reason"]
+        self.status = JobStatus(end["status"])
+        self.reason = end["reason"]
         self.imports = self._results("Imported")
         answers = self._all("TaskFailed", "TaskDone")
         rounds = _unbatched([*self._all("TaskDispatched"), *answers])
@@ -139,7 +140,8 @@ class OldJob:
         return {unit: specs for unit, specs in units.items() if specs}
 
     def _tasks_of(self, unit: str, specs: Sequence[TaskSpec]) -> Iterator[TaskRestored]:
-        path, pipeline = specs[0].path, self.spec.pipeline
+        path = specs[0].path
+        pipeline = self.spec.pipeline
         for ordinal, spec in enumerate(specs):
             yield from self._dispatched(WorkKind(spec.kind.value), spec, unit, ordinal)
         for role in pipeline.test if unit == path else ():
@@ -147,7 +149,8 @@ class OldJob:
         stages = [(WorkKind.REVIEW, TaskSpec(role=role, path=path)) for role in pipeline.review]
         run = TaskSpec(role=RUNNER_ROLE, path=test_path_for(path, self.spec.test_directory))
         stages += [(WorkKind.RUN, run), (WorkKind.REVERT, TaskSpec(role=GIT_ROLE, path=path))]
-        visit = last = 0
+        visit = 0
+        last = 0
         while (visit := visit + 1) <= last + _MAX_GAP:
             for task in (task for stage in stages for task in self._dispatched(*stage, unit, visit)):
                 last = visit
@@ -186,7 +189,9 @@ class OldJob:
         has_run_out = self.status in (JobStatus.PARTIAL, JobStatus.FAILED)
         is_through = has_run_out or tasks[-1].kind is last or not any(task.changed for task in tasks)
         is_done = is_through and all(task.progress is WorkProgress.DONE for task in tasks)
-        return WorkProgress.DONE if is_done else WorkProgress.UNFINISHED
+        if is_done:
+            return WorkProgress.DONE
+        return WorkProgress.UNFINISHED
 
     def _calls(self) -> Iterator[dict[str, Any]]:
         """Yield each model call's beginning and end together: a ledger has a limited set of open calls."""
@@ -201,4 +206,6 @@ def _unbatched(payloads: Sequence[dict[str, Any]]) -> Iterator[dict[str, Any]]:
 
 def strategy_of(name: str) -> Strategy:
     """Return today's strategy. Equal edits had one of their own, and git's merge joins them too."""
-    return Strategy.THREE_WAY if name == "identical" else Strategy(name)
+    if name == "identical":
+        return Strategy.THREE_WAY
+    return Strategy(name)

@@ -91,7 +91,8 @@ class OldCodec:
     """Decodes format 0, in single-object framing and in that of a schema registry."""
 
     def __init__(self, registry: Registry | None) -> None:
-        self._registry, self.has_registry = registry, registry is not None
+        self._registry = registry
+        self.has_registry = registry is not None
         texts = resources.files(__package__).joinpath("old_schemas.jsonl").read_text().splitlines()
         self._schemas: dict[bytes, Any] = {
             _header(text): fastavro.parse_schema(json.loads(text)) for text in texts
@@ -124,4 +125,6 @@ def _tagged(value: Any) -> Any:
     """Turn fastavro's pairs of name and fields into the tagged objects that msgspec reads."""
     if isinstance(value, tuple):
         value = {"-type": value[0], **value[1]}
-    return {name: _tagged(inner) for name, inner in value.items()} if isinstance(value, dict) else value
+    if isinstance(value, dict):
+        return {name: _tagged(inner) for name, inner in value.items()}
+    return value

@@ -43,7 +43,8 @@ class MigrationPlan:
     def __init__(self, topics: Topics, open_commit: Callable[[str, str], Source]) -> None:
         self.summary = MigrationSummary(topics.prefix)
         self.logs = defaultdict[TopicPartition, list[Any]](list)
-        self._topics, self._open_commit = topics, open_commit
+        self._topics = topics
+        self._open_commit = open_commit
 
     def add(self, events: Iterable[OldEvent], facts: Iterable[OldFact]) -> None:
         """Plan the records for the old ones, which are in log order. Repeated ones count once."""
@@ -96,9 +97,11 @@ class MigrationPlan:
         self.summary.left_out += workspace.left_out
 
     def _add_job(self, job: OldJob, workspace: NewWorkspace) -> None:
-        job_id, log = job.job_id, self._log(self._topics.jobs, job.job_id)
+        job_id = job.job_id
+        log = self._log(self._topics.jobs, job.job_id)
         for number, payload in enumerate(job.restored(workspace.changes[job_id], workspace.forked)):
-            fact_id, at = ids.derived(SOURCE, job_id, number), job.ended_at
+            fact_id = ids.derived(SOURCE, job_id, number)
+            at = job.ended_at
             log.append(JobFact(fact_id=fact_id, job_id=job_id, timestamp=at, source=SOURCE, payload=payload))
         self.summary.jobs += 1
         self.summary.left_out += (f"the status of task {task_id}" for task_id in job.unknown_tasks())

@@ -55,7 +55,8 @@ class NewWorkspace:
         """A file in an unresolved conflict, by task."""
         self.drafts: list[StoredResult] = []
         self.left_out: list[str] = []
-        self._jobs, self._log = {job.job_id: job for job in jobs}, log
+        self._jobs = {job.job_id: job for job in jobs}
+        self._log = log
         self._imports = [(job, result) for job in jobs for result in job.imports]
         self._credited: set[str] = set()
         self._held: dict[tuple[str, Entry | None], File] = {}
@@ -80,7 +81,8 @@ class NewWorkspace:
             self._append(self._record(close, job.ended_at, job.job_id))
 
     def _open(self, commit: str, tree: Mapping[str, Entry]) -> None:
-        job, parts = self._imports[-1][0], list(listed_parts(tree))
+        job = self._imports[-1][0]
+        parts = list(listed_parts(tree))
         for number, part in enumerate(parts):
             opened = WorkspaceOpened(
                 repository=job.spec.repository,
@@ -95,7 +97,8 @@ class NewWorkspace:
             self._append(self._record(opened, self._imports[0][0].submitted_at))
 
     def _land(self, versions: Sequence[OldVersion]) -> None:
-        last, event = versions[-1], versions[-1].event
+        last = versions[-1]
+        event = versions[-1].event
         by_path = {
             version.event.file_path: version
             for version in versions
@@ -127,15 +130,19 @@ class NewWorkspace:
             for _, imported_fact in self._imports
             for file in imported_fact["files"]
         }
-        at, payload = max(job.ended_at for job in self._jobs.values()), OldPayload(commit=source.commit)
-        name, task_id = self.state.name, ids.derived(SOURCE, self.state.name)
+        at = max(job.ended_at for job in self._jobs.values())
+        payload = OldPayload(commit=source.commit)
+        name = self.state.name
+        task_id = ids.derived(SOURCE, self.state.name)
         for path, file in sorted(files.items()):
-            known, entry = file.edits.get(imported.get(path, "")), tree.get(path)
+            known = file.edits.get(imported.get(path, ""))
+            entry = tree.get(path)
             is_settled = known is None or file.is_settled(known)
             if not file.line or (is_settled and entry == (known.entry if known else None)):
                 continue
             is_file = entry is not None and entry.mode in (Mode.FILE, Mode.EXECUTABLE)
-            content, ours = read_blob(source.repo, entry.blob) if entry and is_file else None, file.line[-1]
+            content = read_blob(source.repo, entry.blob) if entry and is_file else None
+            ours = file.line[-1]
             if is_settled and known and known.content and ours.content and content:
                 content = merge_text(Sides(known.content, ours.content, content)) or content
             event = OldEvent("", "FILE_IMPORTED", name, path, "", task_id, 1, SOURCE, GIT_ROLE, at, payload)
@@ -156,7 +163,8 @@ class NewWorkspace:
                     if not file.is_settled(version):
                         self.forked[event.task_id] = path
         for sides in (list(by_path.values()) for by_path in by_task.values()):
-            version, event = sides[-1][1], sides[-1][1].event
+            version = sides[-1][1]
+            event = sides[-1][1].event
             proposed = _proposed(version, [_edit(*side) for side in sides], min(b.change for b, _ in sides))
             record = self._record(proposed, event.timestamp, event.job_id, event.task_id, event.round)
             self.drafts.append(StoredResult(proposal=record, is_draft=True))
@@ -194,12 +202,14 @@ def _is_import(event: OldEvent) -> bool:
 
 
 def _edit(base: File, version: OldVersion) -> Edit:
-    path, content = version.event.file_path, version.content
+    path = version.event.file_path
+    content = version.content
     return Edit(path=path, base=base.entry, result=version.entry, found_at=base.offset, content=content)
 
 
 def _proposed(version: OldVersion, edits: Sequence[Edit], snapshot: int) -> Proposed:
-    event, payload = version.event, version.event.payload
+    event = version.event
+    payload = version.event.payload
     reads = [*(() if edits else [event.file_path]), *(read["path"] for read in event.reads)]
     imported = f"Import from commit {payload.commit[:12]}" if payload.commit else ""
     merge_try = MergeTry(strategy=strategy_of(version.merged_by), number=1) if version.merged_by else None

@@ -21,7 +21,8 @@ class BrokerAdmin:
 
     def __init__(self, settings: Mapping[str, str], seconds: float = SECONDS) -> None:
         """`settings` are those of `KafkaBus`."""
-        self._settings, self._seconds = admin_settings(settings), seconds
+        self._settings = admin_settings(settings)
+        self._seconds = seconds
 
     def _ask(self, question: Callable[[AdminClient], T]) -> T:
         """Ask the broker, again after a retriable error, each time with a new client that is connected.
@@ -106,7 +107,9 @@ class BrokerAdmin:
                 if (entries := self._result(future, *DENIED)) is not None
             }
 
-        return self._ask(ask) if topics else {}
+        if topics:
+            return self._ask(ask)
+        return {}
 
     def topics(self, prefix: str) -> Sequence[str]:
         """Return the topics with this prefix, sorted.

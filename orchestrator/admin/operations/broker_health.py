@@ -72,7 +72,8 @@ async def diagnose_broker(
                 "processes", Grade.NOTE, "the embedded broker does not list its clients", "See `convoy up`"
             )
             return
-        admin, user = BrokerAdmin(client), user_of(client)
+        admin = BrokerAdmin(client)
+        user = user_of(client)
         try:
             allowed = await asyncio.to_thread(_allowed, admin, needed)
             if not any((Resource.TOPIC, name) in allowed for name in set(wanted) - counts.keys()):

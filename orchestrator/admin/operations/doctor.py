@@ -187,7 +187,9 @@ def _git() -> Finding:
         return Finding("git", Grade.BAD, "it is not installed", remedy)
     version = result.stdout.decode(errors="replace").strip().removeprefix("git version ")
     numbers = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
-    return good("git", version) if numbers >= GIT_AT_LEAST else Finding("git", Grade.BAD, version, remedy)
+    if numbers >= GIT_AT_LEAST:
+        return good("git", version)
+    return Finding("git", Grade.BAD, version, remedy)
 
 
 def _sandbox(settings: Settings) -> Finding:

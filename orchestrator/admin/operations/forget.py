@@ -95,7 +95,8 @@ async def _read_jobs(fleet: Fleet) -> Sequence[JobState]:
     marks = await load_live_marks(fleet.store(JOBS), count)
     if all(mark.fields[0] is not None for mark in marks.values()):
         return await fleet.jobs().jobs()
-    log, store = reader_of(fleet), MemoryStore()
+    log = reader_of(fleet)
+    store = MemoryStore()
     for number, end in (await log.ends(fleet.topics.jobs)).items():
         await Refold(log, JobProjector(fleet.codec, fleet.topics), number, store).up_to(end)
     return await StoredJobs(StoredFields(store), count).jobs()
@@ -158,7 +159,9 @@ async def _fields_of(store: RedisStore, partition: int, workspace: str, ids: fro
 
 
 def _is_entry_of(entry: str, workspace: str, ids: frozenset[str]) -> bool:
-    return belongs(entry, workspace, ids) if entry.startswith(ARCHIVED) else job_of(entry) in ids
+    if entry.startswith(ARCHIVED):
+        return belongs(entry, workspace, ids)
+    return job_of(entry) in ids
 
 
 async def _erase(store: RedisStore, partition: int, workspace: str, ids: frozenset[str]) -> int:

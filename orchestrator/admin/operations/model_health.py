@@ -137,7 +137,8 @@ async def _call(role: Role, credentials: Credentials) -> Finding:
     # A coding agent's role has further options, which its model's provider does not know.
     names = ("base_url", "key", "cloud", "headers", *(("api",) if role.provider == "openai" else ()))
     options = {name: role.options[name] for name in names if name in role.options}
-    provider, server = open_provider(replace(role, options=options), credentials), server_of(role)
+    provider = open_provider(replace(role, options=options), credentials)
+    server = server_of(role)
     adapting = AdaptingProvider(provider, server, LocalAtomicMap[Dialect](time.monotonic), role.options)
     request = Call(role.model, "", (Message("user", "Say yes."),), CALL_TOKENS, deadline_seconds=CALL_SECONDS)
     try:
@@ -187,7 +188,9 @@ async def _states(role: Role, redis: Redis, prefix: str, now: float) -> tuple[Mo
 
 
 def _state(role: Role, breaker: BreakerState | None, line: LineState | None, now: float) -> ModelState:
-    limits, rates, share = breaker_limits(role), rates_of(role), line.share if line else 1.0
+    limits = breaker_limits(role)
+    rates = rates_of(role)
+    share = line.share if line else 1.0
     opened = breaker.opened_at if breaker else None
     open_seconds = max(0.0, opened + limits.open_seconds - now) if opened is not None else 0.0
     failures = breaker.failures if breaker else 0
@@ -250,7 +253,9 @@ def _breaker(model: ModelState) -> str:
             return f"OPEN for {model.open_seconds:.0f} s more, after {times}{cause}"
         case Circuit.HALF_OPEN:
             return f"HALF_OPEN, the next call is a probe, after {times}{cause}"
-    return f"CLOSED, after {times}{cause}" if model.cause else "CLOSED"
+    if model.cause:
+        return f"CLOSED, after {times}{cause}"
+    return "CLOSED"
 
 
 def _rate(model: ModelState) -> str:
@@ -259,4 +264,6 @@ def _rate(model: ModelState) -> str:
     description = " and ".join(rates) or "no rate set"
     if rates and model.share < 1:
         description += f" ({model.share:.0%} of what is set, after rate limits)"
-    return f"{description}, a queue of {model.line_seconds:.0f} s" if model.line_seconds >= 1 else description
+    if model.line_seconds >= 1:
+        return f"{description}, a queue of {model.line_seconds:.0f} s"
+    return description

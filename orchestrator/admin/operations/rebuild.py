@@ -85,8 +85,11 @@ class _Rebuild(Generic[S]):
     """The rebuild of one partition of one projection."""
 
     def __init__(self, fleet: Fleet, log: LogReader, consumer: FoldConsumer[S], partition: int) -> None:
-        self._log, self._consumer, self._number = log, consumer, partition
-        self._live, self._detector = fleet.store(consumer.name), fleet.store(DETECTOR)
+        self._log = log
+        self._consumer = consumer
+        self._number = partition
+        self._live = fleet.store(consumer.name)
+        self._detector = fleet.store(DETECTOR)
         self._shadow = self._live.shadow()
         self._resident: set[str] = set()
         """The states that the live hash has. The shadow keeps them, so that they can be compared."""

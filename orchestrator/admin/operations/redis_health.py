@@ -44,7 +44,8 @@ async def _diagnose(redis: Redis, prefix: str) -> Finding:
     if info.get("role") == "slave":
         return bad("redis", unavailable("it is a replica"))
     await _try_states(RedisStore(redis, prefix, f"doctor.{uuid.uuid4().hex[:8]}"))
-    policy, most = str(info.get("maxmemory_policy", "noeviction")), int(info.get("maxmemory", 0))
+    policy = str(info.get("maxmemory_policy", "noeviction"))
+    most = int(info.get("maxmemory", 0))
     if most and policy.startswith(EVICTING):
         text = f"it may delete the fleet's state when it is full (maxmemory-policy {policy})"
         return Finding("redis", Grade.BAD, text, "redis-cli CONFIG SET maxmemory-policy noeviction")
@@ -60,7 +61,8 @@ async def _try_states(store: RedisStore) -> None:
     Raises:
         Unavailable: Redis refuses.
     """
-    owner, state = "doctor", bytes(TRIAL_BYTES)
+    owner = "doctor"
+    state = bytes(TRIAL_BYTES)
     try:
         await store.take(0, owner)
         await store.commit(owner, [Write(0, 0, 1, {"first": state})])

@@ -35,7 +35,9 @@ class ContainerEngine:
         if not self.is_rootless:
             return [f"--user={uid}:{gid}"]
         # Rootless Docker maps the user to root, and has no other mapping.
-        return ["--userns=keep-id", f"--user={uid}:{gid}"] if self.is_podman else ["--user=0:0"]
+        if self.is_podman:
+            return ["--userns=keep-id", f"--user={uid}:{gid}"]
+        return ["--user=0:0"]
 
     @property
     def sandbox_options(self) -> list[str]:
@@ -48,11 +50,10 @@ class ContainerEngine:
         """The warning for an engine that has too little memory, as a Mac's VM has by default."""
         if not 0 < self.memory_bytes < _ENOUGH_MEMORY:
             return ""
-        remedy = (
-            "`podman machine stop; podman machine set --memory 8192; podman machine start`"
-            if self.is_podman
-            else "`colima stop; colima start --memory 8`, or under Resources in Docker Desktop's settings"
-        )
+        if self.is_podman:
+            remedy = "`podman machine stop; podman machine set --memory 8192; podman machine start`"
+        else:
+            remedy = "`colima stop; colima start --memory 8`, or under Resources in Docker Desktop's settings"
         return (
             f"Warning: {self.program} has only {self.memory_bytes / _GIGABYTE:.1f} GB of memory, so agents "
             f"and checks may be killed. If it runs in a VM, give that more with {remedy}."

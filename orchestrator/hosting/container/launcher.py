@@ -132,7 +132,9 @@ def _with_real_paths(arguments: Sequence[str], top: Path) -> Iterator[str]:
     for before, argument in zip(("", *arguments), arguments, strict=False):
         option, equals, value = argument.partition("=")
         if not (equals and option in _PATH_OPTIONS):
-            option, equals, value = "", "", argument
+            option = ""
+            equals = ""
+            value = argument
         is_job_file = value.endswith((".yaml", ".yml", ".json")) and os.path.isfile(value)
         if arguments[0] != "shell" and (option or before in _PATH_OPTIONS or is_job_file):
             if not (real := Path(os.path.realpath(value))).is_relative_to(top):
@@ -162,7 +164,9 @@ def _git(*arguments: str) -> str:
         done = run_program(["git", *arguments], _GIT_SECONDS)
     except OSError as error:
         raise Unavailable("git", str(error), "Install git") from error
-    return "" if done.status else os.fsdecode(done.stdout).removesuffix("\n")
+    if done.status:
+        return ""
+    return os.fsdecode(done.stdout).removesuffix("\n")
 
 
 def _running_setup(engine: ContainerEngine, name: str) -> str | None:
@@ -170,7 +174,9 @@ def _running_setup(engine: ContainerEngine, name: str) -> str | None:
     template = f'{{{{.State.Running}}}} {{{{index .Config.Labels "{_LABEL}"}}}}'
     answer = engine.call("container", "inspect", "--format", template, name)
     is_running, _, setup = answer.stdout.decode().strip().partition(" ")
-    return setup if is_running == "true" else None
+    if is_running == "true":
+        return setup
+    return None
 
 
 def _start(engine: ContainerEngine, plan: ContainerPlan, base: str, note: Callable[[str], None]) -> None:
@@ -244,7 +250,9 @@ def _execute(engine: ContainerEngine, plan: ContainerPlan, arguments: Sequence[s
             if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
                 signal.signal(number, forward)
         status = client.wait()
-    return status if status >= 0 else 128 - status
+    if status >= 0:
+        return status
+    return 128 - status
 
 
 def _run_at_exit(argv: Sequence[str]) -> None:

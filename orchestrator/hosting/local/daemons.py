@@ -28,7 +28,8 @@ STOP_SECONDS = 15.0
 _POLL_SECONDS = 0.05
 _CONNECT_SECONDS = 5.0
 _LOG_TAIL_BYTES = 2_000
-_CAUSE_BYTES, _CAUSE_CHARS = 64_000, 300
+_CAUSE_BYTES = 64_000
+_CAUSE_CHARS = 300
 _CAUSES = (
     re.compile(r"^Caused by: (.+)", re.MULTILINE),
     re.compile(r"^([\w.$]+(?:Exception|Error): .+)", re.MULTILINE),
@@ -122,7 +123,9 @@ def _identify(name: str, process: psutil.Process) -> _Note | None:
         note = _Note(name, process.pid, process.ppid(), started, tuple(command))
     except psutil.Error:
         return None
-    return note if note.command else None
+    if note.command:
+        return note
+    return None
 
 
 def _read_note(path: Path) -> _Note | None:
@@ -182,7 +185,9 @@ class Daemon:
     def __init__(
         self, name: str, argv: Sequence[str], log: Path, env: Mapping[str, str] | None = None
     ) -> None:
-        self.name, self.argv, self.log = name, tuple(argv), log
+        self.name = name
+        self.argv = tuple(argv)
+        self.log = log
         self._env = dict(env) if env is not None else None
         self._process: subprocess.Popen[bytes] | None = None
         self._logged_before = 0
@@ -191,7 +196,9 @@ class Daemon:
     @property
     def pid(self) -> int | None:
         process = self._process
-        return process.pid if process is not None and process.poll() is None else None
+        if process is not None and process.poll() is None:
+            return process.pid
+        return None
 
     def start(self, is_ready: Callable[[], bool], seconds: float = READY_SECONDS) -> None:
         """End what was left over, start it and wait until `is_ready()`.

@@ -189,7 +189,9 @@ def _entry(data: Path, cache: Path) -> Path:
 
 def _logs(data: Path) -> list[Path]:
     logs = [log for folder in (LOGS, *HISTORY) for log in data.glob(f"{folder}/*.log")]
-    return logs if is_fleets_own(data) else [log for log in logs if _LOG_NAME.fullmatch(log.name)]
+    if is_fleets_own(data):
+        return logs
+    return [log for log in logs if _LOG_NAME.fullmatch(log.name)]
 
 
 def _rotated_path(log: Path) -> Path:

@@ -22,8 +22,12 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.providers.servers import Account
 from codeconvoy.workers.roles.registry import load_roles
 
-VERSION, ROLES, TOOLS = "version of codeconvoy", "role definitions", "toolchains and shared files"
-SIZE, TOKENS, DIRECTORY = "concurrency", "expiring tokens", "working directory"
+VERSION = "version of codeconvoy"
+ROLES = "role definitions"
+TOOLS = "toolchains and shared files"
+SIZE = "concurrency"
+TOKENS = "expiring tokens"
+DIRECTORY = "working directory"
 _DEFINITION = "definition of role "
 _ACCOUNT = "key or server of role "
 _ROLE_PREFIXES = (_DEFINITION, _ACCOUNT)
@@ -52,7 +56,8 @@ def take_fingerprint(settings: Settings) -> Fingerprint:
     """
     from codeconvoy.workers.roles.sandboxes import toolchains_of  # commands that only read don't load this
 
-    roles, tools = roles_of(settings), toolchains_of(settings.sandbox)
+    roles = roles_of(settings)
+    tools = toolchains_of(settings.sandbox)
     definitions = load_roles(settings.roles)
     parts: dict[str, object] = {
         VERSION: _version(),

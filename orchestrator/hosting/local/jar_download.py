@@ -42,7 +42,8 @@ def find_repositories(environment: Mapping[str, str]) -> MavenRepositories:
     Raises:
         BadInput: a settings file can't be read.
     """
-    user, settings = ToolSettings(environment), Element("settings")
+    user = ToolSettings(environment)
+    settings = Element("settings")
     try:
         for file in parse_maven_files(user):
             settings.extend(file)
@@ -87,7 +88,8 @@ def fetch_all(jars: Sequence[Jar], directory: Path) -> None:
         httpx2.Client(headers=repositories.headers, timeout=_TIMEOUT, follow_redirects=True) as client,
         FileLock(directory / ".lock"),  # another command may be fetching the same jars
     ):
-        task, done = bar.add_task("", total=total), 0
+        task = bar.add_task("", total=total)
+        done = 0
 
         def show(before: int, received: int) -> None:
             bar.update(task, completed=before + received)

@@ -21,7 +21,9 @@ def read_lock(lock: Path) -> list[Jar]:
         if not line.startswith("#"):
             url, size, digest = line.split()
             package = PackageURL.from_string(url)
-            group, name, version = str(package.namespace).replace(".", "/"), package.name, package.version
+            group = str(package.namespace).replace(".", "/")
+            name = package.name
+            version = package.version
             jars.append(Jar(f"{group}/{name}/{version}/{name}-{version}.jar", int(size), digest))
     return jars
 

@@ -51,7 +51,8 @@ _COMPOSE_SECONDS = 300.0
 _KAFKA_CONTAINER_PORT = 9094
 _REDIS_CONTAINER_PORT = 6379
 
-_KAFKA_LOG, _REDIS_LOG = "kafka.log", "redis.log"
+_KAFKA_LOG = "kafka.log"
+_REDIS_LOG = "redis.log"
 _JVM = ("-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xlog:cds=error")
 _SERVER = """\
 process.roles=broker,controller
@@ -192,14 +193,18 @@ class LocalKafka:
         Raises:
             Unavailable: Java is missing or too old.
         """
-        self._java, self._is_ready = java or require_java(), False
-        self.data, self._properties, self._client = data, dict(properties), dict(client)
+        self._java = java or require_java()
+        self._is_ready = False
+        self.data = data
+        self._properties = dict(properties)
+        self._client = dict(client)
         self._is_plain = not (properties or format_options)
         self._format_options = tuple(format_options) or ("-t", _new_id())
         self.port, self._controller = free_ports(2)
         self.bootstrap = f"127.0.0.1:{self.port}"
         self._server = data / "server.properties"
-        self._jars, self._classpath = jars, f"{jars.resolve()}/*"
+        self._jars = jars
+        self._classpath = f"{jars.resolve()}/*"
         self._options = data / "java.options"
         self._archive = data / "classes.jsa"
         self._written = self._archive
@@ -275,11 +280,14 @@ class LocalKafka:
         if self._archive.exists():
             return f'"-XX:SharedArchiveFile={self._archive}"\n'
         can_write = self._java.can_archive_classes and os.access(self._jars, os.W_OK)
-        return f'"-XX:ArchiveClassesAtExit={self._written}"\n' if can_write else ""
+        if can_write:
+            return f'"-XX:ArchiveClassesAtExit={self._written}"\n'
+        return ""
 
     def _format(self) -> None:
         """Format the data directory. Kafka's tool is slow to start, so its result is cached with the jars."""
-        logs, cached = self.data / "logs", self._jars / _BOOTSTRAP
+        logs = self.data / "logs"
+        cached = self._jars / _BOOTSTRAP
         if self._is_plain and cached.exists():
             logs.mkdir(exist_ok=True)
             _write_whole(logs / _BOOTSTRAP, cached.read_bytes())
@@ -347,7 +355,9 @@ class EmbeddedKafka:
     def describe_end(self) -> str:
         """Return how it ended; empty while it runs."""
         status = self._process.poll() if self._process is not None else None
-        return "" if status is None else "it " + describe_exit(status, lambda: "see the fleet's output")
+        if status is None:
+            return ""
+        return "it " + describe_exit(status, lambda: "see the fleet's output")
 
     def restart(self, is_given_up: Callable[[], bool]) -> None:
         reason = "it is a mock, whose jobs are gone with it; stop the fleet and its commands"
@@ -367,7 +377,8 @@ class LocalRedis:
     """
 
     def __init__(self, binary: str, data: Path, kind: str = "local") -> None:
-        self.kind, self.data = kind, data
+        self.kind = kind
+        self.data = data
         [port] = free_ports(1)
         self.url = f"redis://127.0.0.1:{port}/0"
         place = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(data)]
@@ -452,7 +463,8 @@ class _ComposeService:
 
     def __init__(self, compose: Path, service: str, port: int) -> None:
         self._compose = ["docker", "compose", "-f", str(compose)]
-        self._service, self._port = service, port
+        self._service = service
+        self._port = port
         self._address = ""
 
     def start(self) -> None:

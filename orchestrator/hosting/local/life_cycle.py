@@ -91,9 +91,13 @@ class LocalFleet:
         changed: Callable[[Child], None] = lambda child: None,
     ) -> None:
         """A fleet in the foreground has `services`, and the `fingerprint` of this process's environment."""
-        self._settings, self._connection, self._is_foreground = settings, connection, bool(services)
+        self._settings = settings
+        self._connection = connection
+        self._is_foreground = bool(services)
         self.supervisor = Supervisor(services, child_environment(settings, connection), changed=changed)
-        self.stopping, self.drained, self._skip_grace = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self.stopping = asyncio.Event()
+        self.drained = asyncio.Event()
+        self._skip_grace = asyncio.Event()
         self._fingerprint = fingerprint or {}
         self._identity: str | None = None
         """The `fleet_identity` of the command that has started this fleet."""
@@ -290,10 +294,14 @@ class LocalFleet:
     def _allowed_linger(self, request: FleetRequest) -> float:
         if self._connection.embedded:
             # The next command should try for a real broker. But only this one has a detached job's result.
-            return request.linger_seconds if request.job_id else 0
+            if request.job_id:
+                return request.linger_seconds
+            return 0
         # Idle workers on a broker that others use, too, would take their tasks.
         is_ours_alone = not self._settings.kafka and service_paths(self._settings).has_local_logs
-        return request.linger_seconds if is_ours_alone else 0
+        if is_ours_alone:
+            return request.linger_seconds
+        return 0
 
     def _linger(self, seconds: float) -> None:
         self._lingers_until = max(self._lingers_until, time.monotonic() + seconds)
@@ -303,7 +311,8 @@ class LocalFleet:
             self._detached_jobs.remove(following)
             self._linger(self._allowed_linger(request))
 
-        assert self._fleet is not None and self._follow_job is not None, "only the background detaches jobs"
+        assert self._fleet is not None, "only the background detaches jobs"
+        assert self._follow_job is not None, "only the background detaches jobs"
         following = asyncio.create_task(
             self._follow_job(self._fleet, request.job_id, request.variables, self.stopping)
         )

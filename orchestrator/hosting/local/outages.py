@@ -23,7 +23,8 @@ from codeconvoy.workers.disk_space import find_full_disk
 
 OUTAGES_FILE = "outages.json"
 """Holds the cause of the outage of each supervised service; an empty one while the service runs."""
-KAFKA, REDIS = "Kafka", "Redis"
+KAFKA = "Kafka"
+REDIS = "Redis"
 LOOK_SECONDS = 0.5
 TRIES = 10
 """The failed reads in a row that need no reported outage: the fleet takes a moment to notice one."""
@@ -38,7 +39,9 @@ T = TypeVar("T")
 @contextmanager
 def recording_outages(data: Path, services: Sequence[str]) -> Iterator[Callable[[str, str], None]]:
     """Keep the file while the fleet is up. Yields a function that takes a service and its outage's cause."""
-    path, causes, lock = data / OUTAGES_FILE, dict.fromkeys(services, ""), threading.Lock()
+    path = data / OUTAGES_FILE
+    causes = dict.fromkeys(services, "")
+    lock = threading.Lock()
 
     def write(mode: str) -> None:
         with suppress(OSError), path.open(mode) as file:  # commands then report the full disk
@@ -62,7 +65,9 @@ def read_outages(data: Path) -> Mapping[str, str]:
         for _ in range(3):  # it may be read in the middle of a write
             with suppress(msgspec.DecodeError):
                 causes = decoding.from_json((data / OUTAGES_FILE).read_bytes(), type=dict[str, str])
-                return causes if is_locked(data / FLEET_FILE) else {}
+                if is_locked(data / FLEET_FILE):
+                    return causes
+                return {}
     return {}
 
 
@@ -74,7 +79,9 @@ def uses_local_fleet(settings: Settings) -> bool:
 
 def outages_of(settings: Settings) -> Mapping[str, str]:
     """Return the supervised services of the fleet that these settings mean, with their outages' causes."""
-    return read_outages(settings.data) if uses_local_fleet(settings) else {}
+    if uses_local_fleet(settings):
+        return read_outages(settings.data)
+    return {}
 
 
 def is_disturbed(settings: Settings) -> bool:
@@ -88,7 +95,9 @@ class OutageNotes:
     """Prints a line when an outage begins, gets another cause, or ends."""
 
     def __init__(self, data: Path, folders: Sequence[Path], on_note: Callable[[str], None]) -> None:
-        self._data, self._folders, self._on_note = data, folders, on_note
+        self._data = data
+        self._folders = folders
+        self._on_note = on_note
         self._shown: dict[str, str] = {}
 
     def update(self) -> None:

@@ -147,7 +147,8 @@ def reserve(
         Unavailable: the fleet or one of the components does not start.
         BadInput: the fleet refuses a setting or its stored data.
     """
-    wait, request = _Wait(settings.data, on_note), None
+    wait = _Wait(settings.data, on_note)
+    request = None
     while not has_standing_fleet(settings):
         if not settings.unsandboxed or sys.platform == "win32":
             require_linux("A local fleet")
@@ -227,13 +228,17 @@ def compare_with_foreground(settings: Settings, on_note: OnNote) -> frozenset[st
     with connection:
         request = FleetRequest((), {}, identity=None, fingerprint=take_fingerprint(settings))
         grant = _ask(connection, request, _Wait(settings.data, on_note))
-    return grant.outdated if grant else frozenset()
+    if grant:
+        return grant.outdated
+    return frozenset()
 
 
 def linger_left(settings: Settings, on_note: OnNote) -> float | None:
     """Return the seconds after which a lingering fleet stops; None if none lingers here."""
     with join(settings, on_note) as grant:
-        return None if grant is None else grant.stops_in_seconds
+        if grant is None:
+            return None
+        return grant.stops_in_seconds
 
 
 def has_working_fleet(settings: Settings, on_note: OnNote) -> bool:
@@ -256,7 +261,9 @@ class _Wait:
     """Bounds the wait for a fleet, and reports it if it is long."""
 
     def __init__(self, data: Path, on_note: OnNote) -> None:
-        self._logs, self._on_note, self._pauses = data / "logs", on_note, 0
+        self._logs = data / "logs"
+        self._on_note = on_note
+        self._pauses = 0
         self._outages = OutageNotes(data, (data.absolute(),), on_note)
 
     def pause(self, connection: socket.socket | None = None) -> None:
@@ -308,7 +315,8 @@ def _start(
     from codeconvoy.orchestrator.hosting.local.service_choice import fetch_local_kafka
 
     on_note(Routine("No fleet is running here. Starting one…"))
-    broker, paths = "kafka", service_paths(settings)
+    broker = "kafka"
+    paths = service_paths(settings)
     # The download happens here, where the terminal is.
     is_chosen = settings.kafka or (paths.has_local_logs and has_jars(paths.cache)) or paths.uses_docker()
     if not is_chosen and isinstance(problem := fetch_local_kafka(paths), str):

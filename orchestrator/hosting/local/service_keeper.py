@@ -63,7 +63,10 @@ class ServiceKeeper:
         times: KeeperTimes | None = None,
     ) -> None:
         """`report` is called with the cause of an outage, and with an empty text at its end."""
-        self._service, self._data, self._report, self._stop = service, data, report, stop
+        self._service = service
+        self._data = data
+        self._report = report
+        self._stop = stop
         self._times = times or KeeperTimes()
 
     def run(self) -> None:
@@ -74,7 +77,9 @@ class ServiceKeeper:
 
     def _wait_for_outage(self) -> str:
         """Return the cause of the next outage; empty if the keeper stops first."""
-        times, looks, unanswered = self._times, 0, 0
+        times = self._times
+        looks = 0
+        unanswered = 0
         while not self._stop.wait(times.look):
             if cause := self._service.describe_end():
                 return cause

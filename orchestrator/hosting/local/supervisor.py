@@ -109,7 +109,8 @@ class Supervisor:
         self._times = times or SupervisorTimes()
         self._changed = changed
         self._keepers: dict[str, asyncio.Task[None]] = {}
-        self._keeper_failed, self._state_changed = asyncio.Event(), asyncio.Event()
+        self._keeper_failed = asyncio.Event()
+        self._state_changed = asyncio.Event()
 
     def add(self, service: Service, environment: Mapping[str, str]) -> Child:
         """Start one more service, with an environment of its own. Call it before the drain."""
@@ -140,7 +141,8 @@ class Supervisor:
         """Start everything, keep it running until `stop`, then drain; `skip_grace` cuts the drain short."""
         for child in self.children:
             self._start_keeper(child, self._environment)
-        keepers, failing = self._keepers, asyncio.create_task(self._keeper_failed.wait())
+        keepers = self._keepers
+        failing = asyncio.create_task(self._keeper_failed.wait())
         prober = asyncio.create_task(self._probe_all())
         stopping = asyncio.create_task(stop.wait())
         try:
@@ -190,7 +192,8 @@ class Supervisor:
                 env=environment,
                 cwd=directory,
             )
-        child.pid, child.hangs_since = process.pid, None
+        child.pid = process.pid
+        child.hangs_since = None
         if child.draining.is_set():
             self._signal(child, signal.SIGTERM)
         else:
@@ -198,7 +201,8 @@ class Supervisor:
         try:
             return await process.wait()
         finally:
-            child.pid, child.status = None, None
+            child.pid = None
+            child.status = None
 
     async def _pause(self, child: Child) -> None:
         """Wait before a restart, twice as long each time; a drain ends the wait."""
@@ -251,7 +255,9 @@ class Supervisor:
         states = {child.state for child in self.children}
         if State.STARTING in states:
             return PROBE_STARTING_EVERY_SECONDS
-        return PROBE_QUIET_EVERY_SECONDS if is_same and states <= {State.RUNNING} else PROBE_EVERY_SECONDS
+        if is_same and states <= {State.RUNNING}:
+            return PROBE_QUIET_EVERY_SECONDS
+        return PROBE_EVERY_SECONDS
 
     def _end_if_hanging(self, child: Child, hangs: bool) -> None:
         """End a process that has hung for long enough; SIGABRT has it write its stacks first."""

@@ -47,7 +47,8 @@ def access_by_process(
 ) -> Mapping[str, Access]:
     """Return the topics that each process reads and writes, by its name: `orchestrator`, `projector`,
     `detector`, a role, or `submitter`. Under a daily ceiling, the workers of agents read the day's costs."""
-    letters, tasks = (topics.dead_letters,), {role: topics.tasks(role) for role in (*SERVICE_ROLES, *roles)}
+    letters = (topics.dead_letters,)
+    tasks = {role: topics.tasks(role) for role in (*SERVICE_ROLES, *roles)}
     mergers = (MERGE_ROLE, *(name for name, role in roles.items() if role.kind is RoleKind.MERGE))
     replies = (topics.submission_answers, topics.submission_updates)
     costs = dict.fromkeys(roles, (topics.jobs,)) if has_daily_ceiling else {}

@@ -105,7 +105,9 @@ class ComponentMaker:
     ) -> None:
         """Stopping workers give their running tasks the grace period; `skip_grace` cuts it short."""
         self._skip_grace = skip_grace
-        self._fleet, self._instance, self._registry = fleet, instance, registry
+        self._fleet = fleet
+        self._instance = instance
+        self._registry = registry
         self._families = Families(registry)
         self._waiters = ChangeWaiters()
         self._ceilings = FleetCeilings(fleet)
@@ -160,7 +162,8 @@ class ComponentMaker:
         await _run_until_stopped(partial(RedisMetrics(self._registry).watch, self._fleet.redis), stop)
 
     def _fold(self, consumer: FoldConsumer[Any], name: str, health: Health) -> Engine:
-        context, store = self._context(name, consumer.name, health), self._fleet.store(consumer.name)
+        context = self._context(name, consumer.name, health)
+        store = self._fleet.store(consumer.name)
         observer = self._observer(consumer.name)
         count = self._submissions.count if consumer.name in (ORCHESTRATOR, Submissions.name) else None
 
@@ -175,7 +178,9 @@ class ComponentMaker:
             return ChangePublisher(self._fleet.change_feed().publish)
         if name == Detector.name:
             return self._gates
-        return self._jobs if name == ORCHESTRATOR else None
+        if name == ORCHESTRATOR:
+            return self._jobs
+        return None
 
     async def _start_worker(self, role: str, declared: Role | None, health: Health) -> Engine:
         # A process that has only folds never loads the agents and their sandboxes.
@@ -185,13 +190,15 @@ class ComponentMaker:
         from codeconvoy.workers.roles.factory import check_role
         from codeconvoy.workers.roles.handlers import Handlers
 
-        fleet, agent_id = self._fleet, f"{role}/{self._instance}"
+        fleet = self._fleet
+        agent_id = f"{role}/{self._instance}"
         if declared is not None:
             # Raises now what is wrong with the role.
             check_subscription(declared, is_own_machine=fleet.settings.own_machine)
             await asyncio.to_thread(check_role, declared, fleet.credentials)
             await _check_models(declared, fleet)
-        chain, pause = self._chain(agent_id), Pause()
+        chain = self._chain(agent_id)
+        pause = Pause()
 
         def handler() -> Handler:
             handlers = Handlers(fleet, agent_id, self._waiters, lambda: health.is_broker_down)
@@ -226,12 +233,14 @@ class ComponentMaker:
     def _pool(
         self, role: str, handler: Callable[[], Handler], slots: int, health: Health, pause: Pause
     ) -> Engine:
-        fleet, context = self._fleet, self._context(role, f"worker.{role}", health)
+        fleet = self._fleet
+        context = self._context(role, f"worker.{role}", health)
         attempts = RedisAttempts(fleet.redis, fleet.redis_prefix, context.group)
         leases = RedisLeases(fleet.redis, fleet.redis_prefix, context.group)
         # A workspace stays with its service worker, which has its caches and the gate's runs.
         loans = None if role in SERVICE_SLOTS else RedisLoans(fleet.redis, fleet.redis_prefix, context.group)
-        topic, grace = fleet.topics.tasks(role), fleet.settings.grace_seconds
+        topic = fleet.topics.tasks(role)
+        grace = fleet.settings.grace_seconds
         # On its user's own machine the whole fleet stops, and that user waits for it.
         pause_seconds = 0.0 if fleet.settings.own_machine else min(grace, MAX_PAUSE_SECONDS)
         limits = PoolLimits(slots=slots, grace_seconds=grace, pause_seconds=pause_seconds)
@@ -269,7 +278,8 @@ class ComponentMaker:
 
 def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
     """Return the folds of a component's engines, by the name in their metrics."""
-    codec, topics = fleet.codec, fleet.topics
+    codec = fleet.codec
+    topics = fleet.topics
     if kind == "orchestrator":
         submissions = Submissions(codec, topics, fleet.roles)
         orchestrator = Orchestrator(codec, topics, has_ceilings=fleet.settings.ceilings.has_any)
@@ -320,7 +330,8 @@ async def run_all(engines: Sequence[Engine], stop: asyncio.Event) -> None:
 
 
 async def _run_until_stopped(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
-    running, stopped = asyncio.ensure_future(work()), asyncio.ensure_future(stop.wait())
+    running = asyncio.ensure_future(work())
+    stopped = asyncio.ensure_future(stop.wait())
     both: set[asyncio.Future[Any]] = {running, stopped}
     try:
         await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)

@@ -50,7 +50,8 @@ class Host:
         restart_seconds: tuple[float, float] = RESTART_SECONDS,
     ) -> None:
         self._hosted = [_Hosted(component) for component in components]
-        self._redact, self._restart_seconds = redact, restart_seconds
+        self._redact = redact
+        self._restart_seconds = restart_seconds
 
     async def start(self) -> None:
         """Start every component. `run` tries again to start those that fail.
@@ -65,7 +66,8 @@ class Host:
             raise failures[0]
         for member, outcome in zip(self._hosted, outcomes, strict=True):
             if not isinstance(outcome, BaseException):
-                member.engine, member.is_running = outcome, True
+                member.engine = outcome
+                member.is_running = True
 
     async def run(self, stop: asyncio.Event) -> None:
         """Keep all components running until asked to stop, then drain them stage by stage.
@@ -117,7 +119,8 @@ class Host:
                 await sleep_unless(hosted.draining, pause)
 
     async def _run_once(self, hosted: _Hosted) -> None:
-        engine, hosted.engine = hosted.engine or await hosted.component.start(), None
+        engine = hosted.engine or await hosted.component.start()
+        hosted.engine = None
         hosted.stop = asyncio.Event()
         if hosted.draining.is_set():
             return
@@ -131,7 +134,9 @@ class Host:
 
 
 def _reason(error: Exception) -> str:
-    return str(error) if isinstance(error, ConvoyError) else f"{type(error).__name__}: {error}"
+    if isinstance(error, ConvoyError):
+        return str(error)
+    return f"{type(error).__name__}: {error}"
 
 
 def collect_rarely() -> None:

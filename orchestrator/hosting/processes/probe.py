@@ -58,7 +58,8 @@ def _probe(port: int) -> Probe | None:
                     name = _FIGURES[sample.labels["state"]]
                 elif sample.name == "convoy_records_total":
                     # An engine is named after its component: `projector.jobs`.
-                    component, name = sample.labels["engine"].partition(".")[0], "records"
+                    component = sample.labels["engine"].partition(".")[0]
+                    name = "records"
                 else:
                     continue
                 figures = by_component.setdefault(component, {})

@@ -89,7 +89,8 @@ def terminating() -> Iterator[None]:
         again = (threading.get_ident(), dropped.exc_value.number)
         threading.Timer(_REPEAT_SECONDS, signal.pthread_kill, again).start()
 
-    usual_hook, sys.unraisablehook = sys.unraisablehook, repeat_dropped
+    usual_hook = sys.unraisablehook
+    sys.unraisablehook = repeat_dropped
     before = {number: signal.signal(number, end) for number in _UNWINDING}
     try:
         yield

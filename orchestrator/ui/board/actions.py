@@ -91,7 +91,8 @@ async def update_result(visit: Visit, form: Form) -> ActionResult:
 
 
 async def give_rule(visit: Visit, form: Form) -> ActionResult:
-    job, text = await visit.job(), form.text("text")
+    job = await visit.job()
+    text = form.text("text")
     if all(rule.text != text for rule in job.rules):
         await visit.control.steer(partial(Steering.tell, wanted=job.job_id, text=text))
     return ActionResult("Running and later agents get the rule.", job_url(job.job_id))
@@ -104,7 +105,8 @@ async def accept_pilot(visit: Visit, form: Form) -> ActionResult:
 
 
 async def apply_job(visit: Visit, form: Form) -> ActionResult:
-    job, fleet = await visit.job(), visit.fleet
+    job = await visit.job()
+    fleet = visit.fleet
     remedy = f"Run `convoy apply {job.job_id[:SHORT_ID]}` in your clone"
     if not visit.options.is_personal:
         raise BadInput("board", "it is shared, so it changes no working tree", remedy)
@@ -145,7 +147,9 @@ def _published(before: str, published: str, job_id: str) -> ActionResult:
 
 async def send_message(visit: Visit, form: Form) -> ActionResult:
     _, shown = await visit.task()
-    text, seen, question = form.text("text"), form.number("seen"), form.number("question")
+    text = form.text("text")
+    seen = form.number("seen")
+    question = form.number("question")
     if form.has("path"):
         text = _about_line(text, form.text("path"), form.number("number"), form.text("line"))
     tell = partial(
@@ -208,7 +212,8 @@ async def vote(visit: Visit, form: Form) -> ActionResult:
 
 async def rescue_draft(visit: Visit, form: Form) -> ActionResult:
     _, state = await visit.task()
-    done, workspace = await rescue(visit.fleet, state), state.task.workspace
+    done = await rescue(visit.fleet, state)
+    workspace = state.task.workspace
     if done.answer.kind is AnswerKind.SENT_BACK and not done.answer.check_output:
         return ActionResult(
             "The draft has a conflict.", conflict_url(workspace, done.task_id), leaves_page=True
@@ -217,7 +222,8 @@ async def rescue_draft(visit: Visit, form: Form) -> ActionResult:
 
 
 async def resolve_conflict(visit: Visit, form: Form) -> ActionResult:
-    opened, fleet = await find_conflict(visit), visit.fleet
+    opened = await find_conflict(visit)
+    fleet = visit.fleet
     if form.text("version") != version_of(opened):
         reason = "its files have changed since the page was loaded"
         raise BadInput("conflict", reason, "Nothing was resolved. Copy your edits, and reload the page")
@@ -225,7 +231,8 @@ async def resolve_conflict(visit: Visit, form: Form) -> ActionResult:
     edited = partial(edited_content, opened, form, fleet.redact)
     resolution = edited if side == "edited" else Side(side)
     resolved = await resolve(fleet, opened, resolution, force=form.has("force"))
-    conflict, answer = opened.conflict, resolved.answer
+    conflict = opened.conflict
+    answer = resolved.answer
     if conflict.job_id and resolved.is_accepted:
         message = f"Resolved: {answer.reason}." if answer.reason else "Resolved."
         return ActionResult(message, job_url(conflict.job_id), leaves_page=True)
@@ -254,7 +261,8 @@ async def _steer_checked(visit: Visit, steer: Steer) -> Continuation:
 
 async def _steer(visit: Visit, steer: Steer, message: str) -> ActionResult:
     continuation = await _steer_checked(visit, steer)
-    state, url = continuation.state, job_url(continuation.job_id)
+    state = continuation.state
+    url = job_url(continuation.job_id)
     if continuation.is_in_new_job:
         subject = "the task" if state else "the unfinished tasks"
         return ActionResult(f"A new job continues {subject}.", url, leaves_page=True)

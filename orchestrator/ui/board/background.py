@@ -30,7 +30,8 @@ def _serve_on_demand(options: BoardOptions, owner: socket.socket) -> None:
     async def run() -> None:
         from codeconvoy.orchestrator.ui.board.server import serve  # slow to import
 
-        loop, stop = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        stop = asyncio.Event()
 
         def end() -> None:
             loop.remove_reader(owner)

@@ -93,14 +93,17 @@ def file_diff(path: str, hunks: str, note: str = "") -> FileDiff:
 
 def fold_diffs(files: Sequence[FileDiff], redact: Redact, opened: str = "", page: int = 1) -> list[ShownDiff]:
     """Choose what a page shows of a diff. The file `opened` is shown in any case, a page at a time."""
-    shown, lines, chars = [], MAX_PAGE_LINES, MAX_PAGE_CHARS
+    shown = []
+    lines = MAX_PAGE_LINES
+    chars = MAX_PAGE_CHARS
     for file in files:
         if file.path == opened:
             paged = Paged.of(file.lines, MAX_PAGE_LINES, page)
             rows = list(_rows(redacted_lines(file.hunks, redact)[: paged.end]))[paged.first :]
             shown.append(ShownDiff(file, _highlighted(file.path, tuple(rows)), paged))
         elif file.lines <= min(lines, MAX_FILE_LINES) and len(file.hunks) <= chars:
-            lines, chars = lines - file.lines, chars - len(file.hunks)
+            lines = lines - file.lines
+            chars = chars - len(file.hunks)
             rows = list(_rows(redacted_lines(file.hunks, redact)))
             shown.append(ShownDiff(file, _highlighted(file.path, tuple(rows))))
         else:
@@ -109,14 +112,18 @@ def fold_diffs(files: Sequence[FileDiff], redact: Redact, opened: str = "", page
 
 
 def _rows(lines: Iterable[str]) -> Iterator[DiffRow]:
-    old = new = 0
+    old = 0
+    new = 0
     for line in lines:
         if hunk := _HUNK.match(line):
-            old, new = int(hunk[1]), int(hunk[2])
+            old = int(hunk[1])
+            new = int(hunk[2])
         kind = _KINDS.get(line[:1], "hunk")
-        in_old, in_new = kind in ("same", "removed"), kind in ("same", "added")
+        in_old = kind in ("same", "removed")
+        in_new = kind in ("same", "added")
         yield DiffRow(kind, line, old if in_old else None, new if in_new else None)
-        old, new = old + in_old, new + in_new
+        old = old + in_old
+        new = new + in_new
 
 
 @lru_cache(256)  # a live page is rendered again every second
@@ -148,7 +155,9 @@ def _highlighted_hunk(rows: Sequence[DiffRow], language: str) -> Iterator[DiffRo
 def _path_in(head: str) -> str:
     if (match := _NEW_NAME.search(head)) is not None:
         name = _unquoted(match[1])
-        return name if match[0].startswith("rename") else name[2:]
+        if match[0].startswith("rename"):
+            return name
+        return name[2:]
     # Without a rename, both names on the first line are the same, though they may contain spaces.
     names = head.partition("\n")[0].removeprefix("diff --git ")
     return _unquoted(names[len(names) // 2 + 1 :])[2:]

@@ -27,7 +27,9 @@ def redacted_lines(text: str, redact: Redact) -> list[str]:
     if len(redacted) != len(lines):
         kept = set(redacted)
         redacted = [line if line in kept else MARK for line in lines]
-    return [_cut(line.removesuffix("\r")) for line in redacted] if text else []
+    if text:
+        return [_cut(line.removesuffix("\r")) for line in redacted]
+    return []
 
 
 def spoken(state: str) -> str:
@@ -70,4 +72,6 @@ def money(usd: float, smallest: float) -> str:
 
 def _cut(line: str) -> str:
     more = len(line) - MAX_LINE_CHARS
-    return f"{line[:MAX_LINE_CHARS]} … and {more:,} more characters" if more > 0 else line
+    if more > 0:
+        return f"{line[:MAX_LINE_CHARS]} … and {more:,} more characters"
+    return line

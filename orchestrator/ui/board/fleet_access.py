@@ -50,7 +50,8 @@ class FleetSession:
     """One connection to a fleet. All that it caches can be read again."""
 
     def __init__(self, fleet: Fleet) -> None:
-        self.fleet, self.timelines = fleet, Timelines(fleet)
+        self.fleet = fleet
+        self.timelines = Timelines(fleet)
         self._stores = [fleet.store(name) for name in (JOBS, WORKSPACES, RESULTS)]
         self._cache = LRUCache[Hashable, tuple[Hashable, Any]](MAX_CACHED)
         self._readings: set[asyncio.Task[Any]] = set()
@@ -145,8 +146,10 @@ class FleetAccess:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._open: tuple[Connection, FleetSession] | None = None
-        self._stack, self._lock = AsyncExitStack(), asyncio.Lock()
-        self._visitors, self._used_at = 0, 0.0
+        self._stack = AsyncExitStack()
+        self._lock = asyncio.Lock()
+        self._visitors = 0
+        self._used_at = 0.0
         self._closing: asyncio.Task[None] | None = None
 
     @asynccontextmanager

@@ -37,7 +37,9 @@ class Form:
         text = self.text(name).strip()
         try:
             if not text or 0 <= float(text) < math.inf:
-                return float(text) if text else None
+                if text:
+                    return float(text)
+                return None
         except ValueError:
             pass
         raise BadInput(name, f"{text!r} is not an amount of dollars", "Give a number; 0 means no limit")

@@ -32,7 +32,8 @@ class Guard:
 
     def refusal_of(self, request: web.Request) -> str:
         """Return why a request is refused even with the token; empty if it is not."""
-        host, origin = request.headers.get("Host", ""), request.headers.get("Origin")
+        host = request.headers.get("Host", "")
+        origin = request.headers.get("Origin")
         allowed = {name.lower().strip("[]") for name in (*_LOOPBACK_NAMES, *self.options.hosts)}
         if (name := _host_name(host)) not in allowed:
             return f"The board does not serve the host {name!r}. Allow it with --allowed-host"

@@ -98,7 +98,8 @@ def as_html(tokens: Tokens, changed: Ranges = ()) -> Markup:
 
 def _split(tokens: Tokens, changed: Ranges) -> Iterator[tuple[bool, str, str]]:
     """Cut tokens at the ends of the changed parts."""
-    cuts, start = sorted({end for part in changed for end in (part.start, part.stop)}), 0
+    cuts = sorted({end for part in changed for end in (part.start, part.stop)})
+    start = 0
     for kind, text in tokens:
         begin = start
         stop = start + len(text)
@@ -114,7 +115,9 @@ def _compare(old: str, new: str) -> tuple[float, Ranges, Ranges]:
     if max(map(len, words)) > MAX_COMPARED_WORDS:
         return 0.0, (), ()
     at_old, at_new = ([0, *accumulate(map(len, side))] for side in words)
-    removed, added, same = [], [], 0
+    removed = []
+    added = []
+    same = 0
     for tag, a, b, c, d in SequenceMatcher(None, *words, autojunk=False).get_opcodes():
         text = old[at_old[a] : at_old[b]]
         # A single space between two changed words would tear their mark apart.

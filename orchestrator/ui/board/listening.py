@@ -114,7 +114,9 @@ def _open_address_file(data: Path, options: str, stack: ExitStack) -> IO[bytes] 
         file = stack.enter_context(path.open("r+b", buffering=0))
     except OSError:
         return None
-    return file if lock(file) else None
+    if lock(file):
+        return file
+    return None
 
 
 def _listen_again(
@@ -129,7 +131,8 @@ def _listen_again(
             if not published or last.port in published:
                 return _listen(host, last.port), last.token
     # A program that has taken the old port may have got the old token from a browser.
-    listener, token = _listen_on_first(host, published or (port,)), secrets.token_hex(16)
+    listener = _listen_on_first(host, published or (port,))
+    token = secrets.token_hex(16)
     if file is not None:
         with suppress(OSError):  # on a full disk, the next board has another address
             file.truncate(file.seek(0))

@@ -42,7 +42,9 @@ class Rendered:
 
 def describe(error: ConvoyError) -> str:
     text = str(error)
-    return f"{text[:1].upper()}{text[1:].rstrip('.')}." if isinstance(error, Unavailable) else f"{text}."
+    if isinstance(error, Unavailable):
+        return f"{text[:1].upper()}{text[1:].rstrip('.')}."
+    return f"{text}."
 
 
 class LivePage:
@@ -55,7 +57,10 @@ class LivePage:
         renderer: Renderer,
         access: FleetAccess,
     ) -> None:
-        self._request, self._render, self._renderer, self._access = request, render, renderer, access
+        self._request = request
+        self._render = render
+        self._renderer = renderer
+        self._access = access
         self._response = web.StreamResponse(
             headers={"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}
         )
@@ -110,10 +115,13 @@ class LivePage:
             return RETRY_SECONDS
         last = self._last
         is_quiet = last is not None and last.view.refresh_seconds >= QUIET_SECONDS and last.offsets == offsets
-        return QUIET_POLL_SECONDS if is_quiet else POLL_SECONDS
+        if is_quiet:
+            return QUIET_POLL_SECONDS
+        return POLL_SECONDS
 
     def _is_due(self, offsets: ProjectionOffsets) -> bool:
-        last, now = self._last, time.monotonic()
+        last = self._last
+        now = time.monotonic()
         has_news = last is None or (last.view.follows_logs and last.offsets != offsets)
         return now >= (self._next_at if has_news else self._due_at)
 

@@ -50,7 +50,9 @@ class _Renderer(RendererHTML):
         return f'<span title="{address}">'
 
     def link_close(self, tokens: Sequence[Token], idx: int, options: OptionsDict, env: EnvType) -> str:
-        return "</a>" if _WEB_ADDRESS.match(env["address"]) else "</span>"
+        if _WEB_ADDRESS.match(env["address"]):
+            return "</a>"
+        return "</span>"
 
     def heading_open(self, tokens: Sequence[Token], idx: int, options: OptionsDict, env: EnvType) -> str:
         return "<p><strong>"  # a message can't add to the outline of the page
@@ -65,7 +67,9 @@ class _Renderer(RendererHTML):
 
     def em_open(self, tokens: Sequence[Token], idx: int, options: OptionsDict, env: EnvType) -> str:
         markup = tokens[idx].markup  # underscores are more often a part of a name, as in __init__.py
-        return markup if markup.startswith("_") else self.renderToken(tokens, idx, options, env)
+        if markup.startswith("_"):
+            return markup
+        return self.renderToken(tokens, idx, options, env)
 
     em_close = em_open
     strong_open = em_open

@@ -83,7 +83,9 @@ async def serve(options: BoardOptions, stop: asyncio.Event) -> None:
 
 class _Board:
     def __init__(self, options: BoardOptions, stop: asyncio.Event) -> None:
-        self._options, self._stop, self._guard = options, stop, Guard(options)
+        self._options = options
+        self._stop = stop
+        self._guard = Guard(options)
         self.access = FleetAccess(options.settings)
         self._renderer = Renderer(find_redactor(os.environ), is_read_only=options.is_read_only)
 
@@ -177,9 +179,11 @@ class _Board:
 
 def _error_view(error: ConvoyError) -> PageView:
     if isinstance(error, Unavailable):
-        heading, text = "Waiting for the fleet", "This page appears as soon as the fleet answers."
+        heading = "Waiting for the fleet"
+        text = "This page appears as soon as the fleet answers."
     else:
-        heading, text = "Not found" if isinstance(error, NotFound) else "This can't be shown", describe(error)
+        heading = "Not found" if isinstance(error, NotFound) else "This can't be shown"
+        text = describe(error)
     return PageView("error.html", heading, {"heading": heading, "text": text})
 
 

@@ -53,7 +53,8 @@ class Timelines:
                 reading.task.cancel()
 
     async def _catch_up(self, reading: _Reading) -> None:
-        log, job_id = self._log, reading.timeline.job.job_id
+        log = self._log
+        job_id = reading.timeline.job.job_id
         async with self._turn:
             async for record, fact in log.of_key(log.topics.jobs, job_id, JobFact, reading.offset):
                 reading.timeline.add(fact)

@@ -114,7 +114,9 @@ def _job_in(jobs: Sequence[JobState], prefix: str) -> JobState | None:
     if len(matches) > 1:
         raise BadInput("job", f"{len(matches)} ids begin with {prefix!r}", "Use more characters of the id")
     owners = (job for job in jobs if any(_has_id(state, prefix) for state in job.tasks.values()))
-    return matches[0] if matches else next(owners, None)
+    if matches:
+        return matches[0]
+    return next(owners, None)
 
 
 def _has_id(state: TaskState, prefix: str) -> bool:

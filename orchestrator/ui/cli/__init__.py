@@ -53,7 +53,9 @@ def commands_for(arguments: Sequence[str]) -> Sequence[str]:
         return ()
     if first == "help":
         return (first, *commands_for(arguments[1:] or ["--help"]))
-    return (first,) if first in COMMANDS else tuple(COMMANDS)
+    if first in COMMANDS:
+        return (first,)
+    return tuple(COMMANDS)
 
 
 def make_app(names: Iterable[str] = tuple(COMMANDS)) -> typer.Typer:

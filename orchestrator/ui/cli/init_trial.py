@@ -112,7 +112,9 @@ class SetupTrial:
             return usual
         _print("Note: the tests lack a package. Trying them with all packages that the project declares")
         wider = self._try([replace(project, kind=project.kind.with_all_packages)])
-        return wider if wider.result.executed and _missing_packages(wider.result) != missing else usual
+        if wider.result.executed and _missing_packages(wider.result) != missing:
+            return wider
+        return usual
 
     def _try(self, projects: Sequence[Project]) -> _Attempt:
         chosen = self.defaults_for(join_commands(projects))

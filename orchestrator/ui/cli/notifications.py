@@ -32,7 +32,8 @@ from codeconvoy.workers.run_program import ProgramTimeout, run_program_async
 
 VARIABLE = "CONVOY_NOTIFY"
 COMMAND_SECONDS = 30.0
-JOB_POLL_SECONDS, FLEET_POLL_SECONDS = 1.0, 5.0
+JOB_POLL_SECONDS = 1.0
+FLEET_POLL_SECONDS = 5.0
 POLLS_PER_GROUP_READ = 120
 MISSING_POLLS = 600
 """If the projection lacks a job in this many polls in a row, the job counts as erased."""
@@ -53,7 +54,8 @@ class Notification:
 
 def notifications_of(job: JobState) -> Iterator[Notification]:
     """Yield the end of a job, or else all that it needs of a person now."""
-    view, name = JobView(job), f"Job {job.job_id[:SHORT_ID]}"
+    view = JobView(job)
+    name = f"Job {job.job_id[:SHORT_ID]}"
     if job.ended:
         message = f"{name} {job.status}" + (f": {reason_of(job)}" if job.reason else "")
         yield Notification(job.job_id, "ended", message, tuple(view.next_commands.values()))
@@ -69,7 +71,8 @@ class Notifier:
     """Notifies of each event once. Commands run in the background, one after the other."""
 
     def __init__(self, fleet: Fleet, environment: Mapping[str, str]) -> None:
-        self._fleet, self._environment = fleet, environment
+        self._fleet = fleet
+        self._environment = environment
         self._command = environment.get(VARIABLE, "")
         self._facts: dict[str, int] = {}
         self._sent: set[str] = set()
@@ -79,7 +82,8 @@ class Notifier:
 
     def update(self, job: JobState, *, is_new: bool = False) -> None:
         """Notify of what is new in a job. A job that has ended before the first call must be `is_new`."""
-        known, self._facts[job.job_id] = self._facts.get(job.job_id), job.facts
+        known = self._facts.get(job.job_id)
+        self._facts[job.job_id] = job.facts
         if known == job.facts or (known is None and job.ended and not is_new):
             return
         unsent = [
@@ -143,7 +147,9 @@ async def run_command(command: str, payload: bytes, environment: Mapping[str, st
         return f"was stopped after {COMMAND_SECONDS:.0f} s"
     except OSError as error:
         return f"could not be run: {error.strerror}"
-    return f"has failed with exit code {done.status}: {last_line or 'no output'}" if done.status else ""
+    if done.status:
+        return f"has failed with exit code {done.status}: {last_line or 'no output'}"
+    return ""
 
 
 async def follow_detached(

@@ -41,16 +41,22 @@ def _as_typed(field: str, options: object, has_job_file: bool) -> str:
     name = _OPTIONS.get(path, path)
     if (match := _PULL_REQUEST.fullmatch(path)) is not None:
         is_given = getattr(getattr(options, "pull_request", None), f"pr_{match[1]}", "")
-        return f"--pr-{match[1]}" if is_given or not has_job_file else field
+        if is_given or not has_job_file:
+            return f"--pr-{match[1]}"
+        return field
     if getattr(options, name, None) not in (None, ""):
-        return "--pr" if name == "pull_request" else _flag(name)
+        if name == "pull_request":
+            return "--pr"
+        return _flag(name)
     if has_job_file:
         return field
     if name.partition(".")[0] in JobDefaults.__struct_fields__:
         return f"{FILE_NAME}: {name}"
     if name in ("goal", "tasks", "tasks.goal"):
         return "GOAL"
-    return _flag(name) if hasattr(options, name) else field
+    if hasattr(options, name):
+        return _flag(name)
+    return field
 
 
 def _flag(name: str) -> str:

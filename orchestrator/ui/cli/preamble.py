@@ -17,7 +17,8 @@ class Preamble:
     """Prints the notes of a job that is starting. Unless it `is_brief`, it prints all of them."""
 
     def __init__(self, *, is_brief: bool) -> None:
-        self.is_brief, self._has_passing_line = is_brief, False
+        self.is_brief = is_brief
+        self._has_passing_line = False
 
     def __enter__(self) -> Self:
         return self
@@ -44,7 +45,8 @@ class Preamble:
 
 def one_row(text: str) -> str:
     """Cut a text to a row of the terminal: after a clause if possible, else after a word."""
-    row, width = plain(text), max(2, stderr().width - 2)
+    row = plain(text)
+    width = max(2, stderr().width - 2)
     while len(row) > width and (clauses := _LAST_CLAUSE.sub("", row)) != row:
         row = clauses
     return textwrap.shorten(row, width, placeholder="…", break_on_hyphens=False)

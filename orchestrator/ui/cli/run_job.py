@@ -83,9 +83,10 @@ def run_continuation(continuation: Continuation, output: Output, *, is_verbose: 
     spec, job_id = continuation.next_job
     if not job_id:
         budget = f", with a budget of {dollars(spec.budget.usd)}" if spec.budget.usd else ""
-        subject = (
-            "its work" if (state := continuation.state) is None else f"goal {state.task.goal_id[:SHORT_ID]}"
-        )
+        if (state := continuation.state) is None:
+            subject = "its work"
+        else:
+            subject = f"goal {state.task.goal_id[:SHORT_ID]}"
         if not has_live_view(output, is_verbose=is_verbose):
             print_note(
                 f"Job {continuation.job.job_id} takes no more work. A new job continues {subject}{budget}"
@@ -144,11 +145,10 @@ def _show_briefly(
 
 
 def _show_submitted(console: Console, job_preview: Preview, job_id: str, workspace: str) -> None:
-    planned = (
-        counted(len(job_preview.tasks), "task")
-        if job_preview.tasks
-        else f"planned by {job_preview.spec.planner}"
-    )
+    if job_preview.tasks:
+        planned = counted(len(job_preview.tasks), "task")
+    else:
+        planned = f"planned by {job_preview.spec.planner}"
     if job_preview.spec.retry.is_update:
         planned = "an update"
     if job_preview.spec.until:

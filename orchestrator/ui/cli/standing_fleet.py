@@ -101,7 +101,8 @@ async def _show(
 ) -> None:
     if supervised:
         call_at_end_of_input(asyncio.get_running_loop(), local.stop)
-    console, began = printer.console, now_ms()
+    console = printer.console
+    began = now_ms()
     view = Live(console=console, refresh_per_second=2, get_renderable=lambda: fleet_view(printer.children))
     with view if printer.is_live else nullcontext():
         async with local.running() as fleet:
@@ -138,8 +139,10 @@ class _StatePrinter:
     """Prints changes as lines, if there is no live view."""
 
     def __init__(self, console: Console, *, is_live: bool) -> None:
-        self.console, self.is_live = console, is_live
-        self._is_up = self._has_topics = False
+        self.console = console
+        self.is_live = is_live
+        self._is_up = False
+        self._has_topics = False
         self.children: tuple[Child, ...] = ()
 
     def changed(self, child: Child) -> None:

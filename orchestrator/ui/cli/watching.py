@@ -76,7 +76,8 @@ async def show_to_end(
     Raises:
         typer.Exit: the user has detached, and the job goes on.
     """
-    notifier, console = Notifier(fleet, os.environ), stdout()
+    notifier = Notifier(fleet, os.environ)
+    console = stdout()
     async with _live_view(fleet) if has_live_view(output, is_verbose=is_verbose) else nullcontext() as live:
 
         def show(before: JobView | None, view: JobView) -> None:
@@ -192,7 +193,8 @@ async def follow(
     Raises:
         Unavailable: the job does not reach the projection.
     """
-    projection, timelines = fleet.jobs(), Timelines(fleet) if is_live else None
+    projection = fleet.jobs()
+    timelines = Timelines(fleet) if is_live else None
 
     async def read() -> JobView | None:
         nonlocal on_pilot
@@ -220,7 +222,8 @@ async def _poll(
     control = terminal_control()
     before: JobView | None = None
     clock = asyncio.get_running_loop().time
-    changed_at, is_explained = clock(), False
+    changed_at = clock()
+    is_explained = False
     explained_at = changed_at
     while True:
         view = await control.read_through_outage(read)
@@ -238,7 +241,9 @@ async def _poll(
                 with ignoring_full_disk():
                     show(before, view)
             if has_changed:
-                before, changed_at, is_explained = view, clock(), False
+                before = view
+                changed_at = clock()
+                is_explained = False
             if job.ended:
                 return job
             is_explained = is_explained or bool(job.pause_reason(now_ms()))

@@ -136,7 +136,9 @@ async def _run(
         return INTERRUPTED
     job, problems = working.result()
     _show_lacks(console, list(lacking(JobView(job).tests)))
-    return 1 if problems else 0
+    if problems:
+        return 1
+    return 0
 
 
 def _sandbox_problem() -> Unavailable | None:

@@ -25,7 +25,8 @@ class ToolCalls:
     """The tools of one server."""
 
     def __init__(self, defaults: PinnedDefaults) -> None:
-        self._defaults, self._results = defaults, ToolResults(find_redactor(os.environ))
+        self._defaults = defaults
+        self._results = ToolResults(find_redactor(os.environ))
         self._changes: dict[tuple[str, ...], asyncio.Task[Any]] = {}
         """The changes that are under way, by their calls."""
 

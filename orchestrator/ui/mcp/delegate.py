@@ -64,7 +64,8 @@ class Delegate(AsyncClient):
         groundwork: str | None = None,
     ) -> Launched:
         """Check a job, and have another process start it."""
-        settings, notes = self._settings, list[str]()
+        settings = self._settings
+        notes = list[str]()
 
         def make() -> tuple[JobSpec, str]:
             options = JobOptions(until=until, groundwork=groundwork, include_uncommitted=include_uncommitted)

@@ -36,7 +36,8 @@ def install_plugin() -> Iterator[str]:
     if not any(programs.values()):
         remedy = "Install one of them. For another MCP client, add the command `convoy mcp` to its settings"
         raise Unavailable("Claude Code and Codex", "neither `claude` nor `codex` is on the PATH", remedy)
-    folder, failures = _write_plugin(), []
+    folder = _write_plugin()
+    failures = []
     for name, program in programs.items():
         if program is None:
             yield f"{name}: left out, since `{_AGENTS[name][0]}` is not on the PATH"
@@ -86,4 +87,6 @@ def _run(program: str, *arguments: str) -> str:
     except OSError as error:
         return str(error)
     printed = last_lines(done.printed.strip(), MAX_REASON_CHARS)
-    return f"`plugin {' '.join(arguments)}` has failed: {printed}" if done.status else ""
+    if done.status:
+        return f"`plugin {' '.join(arguments)}` has failed: {printed}"
+    return ""

@@ -53,7 +53,8 @@ def make_server(directory: Path) -> MCPServer[None]:
     server = _StrictServer(
         NAME, instructions=INSTRUCTIONS, version=version("codeconvoy"), log_level="WARNING"
     )
-    defaults, loading = PinnedDefaults(directory), asyncio.Lock()
+    defaults = PinnedDefaults(directory)
+    loading = asyncio.Lock()
 
     @cache
     def load() -> "ToolCalls":

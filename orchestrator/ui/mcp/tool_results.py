@@ -23,7 +23,10 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.redact import Redact
 
 # In bytes, which follow tokens more closely than characters do. Claude Code takes 25,000 tokens.
-LINE_BYTES, TEXT_BYTES, FULL_BYTES, PATCH_BYTES = 160, 600, 12_000, 20_000
+LINE_BYTES = 160
+TEXT_BYTES = 600
+FULL_BYTES = 12_000
+PATCH_BYTES = 20_000
 QUESTION_BYTES = 6_000
 """The room that the questions of a job share."""
 GOALS = 20
@@ -208,7 +211,8 @@ class ToolResults:
         patch = self._redact(whole.decode(errors="replace")).encode()
         if offset > len(patch):
             raise BadInput("offset", f"the patch has only {len(patch)} bytes", "Leave it out")
-        part, cut = patch[offset : offset + PATCH_BYTES], list[str]()
+        part = patch[offset : offset + PATCH_BYTES]
+        cut = list[str]()
         if offset + len(part) < len(patch):
             part = part[: part.rfind(b"\n") + 1] or part.decode(errors="ignore").encode()
             end = offset + len(part)
@@ -233,7 +237,8 @@ class ToolResults:
         return _result(own, data)
 
     def causes(self, causes: Causes) -> Json:
-        change, cut = causes.change, list[str]()
+        change = causes.change
+        cut = list[str]()
         data = {
             "line": self._text(causes.text),
             "role": change.role,
@@ -246,7 +251,8 @@ class ToolResults:
 
     def _question(self, question: OpenQuestion, room: int, cut: list[str]) -> Json:
         """An agent often lists the options before it asks, and then the question means nothing alone."""
-        task, texts = question.task_id[:SHORT_ID], {"preamble": question.preamble, "text": question.text}
+        task = question.task_id[:SHORT_ID]
+        texts = {"preamble": question.preamble, "text": question.text}
         if any(len(text.encode(errors="replace")) > room // 2 for text in texts.values()):
             cut.append(f"a part of a question: call status with task={task}")
         return {"task": task} | {key: self._text(text, room // 2) for key, text in texts.items() if text}
@@ -279,7 +285,9 @@ def _result(own: Json, data: Json) -> Json:
     own, data = (
         {key: value for key, value in part.items() if value not in ("", [], None)} for part in (own, data)
     )
-    return own | {"notice": NOTICE, "data": data} if data else own
+    if data:
+        return own | {"notice": NOTICE, "data": data}
+    return own
 
 
 def _first(items: Sequence[T], name: str, cut: list[str], most: int = OTHERS) -> Sequence[T]:

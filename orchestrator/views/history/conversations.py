@@ -39,7 +39,9 @@ async def turns_of(store: PromptStore, workspace: str, task_id: str) -> Sequence
 
 async def follow_transcript(fleet: Fleet, task: Task) -> AsyncIterator[TranscriptEntry | TaskState]:
     """Yield the conversation of a task's agent from its start, and each new status, until the task ends."""
-    store, cursor, known = fleet.prompts(), "", None
+    store = fleet.prompts()
+    cursor = ""
+    known = None
     while (job := await fleet.jobs().job(task.job_id)) is not None:
         # The transcript is read second, since it is complete before the task ends.
         entries, cursor = await store.transcript(task.workspace, task.task_id, cursor)

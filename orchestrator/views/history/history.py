@@ -66,7 +66,8 @@ async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str
     """
     views = [view for view in await read_each(workspaces.view, names) if view is not None]
     histories = await read_each(workspaces.changes, [view.name for view in views])
-    ranked, has_named = [], False
+    ranked = []
+    has_named = False
     for view, changes in zip(views, histories, strict=True):
         stems = tuple(workspace_for(views[0].base.repository, ref) for ref in ("HEAD", view.base.ref))
         has_named |= not view.name.startswith(stems)
@@ -74,7 +75,9 @@ async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str
         ranks = ((any(file.path == path for file in change.files), change.timestamp) for change in own)
         ranked.append((max(ranks, default=(False, 0)), view.name))
     changers = sum(1 for (has_changed, _), _ in ranked if has_changed)
-    return max(ranked)[1] if ranked and (changers == 1 or not has_named) else ""
+    if ranked and (changers == 1 or not has_named):
+        return max(ranked)[1]
+    return ""
 
 
 # Versions -------------------------------------------------------------------------------------------
@@ -166,18 +169,24 @@ class Causes:
 
     @property
     def job_status(self) -> str:
-        return shown_status(self.job, self.undone) if self.job else ""
+        if self.job:
+            return shown_status(self.job, self.undone)
+        return ""
 
     @property
     def round(self) -> int:
         """The round in which the agent wrote the change. An accepted change lands in a later one."""
-        return self.proposed.approval.round if self.proposed and self.proposed.approval else self.change.round
+        if self.proposed and self.proposed.approval:
+            return self.proposed.approval.round
+        return self.change.round
 
     @property
     def overlaps(self) -> Sequence[Overlap]:
         """The concurrent work that the change's author had written over."""
         result = self.proposed.result if self.proposed else None
-        return result.overlaps if isinstance(result, Worked) else ()
+        if isinstance(result, Worked):
+            return result.overlaps
+        return ()
 
     @property
     def votes(self) -> Sequence[Ballot]:

@@ -201,7 +201,9 @@ def describe_lacking(step: Step) -> str:
 
 def _name_of(change: CarriedChange) -> str:
     title = change.author.path or change.author.goal.strip().partition("\n")[0][:_TITLE_CHARS]
-    return f"{change.goal_key[:8]} “{title}”" if change.continues else f"“{title}”"
+    if change.continues:
+        return f"{change.goal_key[:8]} “{title}”"
+    return f"“{title}”"
 
 
 def after_carrying(step: Step, earlier: RetriedTask) -> RetriedTask:

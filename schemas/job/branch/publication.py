@@ -14,8 +14,10 @@ MAX_CHECKS = 3
 
 def start_check(step: Step) -> bool:
     """Dispatch the check if it is due. Return whether the job has to wait for it."""
-    job, spec = step.job, step.spec
-    checks, publications = _tasks(step, "check"), _tasks(step, "publish")
+    job = step.job
+    spec = step.spec
+    checks = _tasks(step, "check")
+    publications = _tasks(step, "publish")
     has_changes = bool(step.tally.changes)
     if publications:
         result = publications[-1].result
@@ -40,7 +42,8 @@ def start_check(step: Step) -> bool:
 
 def start_publication(step: Step) -> bool:
     """Dispatch the publication if it is due. Return whether the job has to wait for it."""
-    checks, publications = len(_tasks(step, "check")), len(_tasks(step, "publish"))
+    checks = len(_tasks(step, "check"))
+    publications = len(_tasks(step, "publish"))
     if step.job.imported is None or step.spec.plan_only or publications >= max(1, checks):
         return False
     work = PublishWork(checked=_last_passed(step), pull_request=step.spec.pull_request)
@@ -50,7 +53,8 @@ def start_publication(step: Step) -> bool:
 
 def publication_failure(step: Step) -> str:
     """Return what is wrong with the branch of a job whose tasks have all ended; empty if nothing is."""
-    publications, published = _tasks(step, "publish"), step.job.published
+    publications = _tasks(step, "publish")
+    published = step.job.published
     if publications and publications[-1].status is not TaskStatus.DONE:
         return f"not published: {publications[-1].reason}"
     if published is not None and _last_passed(step) != UNKNOWN_SNAPSHOT and not published.checked_commit:

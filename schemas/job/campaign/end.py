@@ -20,12 +20,15 @@ _COUNTED_ENDS = (JobStatus.SUCCEEDED, JobStatus.PARTIAL, JobStatus.BUDGET_EXHAUS
 
 def expected_outcome(step: Step) -> tuple[JobStatus, str]:
     """Return how a campaign without further tasks ends, unless its last count differs from the one before."""
-    return (JobStatus.PARTIAL, _why_left(step)) if step.job.campaign.left else (JobStatus.SUCCEEDED, "")
+    if step.job.campaign.left:
+        return JobStatus.PARTIAL, _why_left(step)
+    return JobStatus.SUCCEEDED, ""
 
 
 def start_last_count(step: Step) -> bool:
     """Run the finder on what was published, if that is due. Return whether the job has to wait for it."""
-    job, task_id = step.job, _last_count_id(step)
+    job = step.job
+    task_id = _last_count_id(step)
     if not job.campaign.curve or job.published is None or task_id in step.tasks:
         return False
     if job.ends_as not in _COUNTED_ENDS or job.is_cancel_requested:
@@ -37,7 +40,8 @@ def start_last_count(step: Step) -> bool:
 
 def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobStatus, str]:
     """Return how a campaign ends, given the status and the reason that an ordinary job would have."""
-    campaign, last = step.job.campaign, step.tasks.get(_last_count_id(step))
+    campaign = step.job.campaign
+    last = step.tasks.get(_last_count_id(step))
     if not campaign.curve:
         return status, reason
     if last is not None and not isinstance(last.result, Found):
@@ -45,12 +49,11 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
     if status is JobStatus.SUCCEEDED and last is None:
         return JobStatus.CANCELLED, "cancelled before the problems on the branch were counted"
     if status is JobStatus.SUCCEEDED and campaign.left:
-        status, reason = (
-            JobStatus.PARTIAL,
-            "the finder lists them on the branch, though its run before did not",
-        )
+        status = JobStatus.PARTIAL
+        reason = "the finder lists them on the branch, though its run before did not"
     if status is JobStatus.SUCCEEDED and (hidden := why_accepted_may_hide(step.spec, campaign)):
-        status, reason = JobStatus.PARTIAL, hidden
+        status = JobStatus.PARTIAL
+        reason = hidden
     if campaign.miscount:
         reason = "; ".join(filter(None, (reason, str(campaign.miscount))))
     retry = step.spec.retry

@@ -34,7 +34,8 @@ def groundwork_work(step: Step) -> EditWork:
 
 def guided_work(step: Step) -> EditWork:
     """Return the work of any other task, with the example, and with what the groundwork's agent has said."""
-    state, example = step.tasks.get(step.job.campaign.groundwork), example_of(step.job, step)
+    state = step.tasks.get(step.job.campaign.groundwork)
+    example = example_of(step.job, step)
     text = state.result.summary if state is not None and isinstance(state.result, Worked) else ""
     answers = (TaskAnswer(task="groundwork", text=text[:MAX_REASON_CHARS]),) if text else ()
     usable_example = example if example is not None and example.until else None
@@ -48,7 +49,8 @@ def guided_work(step: Step) -> EditWork:
 def example_of(job: JobState, current: JobState | Step) -> Example | None:
     """Return the example of a campaign, whose tasks are as in `current`."""
     assert job.spec is not None, "a campaign has a spec"
-    campaign, earlier = job.campaign, job.spec.retry.example
+    campaign = job.campaign
+    earlier = job.spec.retry.example
     if campaign.groundwork:
         states = [current.tasks[campaign.groundwork]]
     else:

@@ -96,7 +96,8 @@ def _is_overdue(job: JobState, share: OpenShare, now: int) -> bool:
 
 
 def _release_slow_causes(step: Step) -> None:
-    job, now = step.job, step.timestamp
+    job = step.job
+    now = step.timestamp
     if has_slow_cause(job, now):
         shares = (
             share.updated(is_slow=True) if _is_overdue(job, share, now) else share
@@ -127,14 +128,17 @@ def approve_pilot(step: Step) -> None:
 
 def on_found(step: Step, state: TaskState, found: Found) -> None:
     """Record a count, and start the tasks that have come with it."""
-    work, campaign = state.task.work, step.job.campaign
+    work = state.task.work
+    campaign = step.job.campaign
     assert isinstance(work, FindWork), "only a finder answers with problems"
     # Each finished task is kept, so it must not keep lists of problems.
     task = replace(state.task, work=replace(work, demand=Demand()))
     step.put_task(replace(state, task=task, result=Found(snapshot=found.snapshot, count=found.count)))
-    settled, listed = frozenset(found.settled), found.count + found.accepted
+    settled = frozenset(found.settled)
+    listed = found.count + found.accepted
     is_new_stop = bool(found.stop) and found.stop not in campaign.stops
-    trend, has_advanced = campaign.trend, found.count < campaign.left
+    trend = campaign.trend
+    has_advanced = found.count < campaign.left
     if step.job.switches.allows_rise:
         trend, has_advanced = follow_trend(campaign, found.count)
     stops = (*campaign.stops, found.stop) if is_new_stop else campaign.stops
@@ -167,7 +171,9 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
 
 
 def _with_list(lists: tuple[int, ...], digest: int) -> tuple[int, ...]:
-    return (*lists, digest)[-REMEMBERED_LISTS:] if digest and digest not in lists else lists
+    if digest and digest not in lists:
+        return (*lists, digest)[-REMEMBERED_LISTS:]
+    return lists
 
 
 def why_stopped(spec: JobSpec, campaign: Campaign) -> str:
@@ -176,7 +182,9 @@ def why_stopped(spec: JobSpec, campaign: Campaign) -> str:
         return f"the last {count_of(campaign.idle_tasks, 'task')} made no progress"
     if sum(len(attempt.keys) for attempt in campaign.failed) >= MAX_KEYS:
         return f"tasks have failed on {MAX_KEYS:,} problems"
-    return f"a job has at most {MAX_TASKS:,} tasks" if campaign.started >= MAX_TASKS else ""
+    if campaign.started >= MAX_TASKS:
+        return f"a job has at most {MAX_TASKS:,} tasks"
+    return ""
 
 
 def _is_pilot_over(step: Step) -> bool:
@@ -188,7 +196,9 @@ def _is_pilot_over(step: Step) -> bool:
 
 
 def _free_agents(step: Step) -> int:
-    spec, campaign, agents = step.spec, step.job.campaign, agents_of(step.spec)
+    spec = step.spec
+    campaign = step.job.campaign
+    agents = agents_of(step.spec)
     if why_stopped(spec, campaign) or sum(len(share.attempt.keys) for share in campaign.open) >= MAX_KEYS:
         return 0
     if awaits_groundwork(step):
@@ -215,7 +225,9 @@ def _ask_finder(step: Step, tasks: int) -> None:
 
 
 def demand_of(step: Step, tasks: int) -> Demand:
-    campaign, claims, slow_causes = step.job.campaign, list[int](), list[int]()
+    campaign = step.job.campaign
+    claims = list[int]()
+    slow_causes = list[int]()
     for share in campaign.open:
         if (quota := step.tasks[share.attempt.task_id].task.terms.quota) is not None:
             claims += share.example_claims if share.is_slow else quota.claims
@@ -240,8 +252,11 @@ def _start_groundwork(step: Step, found: Found) -> None:
 
 
 def _start_task(step: Step, share: Share) -> None:
-    spec, campaign, earlier = step.spec, step.job.campaign, step.tasks.get(share.follows)
-    roles, turn = spec.pipeline.generate, campaign.started
+    spec = step.spec
+    campaign = step.job.campaign
+    earlier = step.tasks.get(share.follows)
+    roles = spec.pipeline.generate
+    turn = campaign.started
     if earlier is not None and earlier.task.role in roles:
         turn = roles.index(earlier.task.role) + 1
     role = roles[turn % len(roles)]
@@ -273,7 +288,8 @@ def _open_task(step: Step, role: str, share: Share) -> tuple[str, str]:
 def _note_ended(step: Step) -> None:
     """Release the problems of the tasks that have ended. Only a task without a change uses up an attempt."""
     for share in step.job.campaign.open:
-        state, campaign = step.tasks[share.attempt.task_id], step.job.campaign
+        state = step.tasks[share.attempt.task_id]
+        campaign = step.job.campaign
         if step.units[state.unit].stage.ended:
             step.put_task(without_claims(state))
             if state.task.task_id == campaign.groundwork and (reason := why_no_groundwork(state)):

@@ -99,7 +99,8 @@ def ask_to_close(step: Step) -> None:
 
 def on_close_answered(step: Step, fact: CloseAnswered) -> None:
     """Mark the job as closed, or repeat the reviews and tests of the files that have changed."""
-    job, answer = step.job, fact.answer
+    job = step.job
+    answer = fact.answer
     if fact.number != job.closing.attempts or job.closing.deadline == NEVER:
         return
     closing = job.closing.updated(deadline=NEVER, is_done=answer.kind is AnswerKind.CLOSED)
@@ -179,9 +180,12 @@ def _finish(step: Step) -> None:
     """End the job: its work is on its branch, or could not be put there."""
     job = step.job
     assert job.ends_as is not None, "finished once the end is decided"
-    published, status, reason = job.published, job.ends_as, job.reason
+    published = job.published
+    status = job.ends_as
+    reason = job.reason
     if failure := publication_failure(step):
-        status, reason = JobStatus.FAILED, f"{reason}; {failure}".removeprefix("; ")[: 2 * MAX_END_CHARS]
+        status = JobStatus.FAILED
+        reason = f"{reason}; {failure}".removeprefix("; ")[: 2 * MAX_END_CHARS]
     status, reason = campaign_outcome(step, status, reason)
     if job.switches.follows_ref and (lacking := describe_lacking(step)):
         status = JobStatus.PARTIAL if status is JobStatus.SUCCEEDED else status

@@ -9,7 +9,8 @@ from codeconvoy.schemas.tasks import CheckWork, Work
 
 def start_preflight(step: Step) -> bool:
     """Dispatch the preflight if it is due. Return whether the job has to wait for it."""
-    spec, task_id = step.spec, _task_id(step.job)
+    spec = step.spec
+    task_id = _task_id(step.job)
     has_commands = spec.prepare or spec.check or spec.services or spec.hooks
     if not step.job.switches.has_preflight or not has_commands or task_id in step.tasks:
         return False
@@ -26,12 +27,15 @@ def is_preflight(work: Work) -> bool:
 
 def preflight_of(job: JobState) -> Checked | None:
     state = job.tasks.get(_task_id(job))
-    return state.result if state is not None and isinstance(state.result, Checked) else None
+    if state is not None and isinstance(state.result, Checked):
+        return state.result
+    return None
 
 
 def needs_confirmation(job: JobState) -> bool:
     """Return whether a job has ended after its preflight, so that its user can decide to go on unchecked."""
-    result, asks = preflight_of(job), job.spec is not None and job.spec.human.confirms_unchecked
+    result = preflight_of(job)
+    asks = job.spec is not None and job.spec.human.confirms_unchecked
     return asks and result is not None and result.executed and result.checks_nothing
 
 

@@ -41,7 +41,8 @@ def on_restored(step: Step, fact: JobRestored | TaskRestored) -> None:
 
 
 def _restore_task(step: Step, fact: TaskRestored) -> None:
-    spec, stage = fact.spec, _STAGE[fact.unit_progress]
+    spec = fact.spec
+    stage = _STAGE[fact.unit_progress]
     unit = step.units.get(fact.unit) or Unit(
         unit_id=fact.unit, path=spec.path, stage=stage, is_test=spec.kind is TaskKind.TEST
     )
@@ -83,7 +84,8 @@ def _restore_task(step: Step, fact: TaskRestored) -> None:
 
 
 def _work(step: Step, fact: TaskRestored, unit: Unit) -> tasks.Work:
-    job, spec = step.job, step.spec
+    job = step.job
+    spec = step.spec
     match fact.kind:
         case WorkKind.IMPORT:
             return tasks.ImportWork(

@@ -20,7 +20,8 @@ _NEW_KEY = "Use another key for another job"
 
 def on_submission(step: Step, fact: JobSubmitted) -> None:
     """Note that a submission waits for its answer, or answer it at once if it can't be this job's."""
-    job, submission = step.job, fact.submission
+    job = step.job
+    submission = fact.submission
     if job.spec is None and not job.ended:
         step.change(submissions=job.submissions.updated(first=submission, unanswered=(submission,)))
     elif (refusal := _refusal_of_another(job, fact)) is not None:

@@ -66,7 +66,8 @@ class ReviewedFile(Subject):
 
     @override
     def ask_reviewers(self, roles: Sequence[str], work: ReviewWork) -> None:
-        step, unit = self.step, self._unit
+        step = self.step
+        unit = self._unit
         task_ids = [
             ids.task_id(step.job.job_id, "review", role, unit.path, unit.visits + 1) for role in roles
         ]
@@ -103,7 +104,8 @@ class ReviewedFile(Subject):
 
     @override
     def start_tests(self) -> bool:
-        unit, roles = self._unit, self.step.spec.pipeline.test
+        unit = self._unit
+        roles = self.step.spec.pipeline.test
         tester = self.step.tasks.get(unit.tester)
         if unit.untested or (tester is None and not roles):
             return False
@@ -126,7 +128,8 @@ class ReviewedFile(Subject):
         return next((cause for cause, runs in self.step.job.obstacles.items() if runs >= ENOUGH_RUNS), "")
 
     def write_tests(self, role: str, goal: str = "") -> None:
-        step, unit = self.step, self._unit
+        step = self.step
+        unit = self._unit
         task_id = ids.task_id(step.job.job_id, "test", role, unit.unit_id)
         work = TestWork(since=step.job.since, test_path=unit.test_path)
         step.send(task_id, role, unit.path, work, unit=unit.unit_id, goal=goal)
@@ -154,7 +157,8 @@ class ReviewedFile(Subject):
 
     @override
     def start_run(self) -> bool:
-        step, unit = self.step, self._unit
+        step = self.step
+        unit = self._unit
         if unit.untested or not unit.tester:
             return False
         task_id = ids.task_id(step.job.job_id, "run", RUNNER_ROLE, unit.unit_id, unit.visits + 1)
@@ -165,7 +169,8 @@ class ReviewedFile(Subject):
 
     @override
     def after_run(self, run: TaskState) -> bool:
-        result, unit = run.result, self._unit
+        result = run.result
+        unit = self._unit
         if not isinstance(result, Tested):
             self._after_obstacle(f"they can't be run: {run.reason}")
         elif result.outcome == "not_executed":
@@ -179,7 +184,8 @@ class ReviewedFile(Subject):
 
     def _after_obstacle(self, cause: str) -> None:
         """Drop tests that no rewriting would help, and count the cause for the tests of other files."""
-        cause, obstacles = cause.partition("\n")[0][:MAX_CAUSE_CHARS], self.step.job.obstacles
+        cause = cause.partition("\n")[0][:MAX_CAUSE_CHARS]
+        obstacles = self.step.job.obstacles
         if cause in obstacles or len(obstacles) < MAX_OBSTACLES:
             self.step.change(obstacles=more(obstacles, cause))
         self._drop_tests(cause)
@@ -224,7 +230,8 @@ class ReviewedFile(Subject):
 
     @override
     def discard(self, reason: Reason) -> None:
-        step, unit = self.step, self._unit
+        step = self.step
+        unit = self._unit
         own = tuple(filter(None, (*unit.authors, unit.tester)))
         changed = dict.fromkeys(path for task_id in own for path in step.tasks[task_id].changed)
         apart = [path for path in changed if path != unit.path and self._has_own_review(path)]
@@ -244,7 +251,8 @@ class ReviewedFile(Subject):
         return any(self.step.tasks[task_id].changed for task_id in unit.authors)
 
     def _revert(self, tasks: tuple[str, ...], paths: tuple[str, ...], reason: str) -> None:
-        step, unit = self.step, self._unit
+        step = self.step
+        unit = self._unit
         task_id = ids.task_id(step.job.job_id, "revert", GIT_ROLE, unit.unit_id, unit.visits + 1)
         if not step.spec.retry.follow_up:  # a follow-up builds on work that was accepted
             tasks += tuple(earlier for own in tasks for earlier in step.tasks[own].task.continues)
@@ -253,7 +261,8 @@ class ReviewedFile(Subject):
         self._enter(Stage.REVERT, task_id, reason=reason)
 
     def after_revert(self, revert: TaskState) -> None:
-        unit, reason = self._unit, self._unit.reason
+        unit = self._unit
+        reason = self._unit.reason
         if isinstance(revert.result, Worked) and revert.result.stayed:
             reason += f"; others have built on {', '.join(revert.result.stayed[:5])}, which stay"
         if failure := failures_of((revert,)):

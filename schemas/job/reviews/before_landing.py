@@ -83,7 +83,8 @@ def advance_held(step: Step, author_id: str) -> None:
     states = [step.tasks[task_id] for task_id in acceptance.tasks]
     if any(state.status.is_open for state in states):
         return
-    proposal, stage = ReviewedProposal(step, author, acceptance), _STAGES[type(states[0].task.work)]
+    proposal = ReviewedProposal(step, author, acceptance)
+    stage = _STAGES[type(states[0].task.work)]
     if step.job.ends_as is not None and stage is not Stage.REVIEW:
         proposal.discard(step.job.reason)
     else:
@@ -100,7 +101,8 @@ class ReviewedProposal(Subject):
 
     def __init__(self, step: Step, author: TaskState, acceptance: Acceptance) -> None:
         super().__init__(step)
-        self._author, self._acceptance = author, acceptance
+        self._author = author
+        self._acceptance = acceptance
         self._untested: HeldProposal | None = None
         """The proposal without its new tests, if a tester has just added some."""
         self._ballots: tuple[Ballot, ...] = ()
@@ -134,7 +136,8 @@ class ReviewedProposal(Subject):
         if tester.former is None or tester.former.has_landed:
             self._discard_untested(f"{tester.task.role} did not extend it")
             return False
-        spec, self._untested = self.step.spec, self._acceptance.held
+        spec = self.step.spec
+        self._untested = self._acceptance.held
         held = replace(self._untested, proposal=tester.former.proposal)
         writes = (*spec.accept.tests, f"/{spec.test_directory}/")
         if spec.group is not None:
@@ -145,7 +148,8 @@ class ReviewedProposal(Subject):
 
     @override
     def start_run(self) -> bool:
-        spec, held = self.step.spec, self._acceptance.held
+        spec = self.step.spec
+        held = self._acceptance.held
         if self._untested is None or not spec.check:
             return False
         work = TrialWork(held=held, untested=self._untested, command=spec.check, prepare=spec.prepare)
@@ -154,7 +158,8 @@ class ReviewedProposal(Subject):
 
     @override
     def after_run(self, run: TaskState) -> bool:
-        result, tester = run.result, self.step.spec.accept.tester
+        result = run.result
+        tester = self.step.spec.accept.tester
         if not isinstance(result, Tested):
             self._discard_untested(f"{run.task.role}: {run.reason}")
         elif result.outcome == "not_executed":
@@ -173,7 +178,8 @@ class ReviewedProposal(Subject):
     @property
     @override
     def panel(self) -> ReviewPanel:
-        spec, held = self.step.spec, self._acceptance.held
+        spec = self.step.spec
+        held = self._acceptance.held
         work = ReviewWork(since=held.snapshot, held=held, prepare=spec.prepare)
         return ReviewPanel(spec.accept.reviewers, spec.accept.approvals_needed, work)
 
@@ -187,7 +193,8 @@ class ReviewedProposal(Subject):
 
     @override
     def record_votes(self, poll: Poll) -> None:
-        self._author, self._ballots = with_votes(self.step.job, self._author, poll.ballots), poll.ballots
+        self._author = with_votes(self.step.job, self._author, poll.ballots)
+        self._ballots = poll.ballots
 
     @override
     def objections(self, poll: Poll) -> Reason:
@@ -206,7 +213,8 @@ class ReviewedProposal(Subject):
 
     def release(self, acceptance: Acceptance) -> None:
         """Have a merge worker propose the change again, with the approval in `acceptance`."""
-        step, author = self.step, self._author
+        step = self.step
+        author = self._author
         may_survive = step.job.switches.remembers_votes and author.task.terms.is_gated
         surviving_approval = acceptance.approval if may_survive else None
         released = step.move(
@@ -240,7 +248,8 @@ class ReviewedProposal(Subject):
         self._author = replace(self._author, task=replace(task, work=replace(task.work, **fields)))
 
     def _dispatch(self, roles: Sequence[str], work: Work) -> None:
-        task, unit = self._author.task, self._author.unit
+        task = self._author.task
+        unit = self._author.unit
         task_ids = [
             ids.task_id(task.job_id, type(work).__name__, role, task.task_id, task.round) for role in roles
         ]

@@ -27,7 +27,8 @@ def with_votes(job: JobState, author: TaskState, ballots: Iterable[Ballot]) -> T
         if ballot.approved is not None
     )
     votes = (*author.discussion.votes, *cast)
-    latest, veto = votes[-MAX_EARLIER_VOTES:], veto_in(job, votes)
+    latest = votes[-MAX_EARLIER_VOTES:]
+    veto = veto_in(job, votes)
     kept = latest if veto is None or veto in latest else (veto, *latest[1:])
     return replace(author, discussion=author.discussion.updated(votes=kept))
 

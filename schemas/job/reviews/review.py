@@ -145,7 +145,8 @@ def _start_votes(subject: Subject) -> bool:
 
 
 def _after_votes(subject: Subject, reviews: Sequence[TaskState]) -> bool:
-    step, ballots = subject.step, ballots_of(reviews)
+    step = subject.step
+    ballots = ballots_of(reviews)
     vetoes = (veto_in(step.job, author.discussion.votes) for author in subject.authors)
     veto = next(filter(None, vetoes), None)
     decision = decide(

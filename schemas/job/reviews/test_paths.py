@@ -10,7 +10,9 @@ import shlex
 
 _PLAIN = re.compile(r"[a-z0-9]+(?:/[a-z0-9]+)*\.py\Z")
 """Paths that stay apart when their slashes become underscores, on every file system."""
-_PLAIN_MAX, _SLUG_MAX, _HASH_LENGTH = 120, 100, 12
+_PLAIN_MAX = 120
+_SLUG_MAX = 100
+_HASH_LENGTH = 12
 
 
 def fill_test_command(command: str, path: str) -> str:

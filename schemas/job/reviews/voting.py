@@ -24,9 +24,14 @@ def ballots_of(states: Iterable[TaskState]) -> tuple[Ballot, ...]:
 
 
 def _ballot(state: TaskState, work: ReviewWork) -> Ballot:
-    vote, voter, approved, comments = state.result, state.task.role, None, state.reason
+    vote = state.result
+    voter = state.task.role
+    approved = None
+    comments = state.reason
     if isinstance(vote, Reviewed) and vote.held == work.held:
-        voter, approved, comments = vote.person or voter, vote.approved, "\n".join(vote.comments)
+        voter = vote.person or voter
+        approved = vote.approved
+        comments = "\n".join(vote.comments)
     return Ballot(
         voter=voter,
         approved=approved,
@@ -38,7 +43,8 @@ def _ballot(state: TaskState, work: ReviewWork) -> Ballot:
 
 def ask_arbiter(step: Step, reviews: Sequence[TaskState]) -> str:
     """Give the arbiter the reviewers' task, with their ballots. Return the id of its task."""
-    first, role = reviews[0], step.spec.accept.arbiter
+    first = reviews[0]
+    role = step.spec.accept.arbiter
     task = first.task
     task_id = ids.derived("arbitration", task.task_id)
     work = replace(task.work, ballots=ballots_of(reviews), prepare=step.spec.prepare)

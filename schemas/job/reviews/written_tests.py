@@ -26,7 +26,8 @@ class KeptTests(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def kept_tests(units: Iterable[Unit]) -> KeptTests:
-    asked, missing = 0, Counter[str]()
+    asked = 0
+    missing = Counter[str]()
     for unit in units:
         if not unit.tester and not unit.untested:
             continue

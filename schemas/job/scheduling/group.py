@@ -168,13 +168,17 @@ class JobGroup:
     @cached_property
     def pilot(self) -> int:
         """The number of targets that may have work before a person approves; 0: all."""
-        return 0 if any(member.is_approved for member in self.members) else self.spec.pilot
+        if any(member.is_approved for member in self.members):
+            return 0
+        return self.spec.pilot
 
     @cached_property
     def usd_per_target(self) -> float | None:
         ended = (target for target in self.targets.values() if target.current.status.ended)
         costs = [target.usd for target in ended if target.has_work]
-        return mean(costs) if costs else None
+        if costs:
+            return mean(costs)
+        return None
 
 
 def plan_turns(group: JobGroup, ended_pulls: Container[str]) -> dict[str, Limit | None]:

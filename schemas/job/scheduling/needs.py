@@ -36,7 +36,8 @@ def order_tasks(step: Step, specs: Sequence[TaskSpec]) -> None:
         needs[task_id] = tuple(named[need] for need in dict.fromkeys(spec.needs) if need in named)
         for need in needs[task_id]:
             dependants[need].append(task_id)
-        unit, own = step.tasks[task_id].unit, step.spec.priority if spec.priority is None else spec.priority
+        unit = step.tasks[task_id].unit
+        own = step.spec.priority if spec.priority is None else spec.priority
         priorities[unit] = max(own, priorities.get(unit, own))
     for task_id, spec in listed.items():
         state = with_answers(step.tasks[task_id], carried.get(positions[task_id], ()))
@@ -66,7 +67,8 @@ def _created_tasks(step: Step, specs: Sequence[TaskSpec]) -> Iterator[tuple[str,
 def follow_needs(step: Step) -> None:
     if step.job.ends_as is None:
         while step.affected:
-            affected, step.affected = step.affected, []
+            affected = step.affected
+            step.affected = []
             for task_id in step.by_priority(dict.fromkeys(affected)):
                 _start_or_skip(step, step.tasks[task_id])
     elif step.before.ends_as is None:
@@ -100,4 +102,6 @@ def unmet_needs(job: JobState | Step, state: TaskState) -> Sequence[TaskState]:
 
 
 def _has_ended(step: Step, state: TaskState, need: TaskState) -> bool:
-    return not need.status.is_open if need.unit == state.unit else step.units[need.unit].stage.ended
+    if need.unit == state.unit:
+        return not need.status.is_open
+    return step.units[need.unit].stage.ended

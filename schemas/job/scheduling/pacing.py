@@ -45,4 +45,6 @@ def affordable_goals(rest: int, costs: GoalCosts, working: Sequence[int], waitin
     with_margin = sum(1 for need in needs if MARGIN * need <= rest)
     margin = 1 if len(working) <= FEW_GOALS else MARGIN / 2
     can_go_on = bool(working) and margin * needs[len(working) - 1] <= rest
-    return max(with_margin, len(working)) if can_go_on else with_margin
+    if can_go_on:
+        return max(with_margin, len(working))
+    return with_margin

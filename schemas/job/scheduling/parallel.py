@@ -27,7 +27,8 @@ _PAUSED = "paused, so that the budget finishes the goals that are further along"
 
 def limit_agents(step: Step) -> None:
     """Queue the rounds that this step would dispatch to agents, and dispatch as many as the job allows."""
-    parallel, is_paced = step.spec.parallel, step.job.switches.paces_goals
+    parallel = step.spec.parallel
+    is_paced = step.job.switches.paces_goals
     if not (parallel or is_paced):
         return
     queue = list(step.job.slots.queue)
@@ -90,7 +91,8 @@ def count_goal_cost(step: Step, task_id: str, spent: Amounts) -> None:
 
 
 def _add_cost(step: Step, state: TaskState, nano_usd: int) -> None:
-    unit, slots = step.units.get(state.unit), step.job.slots
+    unit = step.units.get(state.unit)
+    slots = step.job.slots
     if unit is not None and not unit.path and not unit.stage.ended:
         costs = {**slots.costs.open, state.unit: slots.costs.open.get(state.unit, 0) + nano_usd}
         step.change(slots=slots.updated(costs=slots.costs.updated(open=costs)))
@@ -102,15 +104,18 @@ def _spent(step: Step, task_id: str) -> int:
 
 def _pace(step: Step, working: Sequence[str], queue: Sequence[str]) -> frozenset[str]:
     """Pause the working goals that the budget is unlikely to pay for. Return such goals of the queue."""
-    slots, tasks = step.job.slots, step.tasks
+    slots = step.job.slots
+    tasks = step.tasks
     pausing = [task_id for task_id in slots.pausing if tasks[task_id].status is TaskStatus.VOIDED]
     active = [task_id for task_id in working if tasks[task_id].status is TaskStatus.DISPATCHED]
     rank = partial(_rank, step)
     active = sorted(_goals(step, active), key=rank)
-    waiting, costs = _goals(step, queue), _without_ended(step, slots.costs)
+    waiting = _goals(step, queue)
+    costs = _without_ended(step, slots.costs)
     # A goal that was sent back competes with those that work. A paused one does not, or two would take turns.
     ahead = [goal for goal in waiting if active and tasks[goal].reason and rank(goal) < rank(active[-1])]
-    leading, waiting = sorted((*active, *ahead), key=rank), [goal for goal in waiting if goal not in ahead]
+    leading = sorted((*active, *ahead), key=rank)
+    waiting = [goal for goal in waiting if goal not in ahead]
     count = affordable_goals(
         cap_of(step.spec.budget).nano_usd - step.job.ledger.spent.nano_usd,
         costs,

@@ -36,7 +36,9 @@ def order_problems(tasks: Sequence[TaskSpec]) -> Iterator[BadInput]:
 
 
 def _edited_file(task: TaskSpec) -> str:
-    return task.path if task.kind is TaskKind.EDIT else ""
+    if task.kind is TaskKind.EDIT:
+        return task.path
+    return ""
 
 
 def _graph(tasks: Sequence[TaskSpec], positions: Mapping[str, int]) -> TopologicalSorter[int | str]:

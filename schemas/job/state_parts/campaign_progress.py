@@ -127,11 +127,15 @@ class Campaign(Part, frozen=True, kw_only=True):
 
     @property
     def start(self) -> int:
-        return self.curve[0].left if self.curve else 0
+        if self.curve:
+            return self.curve[0].left
+        return 0
 
     @property
     def left(self) -> int:
-        return self.curve[-1].left if self.curve else 0
+        if self.curve:
+            return self.curve[-1].left
+        return 0
 
     @property
     def idle_tasks(self) -> int:

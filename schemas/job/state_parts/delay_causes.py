@@ -45,7 +45,9 @@ def cause_of(reason: str) -> str:
 def _constant(found: re.Match[str]) -> str:
     number = found["number"]
     is_status = number is not None and found["unit"] is None and _STATUS.fullmatch(number)
-    return found[0] if is_status else "#"
+    if is_status:
+        return found[0]
+    return "#"
 
 
 def noted(troubles: tuple[Trouble, ...], reason: str, round_: int) -> tuple[Trouble, ...]:
@@ -67,7 +69,8 @@ def noted(troubles: tuple[Trouble, ...], reason: str, round_: int) -> tuple[Trou
 
 def most_frequent(reasons: Iterable[str]) -> tuple[str, int]:
     """Return the first reason with the most frequent cause, and its count; ("", 0) if there is none."""
-    counted, examples = Counter[str](), dict[str, str]()
+    counted = Counter[str]()
+    examples = dict[str, str]()
     for reason in reasons:
         cause = cause_of(reason)
         counted[cause] += 1

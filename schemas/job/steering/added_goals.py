@@ -16,7 +16,9 @@ def listed_goals(job: JobState) -> tuple[TaskSpec, ...]:
     spec = job.spec
     if spec is None or spec.mode != JobMode.GOALS or spec.until or spec.plan_only:
         return ()
-    return job.planned.tasks if job.planned else spec.tasks
+    if job.planned:
+        return job.planned.tasks
+    return spec.tasks
 
 
 def add_goal(step: Step, goal: str) -> None:

@@ -48,11 +48,14 @@ def with_message(state: TaskState, sent: MessageSent) -> TaskState:
 
 
 def without_answer(state: TaskState) -> TaskState:
-    return _append(state, NO_ANSWER, "") if state.question else state
+    if state.question:
+        return _append(state, NO_ANSWER, "")
+    return state
 
 
 def _check_recipient(state: TaskState, sent: MessageSent) -> None:
-    task, question = state.task, state.question
+    task = state.task
+    question = state.question
     if not kind_of(task.work).takes_messages:
         reason = f"task {task.task_id} of role {task.role} is not the author of a change"
         raise BadInput("task_id", reason, "Only authors take messages: `convoy tasks` lists them")
@@ -122,7 +125,8 @@ def on_rule(step: Step, added: RuleAdded) -> None:
 
 def note_missed_rules(step: Step, state: TaskState) -> None:
     """Have a task that lands without a rule get another round, as for any other message."""
-    task_id, inbox = state.task.task_id, step.job.inbox
+    task_id = state.task.task_id
+    inbox = step.job.inbox
     if any(message.is_rule for message in state.unread) and task_id not in inbox.addressed:
         step.change(inbox=inbox.updated(addressed=(*inbox.addressed, task_id)))
 
@@ -156,7 +160,8 @@ def _mark_delivered(step: Step, task_ids: Sequence[str]) -> None:
 
 
 def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
-    task, work = state.task, state.task.work
+    task = state.task
+    work = state.task.work
     assert isinstance(work, EditWork), "only authors ask"
     question = AgentQuestion(
         number=work.questions + 1,

@@ -27,9 +27,11 @@ def follow_up(
     key = ids.derived("follow-up", attempt, *sorted(state.task.task_id for state in states))
     states = (*states, *_unblocked(job, states))
     names = {state.task.task_id: state.name for state in states if state.task.job_id == job.job_id}
-    tasks, continued = [], []
+    tasks = []
+    continued = []
     for index, state in enumerate(states):
-        task, work = state.task, state.task.work
+        task = state.task
+        work = state.task.work
         assert isinstance(work, EditWork), "only authors take messages"
         tasks.append(
             TaskSpec(

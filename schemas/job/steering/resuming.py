@@ -15,7 +15,8 @@ def resume_task(step: Step, state: TaskState) -> None:
     Raises:
         BadInput: the task can't be continued now.
     """
-    task_id, unit = state.task.task_id, step.units[state.unit]
+    task_id = state.task.task_id
+    unit = step.units[state.unit]
     if state.status.is_open and not state.is_stopped:
         return
     _check_resumable(state, unit)

@@ -68,7 +68,9 @@ def _marked(state: TaskState, reason: str) -> TaskState:
 
 
 def end_stopped(step: Step, state: TaskState) -> None:
-    reason, task_id, slots = state.control.stop_reason, state.task.task_id, step.job.slots
+    reason = state.control.stop_reason
+    task_id = state.task.task_id
+    slots = step.job.slots
     step.move(state, TaskEvent.CANCELLED, reason=reason, queued=None, troubles=())
     if task_id in slots.queue:
         step.change(slots=slots.updated(queue=tuple(queued for queued in slots.queue if queued != task_id)))
@@ -97,7 +99,8 @@ def count_call(step: Step, task_id: str, spent: Amounts) -> None:
 
 def with_cost_stop(step: Step, state: TaskState) -> TaskState:
     """Return a task that needs its agent again, marked as stopped if it has reached its limit."""
-    spent, limit = state.control.nano_usd / NANO, step.spec.budget.task_usd
+    spent = state.control.nano_usd / NANO
+    limit = step.spec.budget.task_usd
     if state.is_stopped or not 0 < limit <= spent:
         return state
     return _marked(state, f"stopped after {dollars(spent)}, since a task may cost {dollars(limit)}")

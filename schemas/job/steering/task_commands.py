@@ -49,7 +49,8 @@ def on_command(step: Step, fact: CommandSubmitted) -> None:
 
 
 def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollowUp:
-    submission, action = fact.submission, fact.action
+    submission = fact.submission
+    action = fact.action
     if step.job.spec is None:
         remedy = "Give the whole id, as `convoy jobs -o json` prints it"
         raise BadInput("job_id", f"there is no job {step.job.job_id!r}", remedy)

@@ -26,7 +26,9 @@ from codeconvoy.schemas.votes import PERSON
 def current(step: Step, task_id: str, round_: int) -> TaskState | None:
     """Return a task if this round of it is open."""
     state = step.tasks.get(task_id)
-    return state if state is not None and state.task.round == round_ and state.status.is_open else None
+    if state is not None and state.task.round == round_ and state.status.is_open:
+        return state
+    return None
 
 
 def on_dispatched(step: Step, fact: TaskDispatched) -> None:
@@ -79,7 +81,8 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
     if state.status is TaskStatus.QUEUED:
         on_late_gate(step, state)
         return
-    is_dispatched, role = state.status is TaskStatus.DISPATCHED, state.task.role
+    is_dispatched = state.status is TaskStatus.DISPATCHED
+    role = state.task.role
     if is_dispatched and not any(trouble.round == fact.round for trouble in state.troubles):
         if (
             job.answered.get(role, 0) > state.wait.answered_before
@@ -99,7 +102,8 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
 
 
 def _on_late_job(step: Step) -> None:
-    job, spec = step.job, step.spec
+    job = step.job
+    spec = step.spec
     if job.campaign.pilot is Pilot.WAITING:
         give_up(step, JobStatus.PARTIAL, f"nobody approved the pilot within {spec.human.deadline_seconds} s")
     elif _waits_for_people(step):
@@ -122,7 +126,8 @@ def _on_late_merge(step: Step, state: TaskState) -> None:
     The merge is dispatched once more, in case it was lost. One that a worker could not make in all that time
     is given up, for the next strategy.
     """
-    begun, merge = state.merge, task_for_worker(state)
+    begun = state.merge
+    merge = task_for_worker(state)
     late = step.move(state, TaskEvent.LATE, wait=state.wait.reminded())
     assert late is not None, "a merge is waited for until it is answered"
     if begun is not None and state.wait.is_delayed:
@@ -149,7 +154,9 @@ def _delays(step: Step) -> str:
     waiting = [state for state in step.tasks.values() if state.status.is_open]
     last = (f"{state.task.role}: {state.troubles[-1].reason}" for state in waiting if state.troubles)
     reason, count = most_frequent(last)
-    return f"; {count} of {len(waiting)} open tasks were delayed: {reason}" if count else ""
+    if count:
+        return f"; {count} of {len(waiting)} open tasks were delayed: {reason}"
+    return ""
 
 
 def on_delayed(step: Step, fact: TaskDelayed) -> None:

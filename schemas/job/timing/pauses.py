@@ -35,14 +35,18 @@ def beat_of(job: JobState) -> int:
 
 def next_beat(job: JobState) -> int:
     """Return when a heartbeat is due, in milliseconds since the epoch."""
-    return job.pauses.seen_at + beat_of(job) if job.pauses.seen_at else NEVER
+    if job.pauses.seen_at:
+        return job.pauses.seen_at + beat_of(job)
+    return NEVER
 
 
 def find_pause(job: JobState, deadline: int, now: int) -> FleetPaused | None:
     """Return the pause that ends now, if the orchestrator is late for a heartbeat or for this deadline."""
     due = min(next_beat(job), max(deadline, job.pauses.seen_at) if deadline >= 0 else NEVER)
     is_late = job.pauses.seen_at and now - due > 1000 * LATE_SECONDS
-    return FleetPaused(since=job.pauses.seen_at, until=now) if is_late else None
+    if is_late:
+        return FleetPaused(since=job.pauses.seen_at, until=now)
+    return None
 
 
 def note_running(step: Step, timestamp: int) -> None:
@@ -70,7 +74,8 @@ def _on_work_paused(step: Step, fact: WorkPaused, timestamp: int) -> None:
     The worker's clock may differ from the one that sets deadlines, by which it is at most a beat after
     `seen_at` now.
     """
-    job, length = step.job, 1000 * fact.seconds
+    job = step.job
+    length = 1000 * fact.seconds
     reported = WorkPause(reason=fact.reason[:MAX_REASON_CHARS], until=timestamp + length)
     step.change(pauses=job.pauses.updated(reported=reported))
     if job.pauses.seen_at:
@@ -84,7 +89,9 @@ def _pause_until(step: Step, until: int, since: int = 0) -> None:
         return
 
     def moved(deadline: int) -> int:
-        return min(deadline + length, NEVER) if deadline > 0 else deadline
+        if deadline > 0:
+            return min(deadline + length, NEVER)
+        return deadline
 
     step.change(
         deadline=moved(job.deadline),

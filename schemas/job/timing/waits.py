@@ -40,13 +40,17 @@ def next_wait(job: JobState) -> int | None:
         return None
     first = job.deadlines.first[0] if job.deadlines.first is not None else NEVER
     earliest = min(first, job.own_deadline)
-    return earliest if earliest != NEVER else None
+    if earliest != NEVER:
+        return earliest
+    return None
 
 
 def next_look(job: JobState) -> int | None:
     """Return when to call `timed_facts` next: at `next_wait`, or earlier for a heartbeat."""
     wait = next_wait(job)
-    return None if wait is None else min(wait, next_beat(job))
+    if wait is None:
+        return None
+    return min(wait, next_beat(job))
 
 
 def timed_facts(job: JobState, now: int) -> list[FactPayload]:

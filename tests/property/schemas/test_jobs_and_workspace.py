@@ -225,10 +225,12 @@ class TwoJobs:
             case ImportWork():
                 result = Imported(commit="c", files=tuple(FILES))
             case ReviewWork():
-                reads, result = (task.path,), Reviewed(approved=likely, lens="l")
+                reads = (task.path,)
+                result = Reviewed(approved=likely, lens="l")
             case RunWork(subjects=subjects):
                 outcome = self.random.choice(["passed", "passed", "regressed", "failed", "not_executed"])
-                reads, result = (task.path, *subjects), Tested(outcome=outcome)
+                reads = (task.path, *subjects)
+                result = Tested(outcome=outcome)
             case CheckWork():
                 result = Checked(passed=likely, executed=True, exit_code=int(not likely))
             case PublishWork():
@@ -248,7 +250,8 @@ class TwoJobs:
 
     def _edits(self, task: Task, *paths: str) -> tuple[Edit, ...]:
         """Edits of the files as they are now."""
-        holds, made = self.proposals.holds, []
+        holds = self.proposals.holds
+        made = []
         for path in sorted(paths):
             known = holds.get(path)
             base = self.contents[known.blob] if known is not None else None
@@ -262,7 +265,9 @@ class TwoJobs:
 
     def _decide(self, record: ProposalRecord) -> None:
         verdict = self.proposals.add(record)
-        job, task_id, round_ = record.job_id, record.task_id, record.round
+        job = record.job_id
+        task_id = record.task_id
+        round_ = record.round
         if verdict.changed:
             assert job not in self.closed, "something landed after the end of its job"
             self.landed[task_id, round_] += 1

@@ -75,13 +75,16 @@ PAIRS = st.tuples(st.integers(0, 9), KEYS)
 def test_a_heap_gives_back_the_earliest_first(
     start: list[tuple[int, str]], steps: list[tuple[int, str] | None]
 ) -> None:
-    now, as_list = PersistentHeap(start), sorted(start)
+    now = PersistentHeap(start)
+    as_list = sorted(start)
     versions = [(now, list(as_list))]
     for step in steps:
         if step is not None:
-            now, as_list = now.pushed(step), sorted([*as_list, step])
+            now = now.pushed(step)
+            as_list = sorted([*as_list, step])
         elif as_list:
-            now, as_list = now.without_first(), as_list[1:]
+            now = now.without_first()
+            as_list = as_list[1:]
         versions.append((now, list(as_list)))
     for version, expected in versions:
         assert sorted(version) == expected

@@ -54,8 +54,10 @@ class Agent:
         files = {"a.py": b"x = 1\n", "b.py": b"x = 1\n", "config.py": b"LIMIT = 10\n", "old.py": b"y = 1\n"}
         files["two.py"] = two(1, 1)
         self.place = CheckoutWorld(root, files | dict(more or {}))
-        self.world, self.told = self.place.world, ""
-        terms, work = Terms(consistency=Consistency.STRONG), EditWork(also=("b.py", "two.py"))
+        self.world = self.place.world
+        self.told = ""
+        terms = Terms(consistency=Consistency.STRONG)
+        work = EditWork(also=("b.py", "two.py"))
         self.task = replace(contexts.edit().task, workspace="w", round=0, terms=terms, work=work)
         self.former: StoredResult | None = None
 
@@ -102,7 +104,8 @@ class Agent:
         """Make the checkout of the next round."""
         self.task = replace(self.task, round=self.task.round + 1)
         log, none = self.world.log, None  # type: Any, Any
-        newest, checkouts = log.workspace.changes, self.place.checkouts
+        newest = log.workspace.changes
+        checkouts = self.place.checkouts
         directory = self.place.root / f"round-{self.task.round}"
         directory.mkdir()
         session = self.place.root / "home/.claude/projects/x/s.jsonl"
@@ -118,7 +121,8 @@ class Agent:
                 )
             )
         program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
-        sandbox, calls = SimpleNamespace(home=session.parents[3]), SimpleNamespace(spent=None)
+        sandbox = SimpleNamespace(home=session.parents[3])
+        calls = SimpleNamespace(spent=None)
         run = Scripted(
             program=program,
             task=self.task,

@@ -26,7 +26,8 @@ def findings_in(paths: set[str], task: str) -> list[Finding]:
 def listed_findings(task: str) -> list[Finding]:
     """Return ruff's present finding for each listed problem: the nearest one of its rule."""
     listed = re.findall(r"^- (\S+?):(\d+)(?::\d+)?: (\w+)", task, re.MULTILINE)
-    present, chosen = findings_in({path for path, _, _ in listed}, task) if listed else [], []
+    present = findings_in({path for path, _, _ in listed}, task) if listed else []
+    chosen = []
     for path, line, code in listed:
         same = [one for one in present if one["code"] == code and one["filename"].endswith(f"/{path}")]
         if same:
@@ -50,7 +51,8 @@ def fixed(text: str, findings: list[Finding]) -> str:
     for edits in sorted(fixes, reverse=True):
         if edits[0][1] < limit:
             for start, end, content in edits:
-                text, limit = text[:start] + content + text[end:], start
+                text = text[:start] + content + text[end:]
+                limit = start
     return text
 
 
@@ -70,11 +72,13 @@ def main(kind: str) -> None:
     subprocess.run(["git", "checkout", "-q", "HEAD", "--", "."], check=True)
     findings = listed_findings(task)
     for name in {one["filename"] for one in findings}:
-        path, own = Path(name), [one for one in findings if one["filename"] == name]
+        path = Path(name)
+        own = [one for one in findings if one["filename"] == name]
         before = path.read_text()
         path.write_text((silenced if kind == "silencer" else fixed)(before, own))
         for _ in range(2):  # a fix may cause another finding
-            lines, old = path.read_text().split("\n"), set(before.split("\n"))
+            lines = path.read_text().split("\n")
+            old = set(before.split("\n"))
             new = [one for one in findings_in({name}, task) if lines[one["location"]["row"] - 1] not in old]
             path.write_text(fixed(path.read_text(), new))
         if kind == "breaker":

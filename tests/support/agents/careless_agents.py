@@ -39,7 +39,9 @@ from tests.support.agents import contexts
 from tests.support.samples.git_repos import git, tree_of
 from tests.support.worlds.checkout_world import CheckoutWorld, shell
 
-AGENTS, LINES, MAX_ROUNDS = 4, 12, 12
+AGENTS = 4
+LINES = 12
+MAX_ROUNDS = 12
 PATHS = ("a.txt", "d/b.txt", "d/c.txt")
 NEW_PATHS = ("new.txt", "d/new.txt")
 FILES = {path: "".join(f"{path} line {n}\n" for n in range(LINES)).encode() for path in PATHS}
@@ -90,7 +92,8 @@ class Agent:
 
     def script(self, action, files, shared, memory, random):
         """Return an action as a shell script. `shared` are the files that both working trees have."""
-        path, line = random.choice(sorted(shared) or [""]), f"{self.name} wrote {self.lines}"
+        path = random.choice(sorted(shared) or [""])
+        line = f"{self.name} wrote {self.lines}"
         if action == "back_up":
             memory.folder = {name: text for name, text in files.items() if name.startswith("d/")}
         if action == "read" and path:
@@ -119,7 +122,8 @@ class Agent:
 
 def edited(text, line, random):
     """Insert a line after one of the base's, put it in that one's place, or delete that one."""
-    anchor, how = f" line {random.randrange(LINES)}", random.choice(("after", "after", "instead", "delete"))
+    anchor = f" line {random.randrange(LINES)}"
+    how = random.choice(("after", "after", "instead", "delete"))
     rows = []
     for row in text.splitlines():
         rows += (
@@ -139,11 +143,18 @@ class Story:
     """One seeded interleaving of agents. Only one of them moves at a time."""
 
     def __init__(self, root, seed, overlay_files):
-        self.place, self.random, self.overlay_files = CheckoutWorld(root, FILES), Random(seed), overlay_files
-        self.log, self.repo, self.merges = self.place.world.log, root / "repo", []
+        self.place = CheckoutWorld(root, FILES)
+        self.random = Random(seed)
+        self.overlay_files = overlay_files
+        self.log = self.place.world.log
+        self.repo = root / "repo"
+        self.merges = []
         self.log.on_conflict = lambda record, verdict: self.merges.append((record, verdict))
-        self.agents, self.landed, self.trace = [], [], []
-        self.turns, self.waiting = {}, asyncio.Event()
+        self.agents = []
+        self.landed = []
+        self.trace = []
+        self.turns = {}
+        self.waiting = asyncio.Event()
         for name in (f"agent{number}" for number in range(AGENTS)):
             git(self.repo, "worktree", "add", "-q", "-b", name, str(root / name))
             agent = Agent(name, Random(f"{seed} {name}"), root / name, self.random.randrange(2, 8))
@@ -185,11 +196,13 @@ class Story:
         self.waiting.set()
 
     async def _do_round(self, agent, task):
-        checkouts, newest = self.place.checkouts, self.log.workspace.changes
+        checkouts = self.place.checkouts
+        newest = self.log.workspace.changes
         draft = await self.log.draft(task.task_id)
         policy = SandboxPolicy(overlay_files=self.overlay_files)
         async with await open_sandbox(Limits(), policy) as sandbox:
-            tree, conflicts = await checkouts.snapshots.read("w", newest), {}
+            tree = await checkouts.snapshots.read("w", newest)
+            conflicts = {}
             overlay = await mount_snapshot(sandbox, tree, None)
             assert (overlay is not None) == bool(self.overlay_files)
             reader = SandboxedGit(sandbox)
@@ -247,7 +260,8 @@ class Story:
 
     async def _act(self, agent, run, action):
         files = {"ours": read_files(run.checkout.path), "git": read_files(agent.worktree)}
-        shared, seed = files["ours"].keys() & files["git"].keys(), agent.random.random()
+        shared = files["ours"].keys() & files["git"].keys()
+        seed = agent.random.random()
         agent.lines += 1
         ours, in_git = (
             agent.script(action, files[side], shared, agent.memories[side], Random(seed)) for side in files
@@ -284,10 +298,12 @@ class Story:
 
     def find_faults(self):
         """Compare our branch with git's. Only plain git and the agents' messages are consulted."""
-        branch, in_git = self.place.world.publish().branch, self.merge_worktrees()
-        commits = (
-            git(self.repo, "rev-list", "--reverse", f"main..{branch}").split() if self.log.landed else []
-        )
+        branch = self.place.world.publish().branch
+        in_git = self.merge_worktrees()
+        if self.log.landed:
+            commits = git(self.repo, "rev-list", "--reverse", f"main..{branch}").split()
+        else:
+            commits = []
         states = [
             lines_of(content.decode() for _, content in tree_of(self.repo, commit).values())
             for commit in ("main", *commits)

@@ -84,7 +84,8 @@ def claude_argv(agents: Path, prompt: str) -> list[str]:
 
 def codex_argv(agents: Path, prompt: str, port: int) -> list[str]:
     """Codex, without a terminal and without its own sandbox."""
-    url, api = f"http://127.0.0.1:{port}/v1", 'env_key="STUB_KEY", wire_api="responses"'
+    url = f"http://127.0.0.1:{port}/v1"
+    api = 'env_key="STUB_KEY", wire_api="responses"'
     settings = [
         f'model_providers.stub={{name="stub", base_url="{url}", {api}}}',
         'model_provider="stub"',

@@ -71,7 +71,8 @@ def _wait(gates: Path, call: Call, seconds: float) -> None:
     mark = gates / f".begun-{os.getpid()}-{call.began}"
     mark.write_text(json.dumps(asdict(call)))
     mark.rename(gates / mark.name[1:])
-    parent, deadline = os.getppid(), time.monotonic() + HOLD_SECONDS
+    parent = os.getppid()
+    deadline = time.monotonic() + HOLD_SECONDS
     held = (gates / _held(call.role, ""), gates / _held(call.role, call.path))
     time.sleep(seconds)
     while any(gate.exists() for gate in held):
@@ -109,7 +110,9 @@ def log(text: str, role: str) -> str:
 def sign(text: str, role: str) -> str:
     """The role's name on the last line."""
     line = f"# seen by {role}\n"
-    return text if line in text else text + line
+    if line in text:
+        return text
+    return text + line
 
 
 RULES: dict[str, Callable[[str, str], str]] = {

@@ -45,12 +45,16 @@ class Log:
         """The offset at which a consumer has to stop at this time."""
         while self._visible < len(self.entries) and self.entries[self._visible].visible_at <= now:
             self._visible += 1
-        return self._visible if self.held_at is None else min(self._visible, self.held_at)
+        if self.held_at is None:
+            return self._visible
+        return min(self._visible, self.held_at)
 
     def next_visible_at(self, now: float) -> float | None:
         """When a delayed entry becomes visible; None when none is delayed."""
         self.visible_end(now)
-        return self.entries[self._visible].visible_at if self._visible < len(self.entries) else None
+        if self._visible < len(self.entries):
+            return self.entries[self._visible].visible_at
+        return None
 
     def read(self, offset: int, limit: int, now: float) -> tuple[list[Record], int]:
         """Records from `offset` on, and the position after them, past what is left out.
@@ -60,7 +64,8 @@ class Log:
         """
         if not 0 <= offset <= len(self.entries):
             raise BusError(f"offset {offset} is not on a log of {len(self.entries)}")
-        end, records = self.visible_end(now), list[Record]()
+        end = self.visible_end(now)
+        records = list[Record]()
         while offset < end:
             record = self.entries[offset].record
             if record is not None:
@@ -128,7 +133,8 @@ class MemoryBroker:
         self, random: Random | None = None, *, max_delay: float = 0.0, failure_rate: float = 0.0
     ) -> None:
         self.random = random or Random(0)
-        self.max_delay, self.failure_rate = max_delay, failure_rate
+        self.max_delay = max_delay
+        self.failure_rate = failure_rate
         self.topics: dict[str, int] = {}
         self.logs: dict[TopicPartition, Log] = {}
         self.groups: dict[str, ConsumerGroup] = {}
@@ -182,7 +188,8 @@ class MemoryBroker:
             raise Unavailable("broker", f"there is no {at}", "It may be created later")
         if len(output.value) > self._limits[output.topic]:
             raise Refused(f"{output.topic} takes no record of {len(output.value)} bytes of {client_id}")
-        headers, stamp = dict(output.headers), int(now * 1_000)
+        headers = dict(output.headers)
+        stamp = int(now * 1_000)
         record = Record(
             output.topic, at.partition, len(log.entries), output.key, output.value, headers, stamp
         )

@@ -30,7 +30,8 @@ class MemoryProducer(Producer):
     """Writes records."""
 
     def __init__(self, process: Process, client_id: str) -> None:
-        self._process, self.client_id = process, client_id
+        self._process = process
+        self.client_id = client_id
         self._dead = False
 
     @override

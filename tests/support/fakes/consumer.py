@@ -70,13 +70,20 @@ class MemoryConsumer(Consumer):
     def __init__(
         self, process: Process, group: str, topics: Sequence[str], listener: RebalanceListener, client_id: str
     ) -> None:
-        self._process, self._group, self._topics = process, group, tuple(topics)
-        self._listener, self.client_id = listener, client_id
+        self._process = process
+        self._group = group
+        self._topics = tuple(topics)
+        self._listener = listener
+        self.client_id = client_id
         self.member = process.broker.new_member(client_id)
         self._rebalance: asyncio.Future[None] | None = None
         self._positions: dict[TopicPartition, int] = {}
         self._paused: set[TopicPartition] = set()
-        self._joined = self._dead = self._closing = self._closed = self._is_woken = False
+        self._joined = False
+        self._dead = False
+        self._closing = False
+        self._closed = False
+        self._is_woken = False
         self._losses = 0
         """How often partitions were taken away."""
         self.disconnects = 0

@@ -40,7 +40,8 @@ class MemoryLeases(Leases):
     @override
     async def take(self, partition: int, owner: str) -> Mapping[str, Lease]:
         held = {key: lease for key, lease in self._leases.get(partition, {}).items() if lease != RELEASED}
-        self._owners[partition], self._leases[partition] = owner, held
+        self._owners[partition] = owner
+        self._leases[partition] = held
         return dict(held)
 
     @override

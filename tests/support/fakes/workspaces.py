@@ -93,7 +93,9 @@ class MemoryWorkspaces:
     # What `Workspaces` asks for
 
     async def names(self) -> Sequence[str]:
-        return (self.workspace.name,) if self.workspace.base else ()
+        if self.workspace.base:
+            return (self.workspace.name,)
+        return ()
 
     async def catch_up(self, workspace: str) -> None: ...
 
@@ -102,7 +104,9 @@ class MemoryWorkspaces:
 
     async def view(self, workspace: str) -> WorkspaceView | None:
         now = self.workspace
-        return WorkspaceView(now.name, now.base, now.changes, now.published, now.gate) if now.base else None
+        if now.base:
+            return WorkspaceView(now.name, now.base, now.changes, now.published, now.gate)
+        return None
 
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:
         assert after <= self.workspace.changes
@@ -155,7 +159,9 @@ class MemoryWorkspaces:
             for index, one in enumerate(records)
             if one.part is None or not (one.part.number or one.part.base)
         ]
-        return join_draft(records[starts[-1] :]) if starts else None
+        if starts:
+            return join_draft(records[starts[-1] :])
+        return None
 
     async def proposal(self, workspace: str, offset: int) -> ProposalRecord | None:
         return self.records[offset]

@@ -71,7 +71,9 @@ def perform(asked: Asked, wanted: str) -> Said:
     last = next(reversed([*_LAST.finditer(wanted)]), None)
     if last is None:
         return Said(DONE)
-    return Said(last[1]) if last[1] else Said("I can't help with that.", stop="refused")
+    if last[1]:
+        return Said(last[1])
+    return Said("I can't help with that.", stop="refused")
 
 
 class Held:

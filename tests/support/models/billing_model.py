@@ -60,7 +60,8 @@ class BillingModel:
         if refusal < self.refuses:
             self.refused.append(asked)
             return _REFUSALS[asked.api]
-        said, breaks_at = self.model(asked), None
+        said = self.model(asked)
+        breaks_at = None
         if failure < self.breaks:
             self.broken.append(asked)
             breaks_at = max(0.0, 1.25 * place - 0.25)  # a fifth of them before the first byte

@@ -21,7 +21,9 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from tests.support.models.llm_server import Handler, ModelServer
 
-REGION, PROJECT, API_VERSION = "eu-west-1", "shop-project", "2025-04-01-preview"
+REGION = "eu-west-1"
+PROJECT = "shop-project"
+API_VERSION = "2025-04-01-preview"
 _SIGNATURE = re.compile(
     r"AWS4-HMAC-SHA256 Credential=(?P<key>\w+)/(?P<scope>\d{8}/[\w-]+/[\w-]+/aws4_request), "
     r"SignedHeaders=(?P<names>[\w;-]+), Signature=(?P<signature>\w+)"
@@ -43,7 +45,9 @@ class CloudServer(ModelServer):
 
     def __init__(self, cloud: str, directory: Path, **arguments) -> None:
         super().__init__(**arguments)
-        self.cloud, self.directory, self.generation = cloud, directory, 0
+        self.cloud = cloud
+        self.directory = directory
+        self.generation = 0
         self.paths: list[str] = []
         self.refused = 0
         """Requests with an expired token."""
@@ -61,7 +65,8 @@ class CloudServer(ModelServer):
 
     def user_setup(self) -> dict[str, str]:
         """Write the files of a user of this cloud, and return that user's variables."""
-        url, directory = self.url, self.directory
+        url = self.url
+        directory = self.directory
         aws = {"AWS_REGION": REGION, "AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{url}/issue/aws"}
         match self.cloud:
             case "bedrock":
@@ -114,7 +119,8 @@ class _CloudHandler(Handler):
     owner: CloudServer
 
     def do_GET(self) -> None:
-        token, (path, _, query) = self.owner.token, self.path.partition("?")
+        token = self.owner.token
+        (path, _, query) = self.path.partition("?")
         if path == "/issue/aws":
             keys = {"AccessKeyId": "MADEUP", "SecretAccessKey": self.owner.secret_key, "Token": token}
             self._json(200, {**keys, "Expiration": (datetime.now(UTC) + timedelta(hours=1)).isoformat()}, {})
@@ -124,7 +130,8 @@ class _CloudHandler(Handler):
             self._json(404, {"message": "not found"}, {})
 
     def do_POST(self) -> None:
-        content, owner = self.rfile.read(int(self.headers["content-length"])), self.owner
+        content = self.rfile.read(int(self.headers["content-length"]))
+        owner = self.owner
         if self.path == "/issue/google":
             return self._json(200, {"access_token": owner.token, "expires_in": 3600}, {})
         owner.paths.append(self.path)
@@ -144,7 +151,8 @@ class _CloudHandler(Handler):
         return self.answer("/v1/responses" if owner.cloud == "azure" else "/v1/messages", body)
 
     def _is_authenticated(self, content: bytes) -> bool:
-        owner, given = self.owner, self.headers.get("authorization", "")
+        owner = self.owner
+        given = self.headers.get("authorization", "")
         signed = _SIGNATURE.fullmatch(given)
         token = self.headers.get("x-amz-security-token") if signed else given.removeprefix("Bearer ")
         if owner.cloud == "foundry" and not given:
@@ -164,13 +172,15 @@ class _CloudHandler(Handler):
 
     def _signature(self, signed: re.Match[str], content: bytes) -> str:
         path, _, query = self.path.partition("?")
-        names, date = signed["names"].split(";"), self.headers["x-amz-date"]
+        names = signed["names"].split(";")
+        date = self.headers["x-amz-date"]
         assert {"host", "x-amz-date", "x-amz-security-token"} <= set(names)
         headers = "".join(f"{name}:{self.headers[name]}\n" for name in names)
         # Except for S3, the path is encoded a second time.
         request = ("POST", quote(path), query, headers, signed["names"], hashlib.sha256(content).hexdigest())
         service = "bedrock" if self.owner.cloud == "bedrock" else "bedrock-mantle"
-        scope, key = (date[:8], REGION, service, "aws4_request"), f"AWS4{self.owner.secret_key}".encode()
+        scope = (date[:8], REGION, service, "aws4_request")
+        key = f"AWS4{self.owner.secret_key}".encode()
         for part in scope:
             key = hmac.digest(key, part.encode(), "sha256")
         digest = hashlib.sha256("\n".join(request).encode()).hexdigest()

@@ -76,7 +76,8 @@ class Fault:
 
 
 HANG, DROP, CUT, STALL, SHORT = (Fault(kind) for kind in ("hang", "drop", "cut", "stall", "short"))
-MALFORMED, SHAPE = Fault("malformed"), Fault("shape")
+MALFORMED = Fault("malformed")
+SHAPE = Fault("shape")
 
 
 @dataclass(frozen=True)
@@ -160,12 +161,14 @@ class ModelServer:
         key: str = "secret",
     ) -> None:
         self.script: deque[Step] = deque(script)
-        self.model, self.key = model, key
+        self.model = model
+        self.key = key
         self.asked: list[Asked] = []
         self.connections = 0
         self.at_once = self.most_at_once = 0
         """Requests that are being answered, and how many that were at most."""
-        self.hangs, self.closed_by_client = threading.Event(), threading.Event()
+        self.hangs = threading.Event()
+        self.closed_by_client = threading.Event()
         self._over = threading.Event()
         self._lock = threading.Lock()
         self._open: set[socket.socket] = set()
@@ -225,7 +228,9 @@ class ModelServer:
             step = self.script.popleft() if self.script else None
         if step is None:
             step = self.model(asked)
-        return Said(step) if isinstance(step, str) else step
+        if isinstance(step, str):
+            return Said(step)
+        return step
 
     def connected(self, connection: socket.socket) -> None:
         """A client has opened a connection."""
@@ -331,10 +336,12 @@ class Handler(BaseHTTPRequestHandler):
     def _pace(self, paced: Paced) -> None:
         stream = b"".join(encoded(self.api, event) for event in events(self.api, paced.said))
         last = 1.0 if paced.breaks_at is None else paced.breaks_at
-        sent, share = 0, 0.0
+        sent = 0
+        share = 0.0
         self.close_connection = True
         while share < last:
-            step, began = min(1 / PACED_PARTS, last - share), time.monotonic()
+            step = min(1 / PACED_PARTS, last - share)
+            began = time.monotonic()
             if select.select([self.connection], [], [], step * paced.seconds)[0]:  # the client has hung up
                 paced.progress(share + min(step, (time.monotonic() - began) / (paced.seconds or 1)))
                 return

@@ -90,11 +90,10 @@ def _pieces(text: str) -> Iterator[str]:
 
 def _response(said: Said) -> dict[str, Any]:
     refused = said.stop == "refused"
-    part = (
-        {"type": "refusal", "refusal": said.text}
-        if refused
-        else {"type": "output_text", "text": said.text, "annotations": []}
-    )
+    if refused:
+        part = {"type": "refusal", "refusal": said.text}
+    else:
+        part = {"type": "output_text", "text": said.text, "annotations": []}
     item = {"id": "m", "type": "message", "role": "assistant", "status": "completed", "content": [part]}
     if call := said.call:
         item = {"id": f"fc_{call.id}", "type": "function_call", "status": "completed", "name": call.name}
@@ -169,7 +168,9 @@ def _completion_calls(said: Said) -> dict[str, Any]:
 
 
 def _finish_reason(said: Said) -> str:
-    return "tool_calls" if said.call else {"truncated": "length"}.get(said.stop, "stop")
+    if said.call:
+        return "tool_calls"
+    return {"truncated": "length"}.get(said.stop, "stop")
 
 
 def _completion_usage(into: int, cached: int, out: int) -> dict[str, Any]:

@@ -40,7 +40,9 @@ class Make:
         return OpenAIProvider(key, base_url=f"{url}/v1", api=api, idle_seconds=idle_seconds)
 
     def __str__(self) -> str:
-        return self.api if self.stream else f"{self.api}, whole"
+        if self.stream:
+            return self.api
+        return f"{self.api}, whole"
 
 
 def using(provider: Provider, do: Callable[[Provider], Coroutine[None, None, T]]) -> T:

@@ -86,7 +86,8 @@ class Place:
     @asynccontextmanager
     async def client(self, api: str, task: str = "t") -> AsyncIterator[Client]:
         """A worker that has just started, with the client of one task."""
-        redis, registry = open_redis(self.redis_url), CollectorRegistry()
+        redis = open_redis(self.redis_url)
+        registry = CollectorRegistry()
         redactor = Redactor(frozenset({KEY}))
         chain = Chain(
             redis, self.prefix, ModelMetrics(registry), time.monotonic, budget_log=self.log, redact=redactor
@@ -95,16 +96,14 @@ class Place:
         url = self.server.url + ("/v1" if provider == "openai" else "")
         options = {"base_url": url, "breaker_seconds": "0.3", **self.options}
         role = Role("r", RoleKind.EDIT, "edits", provider, model="m", options=options)
-        proxy, path = (
-            ModelProxy(
-                role,
-                access_of(role, {role.provider: self.key}),
-                chain,
-                has_internet=self.has_internet,
-                pause=self.pause,
-            ),
-            self.directory / f"{task}.sock",
+        proxy = ModelProxy(
+            role,
+            access_of(role, {role.provider: self.key}),
+            chain,
+            has_internet=self.has_internet,
+            pause=self.pause,
         )
+        path = self.directory / f"{task}.sock"
         http = httpx2.AsyncClient(
             transport=httpx2.AsyncHTTPTransport(uds=str(path), verify=ssl_context()),
             base_url="http://proxy",

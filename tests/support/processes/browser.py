@@ -18,7 +18,8 @@ from tests.support.processes.command_line import Command
 from tests.support.processes.fleets import until
 
 WAIT_MS = 180_000
-DESKTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}
+DESKTOP = {"width": 1280, "height": 800}
+PHONE = {"width": 390, "height": 800}
 SCREENSHOTS = Path(__file__).parents[3] / "build" / "screenshots"
 _OFFLINE = (
     "--disable-gpu",
@@ -49,7 +50,8 @@ def opened(browser: Browser, link: str, **options: object) -> Iterator[Page]:
     """Open a board by its link. A script error or a violation of its security policy fails the block."""
     with browser.new_context(base_url=urljoin(link, "/"), viewport=DESKTOP, **options) as context:
         context.set_default_timeout(WAIT_MS)
-        page, errors = context.new_page(), list[str]()
+        page = context.new_page()
+        errors = list[str]()
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.on("console", lambda said: "Security Policy" in said.text and errors.append(said.text))
         page.on("dialog", lambda dialog: dialog.accept())

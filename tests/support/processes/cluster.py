@@ -31,7 +31,8 @@ from tests.support.servers.redis_pair import RedisPair, redis_pair
 
 SLOTS = 2
 OUTPUT_TOKENS = 150
-REPLY_SECONDS, WAIT_SECONDS = 1.5, 180.0
+REPLY_SECONDS = 1.5
+WAIT_SECONDS = 180.0
 _ROLE = """
 [roles.{role}]
 model = "{model}"
@@ -56,11 +57,13 @@ class StepModel:
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def __call__(self, asked: Asked) -> Said:
-        prompts, step = prompts_in(asked), results(asked)
+        prompts = prompts_in(asked)
+        step = results(asked)
         goal = _GOAL.search(prompts)
         if goal is None:
             return Said("A title")
-        name, is_done = goal["name"], (self.is_finishing and step > 0) or step >= int(goal["steps"])
+        name = goal["name"]
+        is_done = (self.is_finishing and step > 0) or step >= int(goal["steps"])
         said = perform(asked, "" if is_done else f"RUN echo {step} >> {name}.txt\n" * (step + 1))
         if said.call is not None or said.text == DONE:
             with self._lock:
@@ -125,7 +128,8 @@ class Cluster:
     def find_faults(self) -> list[str]:
         """Let all jobs end. Return what was lost, repeated or disturbed."""
         self.model.is_finishing = True
-        faults, booked_usd = [], 0.0
+        faults = []
+        booked_usd = 0.0
         for job_id, steps in self.jobs.items():
             job = self.fleet.ended(job_id)
             booked_usd += job.ledger.total.usd
@@ -183,7 +187,8 @@ def cluster(kafka: str, directory: Path, role: str, **vendor_faults: float) -> I
     with ExitStack() as stack:
         # The paths of Unix sockets in there must be short.
         homes = Path(stack.enter_context(TemporaryDirectory(prefix="convoy-", ignore_cleanup_errors=True)))
-        redis, remote = stack.enter_context(redis_pair(directory)), stack.enter_context(_git_remote(homes))
+        redis = stack.enter_context(redis_pair(directory))
+        remote = stack.enter_context(_git_remote(homes))
         model = StepModel()
         vendor = BillingModel(model, OUTPUT_TOKENS, OUTPUT_TOKENS / REPLY_SECONDS, **vendor_faults)
         server = stack.enter_context(ModelServer(model=vendor, key=KEY))

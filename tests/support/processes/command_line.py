@@ -54,7 +54,8 @@ class ForkedProcess:
     ) -> None:
         """It begins a session, and appends to `out` and `err`. Its standard input stays open as long as this
         process lives. `program` is a function of a module, or a partial of one."""
-        self.args, context = ("convoy", *arguments), forks()
+        self.args = ("convoy", *arguments)
+        context = forks()
         given, self._input = context.Pipe(duplex=False)
         with given:
             self._process = context.Process(
@@ -110,11 +111,15 @@ class Command:
 
     def output(self) -> str:
         """What it has written to stdout so far."""
-        return self._out.read_text() if self._out.exists() else ""
+        if self._out.exists():
+            return self._out.read_text()
+        return ""
 
     def errors(self) -> str:
         """What it has written to stderr so far."""
-        return self._err.read_text() if self._err.exists() else ""
+        if self._err.exists():
+            return self._err.read_text()
+        return ""
 
     def signal(self, number: signal.Signals) -> None:
         """Send it a signal."""

@@ -44,7 +44,8 @@ class Ledger:
     """Follows a fleet's results and jobs on a thread of its own while its context is open."""
 
     def __init__(self, kafka: str, topics: Topics) -> None:
-        self._codec, self._results = Codec.create(), topics.results
+        self._codec = Codec.create()
+        self._results = topics.results
         self._partitions = [
             TopicPartition(topic, number, 0)
             for topic in (topics.results, topics.jobs)

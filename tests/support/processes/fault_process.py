@@ -137,7 +137,8 @@ class TrappedAgent:
     """An agent after whose answers there may be a trap."""
 
     def __init__(self, agent: Agent, trap: Trap) -> None:
-        self._agent, self._trap = agent, trap
+        self._agent = agent
+        self._trap = trap
 
     async def work(self, context: Context) -> Answer:
         """See `Agent`."""

@@ -15,7 +15,8 @@ from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE
 from tests.support.processes.fault_process import WRITING, Step
 from tests.support.processes.fleets import FOLDS
 
-SCALED, OTHER = "scribe", "clerk"
+SCALED = "scribe"
+OTHER = "clerk"
 MORE = tuple(f"{SCALED}/{number}" for number in (1, 2, 3))
 DRAWN = 6
 """Faults besides those of every schedule."""
@@ -87,7 +88,8 @@ def schedule(seed: int) -> Sequence[Fault]:
 
 def _drawn(random: Random, there: Sequence[str]) -> Fault:
     (kind,) = random.choices((Kind.KILL, Kind.KILL_AT, Kind.STOP, Kind.STOP_AT), (1, 3, 2, 2))
-    process, after = random.choice(there), random.randrange(4)
+    process = random.choice(there)
+    after = random.randrange(4)
     at = kind in (Kind.KILL_AT, Kind.STOP_AT)
     steps = WRITING if process in _WITHOUT_AGENT else tuple(Step)
     return Fault(

@@ -20,7 +20,8 @@ class Storm:
     """A fleet under a schedule of faults."""
 
     def __init__(self, world: FaultWorld, directory: Path) -> None:
-        self._world, self._directory = world, directory
+        self._world = world
+        self._directory = directory
         self._jobs: list[tuple[str, Path, Tasks]] = []
         self._expected = 0
         """Calls that all jobs so far will come to, at least."""
@@ -60,7 +61,8 @@ class Storm:
         self._expected += CALLS_A_FILE * len(paths)
 
     def _strike(self, fault: Fault) -> None:
-        world, name = self._world, fault.process
+        world = self._world
+        name = fault.process
         match fault.kind:
             case Kind.KILL:
                 self._wakes.pop(name, None)
@@ -106,7 +108,8 @@ class Storm:
 
     def _tend(self) -> None:
         """What a supervisor does, and the end of the stops."""
-        world, now = self._world, time.monotonic()
+        world = self._world
+        now = time.monotonic()
         for one in set(world.sprung()) - self._seen:
             self._seen.add(one)
             if one.signal is SIGSTOP:

@@ -127,7 +127,9 @@ class FaultWorld:
         def fair() -> Mapping[str, frozenset[int]] | None:
             shares = self.fleet.shares(kind)
             equal = shares.keys() == names and all(len(one) == share for one in shares.values())
-            return shares if equal else None
+            if equal:
+                return shares
+            return None
 
         return until(fair, f"{sorted(names)} have {share} partitions each")
 
@@ -328,7 +330,9 @@ def own_services(directory: Path) -> Iterator[tuple[LocalKafka, LocalRedis]]:
 @contextmanager
 def world(directory: Path, options: Mapping[str, object]) -> Iterator[FaultWorld]:
     """A fleet whose clients have these librdkafka options; all but the workers of roles run."""
-    gates, traps, prefix = Gates(directory / "gates"), Traps(directory / "traps"), unique_prefix()
+    gates = Gates(directory / "gates")
+    traps = Traps(directory / "traps")
+    prefix = unique_prefix()
     with (
         own_services(directory) as (kafka, redis),
         ProcessFleet(

@@ -165,7 +165,8 @@ class Member:
     def __init__(
         self, name: str, program: Program, arguments: Sequence[str], environment: Mapping[str, str], log: Path
     ) -> None:
-        self.name, self._log = name, log
+        self.name = name
+        self._log = log
         self._start = partial(program, tuple(arguments), dict(environment), log)
         self._process: Process | None = None
         self._began = 0
@@ -276,7 +277,10 @@ class ProcessFleet:
         program: Program = forked(),
     ) -> None:
         """Nothing is started yet. `roles` is the text of a roles file; `program` starts the processes."""
-        self._kafka, self._redis, self.prefix, self.directory = kafka, redis_url, prefix, directory
+        self._kafka = kafka
+        self._redis = redis_url
+        self.prefix = prefix
+        self.directory = directory
         self._program = program
         directory.mkdir(parents=True, exist_ok=True)
         (directory / "roles.toml").write_text(roles)
@@ -384,7 +388,9 @@ class ProcessFleet:
             for member in found.members
         }
         at_rest = found.state is ConsumerGroupState.STABLE and len(shares) == len(found.members)
-        return shares if at_rest else {}
+        if at_rest:
+            return shares
+        return {}
 
     # Commands -------------------------------------------------------------------------------------
 

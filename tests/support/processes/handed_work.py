@@ -41,7 +41,8 @@ def git(repo, *arguments):
 
 @contextmanager
 def script_fleet(kafka, redis_server, tmp_path_factory):
-    prefix, roles = unique_prefix(), script_roles(tmp_path_factory.mktemp("agent"))
+    prefix = unique_prefix()
+    roles = script_roles(tmp_path_factory.mktemp("agent"))
     with ProcessFleet(kafka, redis_server, prefix, tmp_path_factory.mktemp("fleet"), roles=roles) as fleet:
         fleet.share(*CORE, "script")
         yield fleet

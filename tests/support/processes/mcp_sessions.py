@@ -23,8 +23,11 @@ class Conversation:
     """A model that starts a job, waits, passes on an answer, and reads the diff."""
 
     def __init__(self, name, prefix):
-        self._prefix, self._goal = prefix, ASKING.replace("db.txt", f"{name}.txt")
-        self.results, self._job, self.has_skill = [], "", False
+        self._prefix = prefix
+        self._goal = ASKING.replace("db.txt", f"{name}.txt")
+        self.results = []
+        self._job = ""
+        self.has_skill = False
 
     def __call__(self, asked):
         self.has_skill |= "convoy:fleet" in json.dumps(asked.body)
@@ -39,7 +42,9 @@ class Conversation:
         self._job = self._job or "".join(re.findall(r'"job": "([\w-]+)"', last))
         if not self._job:  # neither agent waits for the server before its first turn
             is_waiting = len(self.results) % 2
-            return "RUN sleep 3" if is_waiting else self._call("start", goals=[self._goal])
+            if is_waiting:
+                return "RUN sleep 3"
+            return self._call("start", goals=[self._goal])
         if question := re.search(r'"questions": \[\{"task": "(\w+)"', last):
             return self._call("tell", id=question[1], text="PostgreSQL")
         if '"job"' not in last:  # Codex leaves a slow call running, and its result with it

@@ -83,10 +83,15 @@ class OwnFleet:
 
     def __init__(self, directory: Path, disk: Path, variables: Mapping[str, str]) -> None:
         """The repository, the fleet's data and its cache are below `disk`."""
-        self._directory, self.repo, self.runs = directory, disk / "shop", list[Run]()
-        self.data, self._numbers = self.repo / ".convoy", count()
+        self._directory = directory
+        self.repo = disk / "shop"
+        self.runs = list[Run]()
+        self.data = self.repo / ".convoy"
+        self._numbers = count()
         self._known: set[psutil.Process] = set()
-        agent, roles, cache = directory / "agent" / "script", directory / "roles.toml", disk / "cache"
+        agent = directory / "agent" / "script"
+        roles = directory / "roles.toml"
+        cache = disk / "cache"
         for folder in (agent.parent, self.repo, cache):
             folder.mkdir(parents=True)
         agent.write_text(_AGENT)
@@ -124,11 +129,13 @@ class OwnFleet:
 
     def start(self, agents: int, **fields: object) -> Run:
         """Start `convoy run` with a job of so many agents, and these further fields."""
-        name, team = f"job{len(self.runs)}", [Agent(next(self._numbers)) for _ in range(agents)]
+        name = f"job{len(self.runs)}"
+        team = [Agent(next(self._numbers)) for _ in range(agents)]
         tasks = [{"goal": agent.goal, "role": "script"} for agent in team]
         job = {"repository": str(self.repo), "goal": name, "workspace": name, "check": "true", "tasks": tasks}
         job["pipeline"] = {"review": [], "test": []}
-        file, log = self._directory / f"{name}.yaml", self._directory / f"{name}.log"
+        file = self._directory / f"{name}.yaml"
+        log = self._directory / f"{name}.log"
         file.write_text(json.dumps(job | fields))
         with log.open("wb") as output:
             process = subprocess.Popen(

@@ -42,11 +42,9 @@ class Pod:
     """The running container of a pod."""
 
     def __init__(self, manifest, stored, directory):
-        self._stored, self._namespace, self._spec = (
-            stored,
-            manifest["metadata"]["namespace"],
-            manifest["spec"],
-        )
+        self._stored = stored
+        self._namespace = manifest["metadata"]["namespace"]
+        self._spec = manifest["spec"]
         [self._container] = self._spec["containers"]
         self._directory = directory / manifest["metadata"]["name"]
         self._directory.mkdir()

@@ -85,10 +85,13 @@ def _is_healthy(address):
 @contextmanager
 def readme_fleet(directory, kafka, redis_url, work):
     """Yield the fleet once it is up. Its agents run the shell script `work`, with their goal in $goal."""
-    commands, prefix = readme_block("sh", "convoy worker"), unique_prefix()
+    commands = readme_block("sh", "convoy worker")
+    prefix = unique_prefix()
     printed_ports = re.findall(r"--metrics-port (\d+)", commands)
     ports = dict(zip(printed_ports, map(str, free_ports(len(printed_ports))), strict=True))
-    agent, roles, log = directory / "agent" / "script", directory / "roles.toml", directory / "fleet.log"
+    agent = directory / "agent" / "script"
+    roles = directory / "roles.toml"
+    log = directory / "fleet.log"
     agent.parent.mkdir(mode=0o755)
     agent.write_text(_AGENT.format(work=work))
     agent.chmod(0o755)

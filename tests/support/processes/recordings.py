@@ -96,19 +96,22 @@ class Recording:
         self._tar("--extract", "--no-same-owner", "--warning=no-timestamp")
 
     def restore_records(self, kafka, prefix):
-        records, admin = self.stored().records, AdminClient({"bootstrap.servers": kafka})
+        records = self.stored().records
+        admin = AdminClient({"bootstrap.servers": kafka})
         # The records keep their timestamps, which are older than any retention.
         config = {"retention.ms": "-1", "message.timestamp.after.max.ms": str(2**62)}
         topics = [NewTopic(f"{prefix}.{name}", PARTITIONS, config=config) for name in records]
         for created in admin.create_topics(topics).values():
             created.result()
-        producer, errors = Producer({"bootstrap.servers": kafka, "enable.idempotence": True}), []
+        producer = Producer({"bootstrap.servers": kafka, "enable.idempotence": True})
+        errors = []
         for name, found in records.items():
             for partition, timestamp, key, value, headers in found:
                 more = {"timestamp": timestamp, "headers": headers}
                 topic = f"{prefix}.{name}"
                 producer.produce(topic, value, key, partition, lambda error, _: errors.append(error), **more)
-        assert producer.flush(READY_SECONDS) == 0 and not any(errors), errors
+        assert producer.flush(READY_SECONDS) == 0, errors
+        assert not any(errors), errors
 
     def restore_offsets(self, kafka, prefix):
         for group, offsets in self.stored().offsets.items():
@@ -131,7 +134,8 @@ class Recording:
 
 def read_topic(kafka, topic):
     """Return the committed records of a topic, partition after partition."""
-    found, ends = [], 0
+    found = []
+    ends = 0
     with _consumer(kafka, "recorder") as consumer:
         consumer.assign([TopicPartition(topic, number, 0) for number in range(PARTITIONS)])
         while ends < PARTITIONS:
@@ -168,7 +172,8 @@ def run_with_clock(shift):
 
 def run_until_second_write():
     """Run `convoy`, and kill it when half of its second batch of records is written."""
-    write, batches = KafkaProducer.write, []
+    write = KafkaProducer.write
+    batches = []
 
     async def write_or_die(producer, records):
         batches.append(records)

@@ -12,7 +12,8 @@ from tests.support.waits import WAIT_SECONDS
 
 class Terminal:
     def __init__(self, socket: Path, environment: Mapping[str, str]) -> None:
-        self._socket, self._environment = socket, environment
+        self._socket = socket
+        self._environment = environment
 
     def tmux(self, *arguments: str) -> str:
         argv = ("tmux", "-u", "-f", "/dev/null", "-S", self._socket, *arguments)
@@ -50,7 +51,9 @@ class Terminal:
 
         def look() -> str | None:
             screen = self.screen()
-            return screen if all(text in screen for text in texts) else None
+            if all(text in screen for text in texts):
+                return screen
+            return None
 
         return until(look, self.screen, seconds)
 

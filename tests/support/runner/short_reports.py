@@ -14,7 +14,9 @@ def shorten_line(line: str) -> str:
     """The beginning and the end of a line that is too long."""
     half = MAX_COLUMNS // 2
     left_out = len(line) - MAX_COLUMNS
-    return line if left_out <= 0 else f"{line[:half]} […{left_out:,} characters…] {line[-half:]}"
+    if left_out <= 0:
+        return line
+    return f"{line[:half]} […{left_out:,} characters…] {line[-half:]}"
 
 
 def shorten(text: str) -> str:

@@ -19,7 +19,8 @@ JOBS = {"t1": "j1", "t2": "j1", "t3": "j2"}
 STRATEGIES = st.lists(st.sampled_from(list(Strategy)), max_size=3, unique=True).map(tuple)
 
 
-SMALL, ANY = st.integers(1, 3), st.integers(0, 3)
+SMALL = st.integers(1, 3)
+ANY = st.integers(0, 3)
 READS = st.lists(PATHS, max_size=2).map(tuple)
 CONSISTENCIES = st.sampled_from(Consistency)
 KINDS = st.sampled_from(["propose"] * 8 + ["merge", "merge", "unmerged", "void", "close", "again"])
@@ -38,7 +39,9 @@ def logs(draw: st.DrawFn) -> ProposalLog:
 
 def _next_record(draw: st.DrawFn, log: ProposalLog) -> ProposalRecord:
     """Whatever may come next: mostly proposals on what is there, at times anything else."""
-    task, round_, kind = draw(TASKS), draw(SMALL), draw(KINDS)
+    task = draw(TASKS)
+    round_ = draw(SMALL)
+    kind = draw(KINDS)
     snapshots = st.integers(0, log.workspace.changes)
     known = log.workspace.rounds.get(task)
     tried = known.conflict.merge if known is not None and known.conflict is not None else None

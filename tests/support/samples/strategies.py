@@ -41,7 +41,9 @@ def values(of: shape.Type, name: str = "") -> st.SearchStrategy[Any]:
     if isinstance(of, shape.StrType):
         return _text(name)
     if isinstance(of, shape.IntType):
-        return COUNT if name in COUNTS else LONG
+        if name in COUNTS:
+            return COUNT
+        return LONG
     simple: dict[type[shape.Type], st.SearchStrategy[Any]] = {
         shape.BytesType: st.binary(max_size=50),
         shape.FloatType: st.floats(allow_nan=False),
@@ -56,7 +58,9 @@ def _text(name: str) -> st.SearchStrategy[str]:
         return SHA256
     if name == "workspace":
         return WORKSPACES
-    return PATHS if name in PATH_FIELDS else TEXT
+    if name in PATH_FIELDS:
+        return PATHS
+    return TEXT
 
 
 def _structs(of: shape.StructType) -> st.SearchStrategy[Any]:

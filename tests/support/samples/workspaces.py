@@ -24,7 +24,9 @@ WORKSPACE = "w"
 
 
 def entry(content: bytes | None, mode: Mode = Mode.FILE) -> Entry | None:
-    return None if content is None else Entry(blob=blob_id(content), mode=mode)
+    if content is None:
+        return None
+    return Entry(blob=blob_id(content), mode=mode)
 
 
 def edit(path: str, base: bytes | None, result: bytes | None, mode: Mode = Mode.FILE) -> Edit:

@@ -61,7 +61,8 @@ class ForgeStub:
         if "per_page" not in query or reply.status != 200:
             return reply
         key = next(iter(reply.body)) if isinstance(reply.body, dict) else None
-        items, number = reply.body[key] if key else reply.body, int(query.get("page", 1))
+        items = reply.body[key] if key else reply.body
+        number = int(query.get("page", 1))
         page = items[(number - 1) * self.page_size :][: self.page_size]
         link = f'<{self.url}{path}?{urlencode({**query, "page": number + 1})}>; rel="next"'
         return Reply(
@@ -74,7 +75,8 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         content = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        request, stub = f"{self.command} {urlsplit(self.path).path}", self.stub
+        request = f"{self.command} {urlsplit(self.path).path}"
+        stub = self.stub
         failure = next((one for one in stub.failures if one.times and re.search(one.request, request)), None)
         try:
             reply = self._answer(content) if failure is None or failure.takes_effect else failure.reply

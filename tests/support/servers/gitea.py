@@ -51,7 +51,8 @@ class Person:
     """A user of the Gitea, with a token."""
 
     def __init__(self, url: str, login: str) -> None:
-        self.url, self.login = url, login
+        self.url = url
+        self.login = login
         self.token = self.new_token("all")
 
     def new_token(self, *scopes: str) -> str:
@@ -61,13 +62,16 @@ class Person:
         return str(made.raise_for_status().json()["sha1"])
 
     def request(self, method: str, path: str, **data: object) -> httpx2.Response:
-        url, headers = f"{self.url}/api/v1{path}", {"authorization": f"token {self.token}"}
+        url = f"{self.url}/api/v1{path}"
+        headers = {"authorization": f"token {self.token}"}
         return httpx2.request(method, url, json=data or None, headers=headers, timeout=120, trust_env=False)
 
     def __call__(self, method: str, path: str, **data: object) -> Any:
         response = self.request(method, path, **data)
         assert response.is_success, (method, path, response.status_code, response.text)
-        return response.json() if response.content else None
+        if response.content:
+            return response.json()
+        return None
 
     def git_url(self, repository: str) -> str:
         """The address of a repository, with the login in it."""
@@ -90,7 +94,8 @@ def gitea() -> Iterator[Person]:
     ):
         held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         held.bind(("127.0.0.1", 0))  # reserves the port, and lets Gitea listen on it
-        home, port = Path(name), held.getsockname()[1]
+        home = Path(name)
+        port = held.getsockname()[1]
         (home / "app.ini").write_text(_SETTINGS.format(port=port, page_size=PAGE_SIZE))
         argv = [
             "env",
@@ -106,7 +111,8 @@ def gitea() -> Iterator[Person]:
             for path in (home, home / "app.ini"):
                 os.chown(path, UID, UID)
             argv = [sys.executable, "-m", "tests.support.runner.ordinary_user", *argv]
-        environment, log = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT)}, home / "output.log"
+        environment = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT)}
+        log = home / "output.log"
         account = ("--username", "root", "--password", PASSWORD, "--email", "root@example.invalid", "--admin")
         with log.open("wb") as output:
             options: dict[str, Any] = {"env": environment, "cwd": home, "stdout": output, "stderr": output}

@@ -51,7 +51,8 @@ class Description:
         operation = self._document["paths"][template][method.lower()]
         known = {one["name"]: one for one in map(self._resolve, operation.get("parameters", ()))}
         for name, value in query.items():
-            assert name in known and known[name]["in"] == "query", f"{template} has no parameter {name}"
+            assert name in known, f"{template} has no parameter {name}"
+            assert known[name]["in"] == "query", f"{template} has no parameter {name}"
             schema = self._resolve(known[name]["schema"])
             self._validate(schema, int(value) if schema.get("type") == "integer" else value)
         assert (body is not None) == ("requestBody" in operation), f"the body of {method} {template}"
@@ -77,12 +78,15 @@ class Description:
         if given is None or (given is ... and schema.get("nullable")):
             return None
         if schema.get("type") == "array":
-            return [] if given is ... else [self._complete(schema["items"], item) for item in given]
+            if given is ...:
+                return []
+            return [self._complete(schema["items"], item) for item in given]
         if "properties" not in schema and schema.get("type") != "object":
-            return (
-                schema.get("enum", [_PLACEHOLDERS.get(schema.get("type", ""))])[0] if given is ... else given
-            )
-        fields, own = schema.get("properties", {}), {} if given is ... else given
+            if given is ...:
+                return schema.get("enum", [_PLACEHOLDERS.get(schema.get("type", ""))])[0]
+            return given
+        fields = schema.get("properties", {})
+        own = {} if given is ... else given
         assert set(own) <= set(fields), f"GitHub has no field {set(own) - set(fields)}"
         return {
             name: self._complete(fields.get(name, {}), own.get(name, ...))

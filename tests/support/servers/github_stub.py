@@ -54,7 +54,8 @@ class GitHubStub(ForgeStub):
         return self.line_comments[-1]
 
     def answer(self, method: str, target: str, body: Any) -> Reply:
-        path, query = urlsplit(target).path, dict(parse_qsl(urlsplit(target).query))
+        path = urlsplit(target).path
+        query = dict(parse_qsl(urlsplit(target).query))
         if path == "/api/graphql":
             return Reply(200, {"data": self._graphql(body["query"], body["variables"])})
         for (known, template), handle in self._routes().items():

@@ -16,7 +16,8 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 from tests.support.samples.git_repos import git
 from tests.support.servers.forge_stub import LOGIN, TOKEN, ForgeStub, Reply, serving
 
-PROJECT, FORK = "acme/web/shop", "bot/shop"
+PROJECT = "acme/web/shop"
+FORK = "bot/shop"
 PROJECTS = {PROJECT: 1, FORK: 2, "other/shop": 3}
 USERS = {LOGIN: 1, "ann": 2, "eve": 3, "rabbit": 4, "outsider": 5}
 _REQUEST = "/projects/{id}/merge_requests/{merge_request_iid}"
@@ -72,7 +73,8 @@ class GitLabStub(ForgeStub):
         return job
 
     def answer(self, method: str, target: str, body: Any) -> Reply:
-        path, query = urlsplit(target).path, dict(parse_qsl(urlsplit(target).query))
+        path = urlsplit(target).path
+        query = dict(parse_qsl(urlsplit(target).query))
         if method != "GET" and "api" not in self.scopes:
             return Reply(
                 403, {"error": "insufficient_scope", "error_description": "It needs higher privileges"}
@@ -123,7 +125,9 @@ class GitLabStub(ForgeStub):
 
     def _member(self, asked: Json) -> Reply:
         level = 50 if asked["id"] == FORK else self.levels.get(_login(asked["user_id"]))
-        return Reply(200, {"access_level": level, "membership_state": "active"}) if level else _MISSING
+        if level:
+            return Reply(200, {"access_level": level, "membership_state": "active"})
+        return _MISSING
 
     def _list(self, asked: Json) -> Reply:
         found = [
@@ -167,13 +171,16 @@ class GitLabStub(ForgeStub):
         return Reply(200, [one for one in jobs if ("downstream_pipeline" in one) == are_triggers])
 
     def _statuses(self, asked: Json) -> Reply:
-        number, keys = int(asked["pipeline_id"]), ("id", "name", "status", "allow_failure")
+        number = int(asked["pipeline_id"])
+        keys = ("id", "name", "status", "allow_failure")
         jobs = [{key: one[key] for key in keys} for one in self.jobs[number]]
         return Reply(200, [{**one, "pipeline_id": number} for one in (*jobs, *self.external)])
 
     def _file(self, asked: Json) -> Reply:
         content = self.files.get((asked["ref"], asked["file_path"]))
-        return _MISSING if content is None else Reply(200, {"content": base64.b64encode(content).decode()})
+        if content is None:
+            return _MISSING
+        return Reply(200, {"content": base64.b64encode(content).decode()})
 
 
 def _user(login: str) -> Json:

@@ -57,7 +57,8 @@ def kafka_cluster(directory: Path, properties: Mapping[str, str]) -> Iterator[Ka
     """Start a cluster. `properties` are more of each broker's."""
     controllers = dict(enumerate(free_ports(BROKERS), start=1))
     voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in controllers.items())
-    jars, cluster = kafka_jars(jar_cache()), uuid4().hex[:22]
+    jars = kafka_jars(jar_cache())
+    cluster = uuid4().hex[:22]
     nodes = {
         node: LocalKafka(
             jars,

@@ -135,12 +135,11 @@ def kubernetes(directory) -> Iterator[Cluster]:
     """Run etcd, the API server, and the controllers that make pods of Deployments."""
     cluster = Cluster(directory)
     client, peer, port = (reserve_port() for _ in range(3))
-    etcd, server = f"http://127.0.0.1:{client}", f"https://127.0.0.1:{port}"
-    key, tokens, certificates = (
-        directory / "accounts.key",
-        directory / "tokens.csv",
-        directory / "certificates",
-    )
+    etcd = f"http://127.0.0.1:{client}"
+    server = f"https://127.0.0.1:{port}"
+    key = directory / "accounts.key"
+    tokens = directory / "tokens.csv"
+    certificates = directory / "certificates"
     subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
     tokens.write_text(f"{TOKEN},admin,1,system:masters\n")
     trusted = {"server": server, "certificate-authority": str(certificates / "apiserver.crt")}

@@ -7,7 +7,8 @@ import threading
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-READER, WRITER = "reader:may-only-fetch", "writer:may-also-push"
+READER = "reader:may-only-fetch"
+WRITER = "writer:may-also-push"
 
 
 @contextmanager

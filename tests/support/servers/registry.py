@@ -99,11 +99,13 @@ class _Handler(BaseHTTPRequestHandler):
         server = self.server
         self.rfile.read(int(self.headers["Content-Length"] or 0))
         server.requests.append((self.command, self.path, self.headers))
-        page, status = server.pages.get(self.path, b""), 200
+        page = server.pages.get(self.path, b"")
+        status = 200
         if self.command not in ("GET", "HEAD"):
             page = b"{}"
         elif server.login and self.headers["Authorization"] != server.login:
-            page, status = b"", 401
+            page = b""
+            status = 401
         elif not page:
             status = 302 if self.path in server.redirects else 404
         self.send_response(status)

@@ -149,7 +149,8 @@ def _properties(settings: Mapping[str, str]) -> str:
 
 def _make_certificate(directory: Path) -> None:
     """Write ca.pem, which signs itself, and server.pem, the same with its key."""
-    key, certificate = directory / "key.pem", directory / "ca.pem"
+    key = directory / "key.pem"
+    certificate = directory / "ca.pem"
     subject = ("-subj", "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1")
     files = ("-keyout", str(key), "-out", str(certificate))
     argv = ("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", *subject, *files)

@@ -24,7 +24,8 @@ class CheckoutWorld:
     ) -> None:
         """Begin with a new repository of these files, or with an existing one."""
         repo = files if isinstance(files, Path) else repository(root / "repo", files)
-        self.root, self.world = root, GitWorld(repo, ref)
+        self.root = root
+        self.world = GitWorld(repo, ref)
         self.world.open("**")
         self.checkouts = Checkouts(FileReader(self.world.log, self.world.cache, hosts))
 

@@ -28,7 +28,8 @@ class DailyJobs:
     """Each job has one agent, which writes its goal into its file."""
 
     def __init__(self, repo: Path, runner: asyncio.Runner) -> None:
-        self.repo, self.wait = repo, runner.run
+        self.repo = repo
+        self.wait = runner.run
         self.fleet = MemoryFleet({"writer": lambda context: self.write(context)}, repo.parent / "cache")
         self.seen: list[dict[str, str]] = []
         """The files that each run of the agent was shown."""
@@ -61,7 +62,8 @@ class DailyJobs:
         """Run a job that succeeds. Returns its branch, and what it started from."""
         job = self.end_of(self.submit(path, text, **fields))
         assert job.status is JobStatus.SUCCEEDED, job.reason
-        assert job.published is not None and job.imported is not None
+        assert job.published is not None
+        assert job.imported is not None
         return job.published.branch, job.imported.start
 
     def fail(self, path: str, **fields: Any) -> str:
@@ -81,7 +83,8 @@ class DailyJobs:
 @contextmanager
 def daily_jobs(repo: Path) -> Iterator[DailyJobs]:
     with asyncio.Runner() as runner:
-        jobs, stack = DailyJobs(repo, runner), AsyncExitStack()
+        jobs = DailyJobs(repo, runner)
+        stack = AsyncExitStack()
         runner.run(stack.enter_async_context(jobs.fleet.running()))
         try:
             yield jobs

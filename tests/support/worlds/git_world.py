@@ -48,7 +48,9 @@ class GitWorld:
     """Git tasks on a real repository, with agents and a merge worker that do what a test says."""
 
     def __init__(self, repository: Path, ref: str = "main", branch: str = "out", name: str = NAME) -> None:
-        self.repository, self.ref, self.branch = str(repository), ref, branch
+        self.repository = str(repository)
+        self.ref = ref
+        self.branch = branch
         self.log = MemoryWorkspaces(name)
         self.log.on_conflict = self.merge
         self.cache = repository.parent / "cache"
@@ -157,7 +159,8 @@ class GitWorld:
 
     def merge(self, record: ProposalRecord, verdict: Verdict) -> None:
         """Merges as a worker does, by git, with the contents that only the repository has."""
-        conflict, payload = verdict.conflict, record.payload
+        conflict = verdict.conflict
+        payload = record.payload
         assert conflict is not None
         assert isinstance(payload, Proposed)
         repo = open_source(self.repository, self.ref, self.cache).repo

@@ -72,7 +72,9 @@ class _Coder:
         if carried and carried.change and task.last_message == carried.delivered:
             changes = await self.handlers.workspaces.changes(carried.workspace)
             return changes[carried.change - 1].summary
-        return task.messages[-1].text if task.messages else task.goal
+        if task.messages:
+            return task.messages[-1].text
+        return task.goal
 
     async def close(self) -> None:
         pass
@@ -130,7 +132,9 @@ class GoalJobs:
     def update(self, job: JobState) -> JobState | None:
         """Return the job that has updated a result; None if it was up to date."""
         successor = self.wait(update(self.fleet, job)).successor
-        return None if successor is None else self.finish(successor)
+        if successor is None:
+            return None
+        return self.finish(successor)
 
     def undo(self, wanted: str) -> None:
         job, state = self.wait(find_job_or_task(self.fleet.jobs(), wanted))

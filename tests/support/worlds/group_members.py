@@ -58,7 +58,8 @@ class Member:
         while len(self.kept) < count:
             assert time.monotonic() < deadline, f"{len(self.kept)} of {count}"
             self.kept += await self.consumer.poll(count - len(self.kept), 0.2)
-        found, self.kept = self.kept[:count], self.kept[count:]
+        found = self.kept[:count]
+        self.kept = self.kept[count:]
         return found
 
     async def nothing(self) -> None:

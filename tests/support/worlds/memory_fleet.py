@@ -88,7 +88,9 @@ class _Agent:
 
     async def work(self, context: Context) -> Answer:
         answer = self.do(context)
-        return await answer if isinstance(answer, Awaitable) else answer
+        if isinstance(answer, Awaitable):
+            return await answer
+        return answer
 
     async def close(self) -> None:
         pass
@@ -119,7 +121,9 @@ class MemoryFleet:
         def kind(name: str) -> RoleKind:
             if name == "merger":
                 return RoleKind.MERGE
-            return RoleKind.REVIEW if self.agents[name] is approving else RoleKind.EDIT
+            if self.agents[name] is approving:
+                return RoleKind.REVIEW
+            return RoleKind.EDIT
 
         return {name: Role(name, kind(name), name, "test") for name in self.agents}
 
@@ -217,7 +221,8 @@ class MemoryFleet:
         handlers = self.handlers(agent_id)
         if role not in self.agents:
             return handlers.for_service(role, WorkspaceReport)
-        declared, agent = self.roles[role], _Agent(self.agents[role])
+        declared = self.roles[role]
+        agent = _Agent(self.agents[role])
         if declared.kind is RoleKind.MERGE:
             return handlers.for_executor(MergeTasks(handlers.files, handlers.records, agent))
         contexts = ContextReader(handlers.files, handlers.records)
@@ -229,7 +234,8 @@ class MemoryFleet:
 
     def _pool(self, role: str) -> PoolEngine:
         limits = PoolLimits(poll_seconds=TURN_SECONDS, beat_seconds=TURN_SECONDS, retry_seconds=TURN_SECONDS)
-        context, topic = self._context(f"worker.{role}"), self.topics.tasks(role)
+        context = self._context(f"worker.{role}")
+        topic = self.topics.tasks(role)
         return PoolEngine(self._handler(role), context, topic, MemoryAttempts(), NoLeases(), limits)
 
     async def settle(self, without: str = "") -> None:
@@ -271,7 +277,9 @@ class MemoryFleet:
 
         async def ended() -> JobState | None:
             job = await self.jobs().job(job_id)
-            return job if job is not None and job.ended else None
+            if job is not None and job.ended:
+                return job
+            return None
 
         state: JobState = await self.until(ended)
         return state

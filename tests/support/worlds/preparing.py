@@ -48,7 +48,8 @@ class Project:
     """A workspace, and the home of its worker's user."""
 
     def __init__(self, root: Path, files: dict[str, bytes]) -> None:
-        self.root, self.home = root, root / "home"
+        self.root = root
+        self.home = root / "home"
         self.home.mkdir(exist_ok=True)
         self.checkouts = CheckoutWorld(root, files)
         self.world = self.checkouts.world

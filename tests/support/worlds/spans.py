@@ -42,7 +42,9 @@ def context(span: ReadableSpan) -> SpanContext:
 
 def parent(span: ReadableSpan) -> int:
     """The id of the span that a span hangs below; 0 for the first of a trace."""
-    return span.parent.span_id if span.parent else 0
+    if span.parent:
+        return span.parent.span_id
+    return 0
 
 
 def traceparent(span: ReadableSpan) -> bytes:

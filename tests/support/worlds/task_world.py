@@ -167,4 +167,6 @@ class TaskWorld:
 
 
 def _entry(content: bytes | None, mode: Mode = Mode.FILE) -> Entry | None:
-    return None if content is None else Entry(blob=blob_id(content), mode=mode)
+    if content is None:
+        return None
+    return Entry(blob=blob_id(content), mode=mode)

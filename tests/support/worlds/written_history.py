@@ -12,7 +12,8 @@ from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from tests.support.samples.git_repos import repository
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving, replacing
 
-SPACE, FILE = "w", "a.txt"
+SPACE = "w"
+FILE = "a.txt"
 CONTENT = b"zero\none\n\n\n\ntwo\n"
 USAGE = Usage(
     provider="openai",

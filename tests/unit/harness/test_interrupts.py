@@ -70,7 +70,8 @@ def waiting(tmp_path):
         started.append(runner)
         deadline = time.monotonic() + WAIT_SECONDS
         while not any(tmp_path.glob("*.pid")):
-            assert runner.poll() is None and time.monotonic() < deadline, "the test did not begin"
+            assert runner.poll() is None, "the test did not begin"
+            assert time.monotonic() < deadline, "the test did not begin"
             time.sleep(0.05)
         started.extend(runner.children())
         return runner
@@ -88,7 +89,8 @@ def test_a_signal_ends_the_suites_and_the_servers_in_order(tmp_path, waiting, nu
     runner.send_signal(number)
     runner.communicate(timeout=WAIT_SECONDS)
     assert runner.returncode != 0
-    assert (tmp_path / "torn-down").exists() and (tmp_path / "services-stopped").exists()
+    assert (tmp_path / "torn-down").exists()
+    assert (tmp_path / "services-stopped").exists()
     [only] = tmp_path.glob("*.pid")
     assert not psutil.pid_exists(int(only.stem))
 
@@ -106,4 +108,5 @@ def test_exploring_that_is_stopped_reports_what_has_happened(waiting, first, sta
     runner = waiting(EXPLORE, first + WAITS)
     runner.send_signal(signal.SIGINT)
     output, _ = runner.communicate(timeout=WAIT_SECONDS)
-    assert runner.returncode == status and words in output
+    assert runner.returncode == status
+    assert words in output

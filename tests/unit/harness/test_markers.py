@@ -23,7 +23,8 @@ def node_in_sandbox(policy):
 
 @pytest.mark.parametrize("program", ["bwrap", "node", "java", "redis-server", "perl"])
 def test_an_undeclared_program_is_not_on_the_path(program):
-    assert shutil.which("git") and not shutil.which(program)
+    assert shutil.which("git")
+    assert not shutil.which(program)
 
 
 @pytest.mark.sandbox
@@ -36,7 +37,8 @@ def test_a_sandbox_does_not_run_an_undeclared_program(policy):
 @pytest.mark.sandbox
 @policies
 def test_a_sandbox_runs_a_declared_program(policy):
-    assert shutil.which("node") and node_in_sandbox(policy) == "42"
+    assert shutil.which("node")
+    assert node_in_sandbox(policy) == "42"
 
 
 def test_a_fixture_brings_its_marker(request, redis_url):

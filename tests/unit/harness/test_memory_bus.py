@@ -43,7 +43,8 @@ def test_a_killed_members_partitions_move_after_its_session() -> None:
     async def test() -> None:
         first = await bus_with_topic()
         await first.producer("p").write(outs("t", "again"))
-        dying, mine = first.another(), Listener()
+        dying = first.another()
+        mine = Listener()
         dead = await joined(dying, "g", "t", Listener(), "dead")
         assert values(await dead.records(1)) == ["again"]
         dying.kill("dead", after=0.05)
@@ -90,7 +91,8 @@ def test_the_same_seed_gives_the_same_run() -> None:
     async def run(seed: int) -> list[tuple[int, int, str]]:
         broker = MemoryBroker(Random(seed), max_delay=0.005, failure_rate=0.3)
         bus = await bus_with_topic(broker)
-        producer, failed = bus.producer("p"), 0
+        producer = bus.producer("p")
+        failed = 0
         for number in range(40):
             try:
                 await producer.write([Outgoing("t", str(number), b"v")])

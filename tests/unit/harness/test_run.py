@@ -89,7 +89,8 @@ def test_ci_runs_each_test_once(summary, tmp_path):
 )
 def test_whatever_does_not_pass_is_a_failure(summary, more, message, counts):
     lines = summary("test", more)
-    assert message in lines[lines.index("\nfailures") + 1] and lines[-1].startswith(counts)
+    assert message in lines[lines.index("\nfailures") + 1]
+    assert lines[-1].startswith(counts)
 
 
 @pytest.mark.parametrize("options", [(), ("-n", "1")])

@@ -37,5 +37,6 @@ def test_what_needs_no_broker_strikes_while_a_killed_one_starts_again() -> None:
     strikes = list(in_strikes(faults))
     assert [fault for together in strikes for fault in together] == faults
     pairs = [{fault.kind for fault in together} for together in strikes if len(together) > 1]
-    assert pairs and all(Kind.BROKER_KILLED in pair and pair & WITHOUT_BROKER for pair in pairs)
+    assert pairs
+    assert all(Kind.BROKER_KILLED in pair and pair & WITHOUT_BROKER for pair in pairs)
     assert (Kind.BROKER_KILLED,) in {tuple(fault.kind for fault in together) for together in strikes}

@@ -173,7 +173,8 @@ def test_merge_to_confirm(tmp_path, message):
     assert agent.former.proposal.payload.confirms_merges
     agent.world.edit({PATH: source("timeout=None", ["int"])}, summary="Add a timeout to prompt()")
     work = EditWork(feedback=("merged",), was_overtaken=True, confirmations=(2,))
-    agent.task, seen = replace(agent.task, round=1, work=work), []
+    agent.task = replace(agent.task, round=1, work=work)
+    seen = []
 
     def correct(root):
         seen.append((root / PATH).read_bytes())

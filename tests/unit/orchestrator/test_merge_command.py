@@ -25,13 +25,15 @@ def merge(tmp_path: Path, base: bytes, ours: bytes, theirs: bytes, *more: str) -
 
 
 def test_what_merges(tmp_path: Path) -> None:
-    ours, theirs = BASE.replace(b"return 1", b"return 11"), BASE.replace(b"os.getcwd()", b"os.sep")
+    ours = BASE.replace(b"return 1", b"return 11")
+    theirs = BASE.replace(b"os.getcwd()", b"os.sep")
     code, out, err = merge(tmp_path, BASE, ours, theirs)
     assert (code, out, err) == (0, ours.replace(b"os.getcwd()", b"os.sep"), "")
 
 
 def test_what_does_not_merge(tmp_path: Path) -> None:
-    ours, theirs = BASE.replace(b"return 1", b"return 11"), BASE.replace(b"return 1", b"return 12")
+    ours = BASE.replace(b"return 1", b"return 11")
+    theirs = BASE.replace(b"return 1", b"return 12")
     code, out, err = merge(tmp_path, BASE, ours, theirs)
     assert code == 1
     assert out.count(b"<<<<<<<") == out.count(b">>>>>>>") == 1
@@ -115,7 +117,8 @@ def driven(tmp_path: Path, ours: bytes, theirs: bytes, path: str = "a.py") -> Pa
 
 @pytest.mark.parametrize("path", ["a.py", "-a.py"])
 def test_as_a_merge_driver_of_git(tmp_path: Path, path: str) -> None:
-    ours, theirs = BASE.replace(b"return 1", b"return 11"), BASE.replace(b"os.getcwd()", b"os.sep")
+    ours = BASE.replace(b"return 1", b"return 11")
+    theirs = BASE.replace(b"os.getcwd()", b"os.sep")
     repo = driven(tmp_path, ours, theirs, path)
     git(repo, "merge", "--quiet", "--no-edit", "theirs")
     assert (repo / path).read_bytes() == ours.replace(b"os.getcwd()", b"os.sep")

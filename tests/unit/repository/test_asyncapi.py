@@ -39,7 +39,8 @@ def test_it_is_valid() -> None:
         check=True,
     )
     errors = json.loads(done.stdout)
-    assert not errors[0] and errors[1], errors
+    assert not errors[0], errors
+    assert errors[1], errors
 
 
 def test_every_schema_is_a_file() -> None:

@@ -23,7 +23,8 @@ MONITORED = {
 }
 BOARD = {"board": {"enabled": True, "existingSecret": "board"}}
 SCALED = {"autoscaling": {"maxReplicas": 4}}
-OURS, THEIRS = 'job="fleet/convoy"', 'job="other/convoy"'
+OURS = 'job="fleet/convoy"'
+THEIRS = 'job="other/convoy"'
 
 
 def pods(objects):
@@ -122,7 +123,8 @@ def test_pod_options_are_merged_and_text_stays_text(tmp_path):
     assert [one["secretRef"]["name"] for one in container(runner)["envFrom"]] == ["first", "second"]
     assert container(runner)["resources"]["limits"] == {"cpu": 2, "memory": "18Gi"}
     assert runner["terminationGracePeriodSeconds"] == 60
-    assert variables(pods(objects)["isort"])["B"] == "all" and "git" not in pods(objects)
+    assert variables(pods(objects)["isort"])["B"] == "all"
+    assert "git" not in pods(objects)
     assert [objects["Deployment"][f"convoy-{name}"]["spec"]["replicas"] for name in ("merge", "isort")] == [
         0,
         2,

@@ -90,7 +90,8 @@ def test_only_the_command_and_the_git_worker_get_forges_and_credentials() -> Non
 def test_a_clouds_credentials_come_with_the_variables_that_move_its_endpoint() -> None:
     pattern = r'"(\w+_BASE_URL|AWS_\w*ENDPOINT\w*|(?:AWS|CLOUD_ML|ANTHROPIC)_\w*REGION)"'
     read = set(re.findall(pattern, Path(cloud_accounts.__file__).read_text()))
-    assert "AWS_ENDPOINT_URL" in read and read <= processes()["claude-code"]["environment"].keys()
+    assert "AWS_ENDPOINT_URL" in read
+    assert read <= processes()["claude-code"]["environment"].keys()
 
 
 def test_the_command_of_the_board_is_one() -> None:
@@ -130,7 +131,8 @@ def test_a_container_is_killed_only_after_its_handover() -> None:
 
 
 def test_the_images_end_with_a_numeric_user_and_find_their_files() -> None:
-    text, ignored = (DEPLOY / "Dockerfile").read_text(), (ROOT / ".dockerignore").read_text().split()
+    text = (DEPLOY / "Dockerfile").read_text()
+    ignored = (ROOT / ".dockerignore").read_text().split()
     _, _, fleet, agents, default = re.split(r"(?m)^FROM ", text)
     assert [re.findall(r"(?m)^USER (.+)", stage)[-1] for stage in (fleet, agents)] == ["1000:1000"] * 2
     assert default.strip() == "fleet"

@@ -25,10 +25,8 @@ def install(directory, uid, answer=None):
     keyboard, terminal = os.openpty()
     with open(keyboard, "wb", buffering=0) as keys, open(terminal, "rb") as typed:
         keys.write(f"{answer}\n".encode())
-        argv, stdin = (
-            [shutil.which("bash"), SCRIPT, "sh", "ssh-keygen"],
-            subprocess.DEVNULL if answer is None else typed,
-        )
+        argv = [shutil.which("bash"), SCRIPT, "sh", "ssh-keygen"]
+        stdin = subprocess.DEVNULL if answer is None else typed
         return subprocess.run(
             argv, cwd=directory, env={"PATH": str(directory)}, stdin=stdin, capture_output=True, text=True
         )
@@ -44,7 +42,8 @@ def test_missing_programs_are_installed_once_as_root_or_after_asking(tmp_path, u
 @pytest.mark.parametrize("answer", [None, "", "n"])
 def test_without_consent_the_command_is_only_printed(tmp_path, answer):
     done = install(tmp_path, 1000, answer)
-    assert done.returncode == 1 and "openssh-client" in done.stderr
+    assert done.returncode == 1
+    assert "openssh-client" in done.stderr
     assert not (tmp_path / "called").exists()
 
 
@@ -63,9 +62,11 @@ def test_programs_that_debian_lacks_come_from_conda_forge_once(tmp_path):
     (tmp_path / "mamba").chmod(0o755)
     assert install_gitea(tmp_path).returncode == install_gitea(tmp_path).returncode == 0
     [call] = (tmp_path / "called").read_text().splitlines()
-    assert "--override-channels --channel conda-forge" in call and "gitea=" in call
+    assert "--override-channels --channel conda-forge" in call
+    assert "gitea=" in call
 
 
 def test_without_conda_the_remedy_is_printed(tmp_path):
     done = install_gitea(tmp_path)
-    assert done.returncode == 1 and "Missing: gitea. Install micromamba" in done.stderr
+    assert done.returncode == 1
+    assert "Missing: gitea. Install micromamba" in done.stderr

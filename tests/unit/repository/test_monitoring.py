@@ -150,7 +150,8 @@ def test_the_configuration_is_valid() -> None:
 def test_every_alert_has_a_runbook() -> None:
     for alert in alerts().values():
         page, _, anchor = alert["annotations"]["runbook"].partition("#")
-        assert ROOT / page == RUNBOOK and anchor in anchors(RUNBOOK)
+        assert ROOT / page == RUNBOOK
+        assert anchor in anchors(RUNBOOK)
 
 
 @pytest.mark.prometheus

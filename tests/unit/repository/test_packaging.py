@@ -28,7 +28,8 @@ def pins(name: str) -> dict[str, str]:
 
 
 def test_the_build_has_every_source_and_data_file(tmp_path) -> None:
-    source, built = tmp_path / "source", tmp_path / "built"
+    source = tmp_path / "source"
+    built = tmp_path / "built"
     for top in TOP:
         shutil.copytree(ROOT / top, source / top, ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("pyproject.toml", "README.md", "LICENSE"):
@@ -47,7 +48,8 @@ def test_the_build_has_every_source_and_data_file(tmp_path) -> None:
 @pytest.mark.parametrize("name", ["requirements.lock", "requirements-dev.lock"])
 def test_a_lock_file_holds_every_dependency_with_hashes_and_no_place(name: str) -> None:
     text = (ROOT / name).read_text()
-    pinned, about = pins(name), project()["project"]
+    pinned = pins(name)
+    about = project()["project"]
     wanted = [*about["dependencies"], "setuptools>=77"]
     if "dev" in name:
         wanted += project()["dependency-groups"]["dev"]
@@ -61,7 +63,8 @@ def test_a_lock_file_holds_every_dependency_with_hashes_and_no_place(name: str) 
 
 
 def test_both_lock_files_agree() -> None:
-    runtime, dev = pins("requirements.lock"), pins("requirements-dev.lock")
+    runtime = pins("requirements.lock")
+    dev = pins("requirements-dev.lock")
     assert runtime.items() <= dev.items()
 
 

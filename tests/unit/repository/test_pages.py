@@ -237,7 +237,8 @@ def rows(of: inspect.Type, above: str = "") -> Iterator[tuple[str, str]]:
     """Name and default of every field of a struct, those of its parts included."""
     assert isinstance(of, inspect.StructType)
     for field in of.fields:
-        name, inner = above + field.name, field.type
+        name = above + field.name
+        inner = field.type
         if isinstance(inner, inspect.StructType):
             yield from rows(inner, f"{name}.")
             continue
@@ -260,13 +261,15 @@ def test_the_tables_of_a_job_have_all_fields_with_their_defaults() -> None:
 
 def test_submissions_are_as_described() -> None:
     page = (DOCS / "guides/submitting.md").read_text()
-    assert f"up to {MAX_KEY_BYTES:,} bytes" in page and f"up to {MAX_BYTES:,}." in page
+    assert f"up to {MAX_KEY_BYTES:,} bytes" in page
+    assert f"up to {MAX_BYTES:,}." in page
     read_job((DOCS / "examples" / "submit" / "job.json").read_bytes(), load_roles())
 
 
 def test_the_list_of_folders_is_complete() -> None:
     [block] = [block for block in blocks("text") if "schemas/ " in block.text]
-    shown, room = set(), ""
+    shown = set()
+    room = ""
     for indent, name in re.findall(r"^( *)([a-z_]+)/", block.text, re.MULTILINE):
         room = room if indent else name
         shown.add(f"{room}/{name}" if indent else name)
@@ -280,4 +283,5 @@ def test_the_list_of_folders_is_complete() -> None:
 
 def test_the_glossary_is_in_order() -> None:
     terms = re.findall(r"^\*\*(.+)\*\*: ", (DOCS / "reference/glossary.md").read_text(), re.MULTILINE)
-    assert terms == sorted(set(terms)) and len(terms) > 30
+    assert terms == sorted(set(terms))
+    assert len(terms) > 30

@@ -5,7 +5,8 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, TaskSpec
 
-GOAL, FILE = TaskSpec(role="codex"), TaskSpec(role="isort", path="a.py")
+GOAL = TaskSpec(role="codex")
+FILE = TaskSpec(role="isort", path="a.py")
 
 
 @pytest.mark.parametrize(

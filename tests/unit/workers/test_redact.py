@@ -92,7 +92,8 @@ def test_what_is_known_and_a_plain_word_is_left_alone() -> None:
 
 
 def test_what_the_other_side_knows_already_or_could_guess_is_not_given_away() -> None:
-    one, two = f"canary-{HEX[:9]}", f"canary-{HEX[9:18]}"
+    one = f"canary-{HEX[:9]}"
+    two = f"canary-{HEX[9:18]}"
     for word in ("not-needed", "sk-no-key-required", "token-abc123"):
         redact = Redactor(frozenset({one, two, word}))
         assert redact.without_given_away(f"{one} {two} {word}", f"has {two}") == f"{MARK} {two} {word}"
@@ -105,7 +106,8 @@ def test_a_secret_never_gets_through_and_the_rest_does(before: str, secret: str,
     text = f"{before} {secret} {after}"
     assert secret not in redact(text)
     if PATTERN_REDACTOR(before) == before and PATTERN_REDACTOR(after) == after:
-        assert redact(text).endswith(after) and redact(text).startswith(before)
+        assert redact(text).endswith(after)
+        assert redact(text).startswith(before)
     assert redact(redact(text)) == redact(text)
 
 
@@ -115,7 +117,8 @@ def test_a_line_of_the_log_and_its_traceback_hold_no_secret() -> None:
 
     formatter = Discreet(Redactor(frozenset({KNOWN})))
     written = formatter.format(_logged(fail))
-    assert KNOWN not in written and "Traceback" in written
+    assert KNOWN not in written
+    assert "Traceback" in written
     assert written.count(MARK) == 2
 
 

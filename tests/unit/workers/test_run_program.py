@@ -51,7 +51,8 @@ def test_a_timeout_kills_the_children_in_a_session(run, tmp_path):
             run(argv, seconds, own_session=True)
         if select.select([reader], [], [], 0)[0] and os.read(reader, 100):
             break
-    assert select.select([reader], [], [], WAIT_SECONDS)[0] and os.read(reader, 100) == b""
+    assert select.select([reader], [], [], WAIT_SECONDS)[0]
+    assert os.read(reader, 100) == b""
     os.close(reader)
 
 

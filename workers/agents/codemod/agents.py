@@ -53,7 +53,9 @@ class RuleAgent:
     """Edits files by a rule set."""
 
     def __init__(self, name: str, rules: RuleSet, target_version: str) -> None:
-        self._name, self._rules, self._target = name, rules, target_version
+        self._name = name
+        self._rules = rules
+        self._target = target_version
 
     async def work(self, context: Context) -> Answer:
         """Return the edit of the task's file.
@@ -69,7 +71,8 @@ class RuleAgent:
         """Do nothing: the agent holds no resources."""
 
     async def _edit(self, context: Context) -> Edits:
-        path, content = context.file.path, context.file.content
+        path = context.file.path
+        content = context.file.content
         refusal = _why_not(path, content)
         if refusal or content is None:
             return Edits((), summary=refusal)
@@ -78,16 +81,19 @@ class RuleAgent:
 
     async def _edit_carefully(self, context: Context) -> Edits:
         """Edit after a rejection: apply only those rules that cause no regression, one by one."""
-        path, content = context.file.path, context.file.content
+        path = context.file.path
+        content = context.file.content
         refusal = _why_not(path, content)
         if refusal or content is None:
             return Edits((), summary=refusal)
         before = context.base.content if context.base else content
-        kept, done = content, dict[str, int]()
+        kept = content
+        done = dict[str, int]()
         for rule, count in sorted((await self._rules.rewrite(path, content)).done.items()):
             candidate = (await self._rules.rewrite(path, kept, {rule})).content
             if candidate != kept and not blocking(await problems(path, before, candidate, self._target)):
-                kept, done[rule] = candidate, count
+                kept = candidate
+                done[rule] = count
         return self._answer(path, content, kept, done)
 
     def _answer(self, path: str, before: bytes, after: bytes, done: Mapping[str, int]) -> Edits:
@@ -171,7 +177,9 @@ def _tree(path: str, content: bytes | None) -> ast.Module | str:
     if not is_python(path):
         return f"{path} is not Python"
     tree = parse(content)
-    return f"{path} does not parse: {tree.reason}, line {tree.line}" if isinstance(tree, Unparsable) else tree
+    if isinstance(tree, Unparsable):
+        return f"{path} does not parse: {tree.reason}, line {tree.line}"
+    return tree
 
 
 def _why_not(path: str, content: bytes | None) -> str:

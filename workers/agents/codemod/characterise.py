@@ -172,7 +172,9 @@ def characterise(path: str, test_path: str, tree: ast.Module) -> bytes | None:
 
 
 def _exported(module_surface: Surface) -> str:
-    return "None" if module_surface.exported is None else pformat(list(module_surface.exported), width=100)
+    if module_surface.exported is None:
+        return "None"
+    return pformat(list(module_surface.exported), width=100)
 
 
 def _certain(definitions: Mapping[str, PublicName]) -> dict[str, PublicName]:

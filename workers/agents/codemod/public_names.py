@@ -145,9 +145,13 @@ def _runs(block: Block) -> bool | None:
     """Return whether a block runs when its statement does; None if that is unknown."""
     if isinstance(block.statement, ast.If):
         taken = _known(block.statement.test)
-        return None if taken is None else taken == (block.branch == "body")
+        if taken is None:
+            return None
+        return taken == (block.branch == "body")
     is_certain = isinstance(block.statement, ast.With | ast.AsyncWith) or block.branch == "finalbody"
-    return True if is_certain else None
+    if is_certain:
+        return True
+    return None
 
 
 def _known(test: ast.expr) -> bool | None:
@@ -155,7 +159,9 @@ def _known(test: ast.expr) -> bool | None:
     match test:
         case ast.UnaryOp(op=ast.Not(), operand=operand):
             known = _known(operand)
-            return None if known is None else not known
+            if known is None:
+                return None
+            return not known
         case ast.Compare(left=left, ops=[operator], comparators=[right]):
             version = ast.unparse(left).removeprefix("sys.")
             try:
@@ -264,14 +270,18 @@ def signature(arguments: ast.arguments) -> str | None:
     if arguments.kwarg:
         shown.append(f"**{arguments.kwarg.arg}")
     mangled = any(parameter.lstrip("*").startswith("__") for parameter in shown)
-    return None if mangled else f"({', '.join(shown)})"
+    if mangled:
+        return None
+    return f"({', '.join(shown)})"
 
 
 def _default(value: ast.expr | None) -> str:
     if value is None:
         return ""
     literal = _literal(value)
-    return f"={COMPUTED}" if literal is NOT_LITERAL else f"={literal!r}"
+    if literal is NOT_LITERAL:
+        return f"={COMPUTED}"
+    return f"={literal!r}"
 
 
 def _class(node: ast.ClassDef, scope: _Scope) -> PublicName:

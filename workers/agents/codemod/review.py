@@ -44,7 +44,9 @@ async def problems(
         AgentError: the linter could not be run.
     """
     if after is None:
-        return (Regression("deleted", "the file was deleted", 0),) if before is not None else ()
+        if before is not None:
+            return (Regression("deleted", "the file was deleted", 0),)
+        return ()
     if before and before.strip() and not after.strip():
         return (Regression("emptied", "nothing of the file is left", 0),)
     if not is_python(path):
@@ -54,7 +56,9 @@ async def problems(
     if isinstance(new, Unparsable):
         # A file that did not parse before (Python 2, a template) is not broken by this change.
         broken = not isinstance(old, Unparsable)
-        return (Regression("unparsable", f"does not parse: {new.reason}", new.line),) if broken else ()
+        if broken:
+            return (Regression("unparsable", f"does not parse: {new.reason}", new.line),)
+        return ()
     new_findings = await _new_findings(path, before or b"", after, target_version)
     if not isinstance(old, Unparsable):
         if is_empty(new) and not is_empty(old):
@@ -84,7 +88,8 @@ def _same(finding: RuffFinding) -> tuple[str, str]:
 
 
 def _lost(path: str, old: ast.Module, new: ast.Module) -> Iterator[Regression]:
-    was, now = surface(old), surface(new)
+    was = surface(old)
+    now = surface(new)
     public = was.public(path)
     yield from _lost_members("", public, now.names)
     if was.exported is not None and now.exported is not None:

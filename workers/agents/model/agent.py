@@ -137,7 +137,10 @@ class ModelAgent(Agent):
 
         `count` is called with each flaw of each answer, and `measure` with each task's prompt.
         """
-        self._role, self._provider, self._count, self._measure = role, provider, count, measure
+        self._role = role
+        self._provider = provider
+        self._count = count
+        self._measure = measure
         self._validators = (*standard(role.options), *validators)
         self._limit = prompt_limit(role)
 
@@ -221,8 +224,10 @@ class ModelAgent(Agent):
     def _request(
         self, context: Context, prompt: Prompt, messages: tuple[Message, ...], seconds: float
     ) -> Call:
-        options, task = self._role.options, context.task
-        temperature, seed = options.get("temperature", "0"), options.get("seed", "0")
+        options = self._role.options
+        task = context.task
+        temperature = options.get("temperature", "0")
+        seed = options.get("seed", "0")
         chosen_temperature = None if temperature == "none" else float(temperature)
         chosen_seed = None if seed == "none" else int(seed)
         return Call(
@@ -268,7 +273,9 @@ class ModelAgent(Agent):
 def _traits(text: str, flaws: tuple[Mismatch, ...]) -> set[Hashable]:
     """Return the keys under which two wrong answers are equal: their text, or their flaws and edits."""
     edits = tuple((block.path, block.content) for block in blocks_of(text))
-    return {text.strip(), (flaws, edits)} if edits else {text.strip()}
+    if edits:
+        return {text.strip(), (flaws, edits)}
+    return {text.strip()}
 
 
 def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Mismatch, ...]]:
@@ -310,7 +317,9 @@ def _may_be_quoted(context: Context, reply: str) -> bool:
 
 
 def _bare_object(lines: Sequence[str], i: int) -> FoundItem[str] | None:
-    return json_object(lines, i) if lines[i].lstrip().startswith("{") else None
+    if lines[i].lstrip().startswith("{"):
+        return json_object(lines, i)
+    return None
 
 
 def _without_dots(task: TaskSpec) -> TaskSpec:
@@ -321,7 +330,9 @@ def _without_dots(task: TaskSpec) -> TaskSpec:
 def _steps(context: Context, prompt: Prompt) -> Sequence[Question]:
     if context.merge is not None:
         return MERGE_STEPS
-    return EDIT_STEPS if prompt.json_schema is None else JSON_STEPS
+    if prompt.json_schema is None:
+        return EDIT_STEPS
+    return JSON_STEPS
 
 
 def _json(text: str, shape: type[T]) -> tuple[T | None, tuple[Mismatch, ...]]:

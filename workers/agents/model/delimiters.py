@@ -70,7 +70,8 @@ class BlockReader:
             return None
         if not self._is_indexed:
             self._index(lines)
-        kind, mark = opened[1], opened[2] or ""
+        kind = opened[1]
+        mark = opened[2] or ""
         ends = self._ends[kind, mark] if mark else []
         if (at := bisect_right(ends, start)) < len(ends):
             return Delimited(kind, tuple(lines[start + 1 : ends[at]]), mark)
@@ -127,7 +128,8 @@ def _end_of(marks: Iterable[_Mark]) -> int | None:
 
 def _end_of_search(marks: Iterable[_Mark]) -> int | None:
     """Return the line that ends a SEARCH block, given all later delimiters. The block needs a divider."""
-    nested, first = _Nested(), None
+    nested = _Nested()
+    first = None
     for mark in marks:
         if mark.kind == "SEARCH" and not mark.begins:
             if nested.dividers():
@@ -142,7 +144,9 @@ def _end_of_search(marks: Iterable[_Mark]) -> int | None:
 def _dividers(marks: Iterable[_Mark]) -> list[int]:
     """Return the lines that can divide a SEARCH block without an id, by the delimiters inside of it."""
     nested = _Nested()
-    return nested.dividers() if all(nested.add(mark) for mark in marks) else []
+    if all(nested.add(mark) for mark in marks):
+        return nested.dividers()
+    return []
 
 
 class _Nested:
@@ -201,7 +205,9 @@ def id_for(*texts: str) -> str:
 
     It is empty if none of the texts has a line that looks like a delimiter.
     """
-    return new_id(*texts) if any(_LIKE_ONE.search(text) for text in texts) else ""
+    if any(_LIKE_ONE.search(text) for text in texts):
+        return new_id(*texts)
+    return ""
 
 
 def new_id(*texts: str) -> str:

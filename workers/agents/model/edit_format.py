@@ -85,7 +85,9 @@ class Mismatch:
     @property
     def text(self) -> str:
         head = f"{self.block}: {self.reason}" if self.block else self.reason
-        return f"{head}\nThe nearest lines of the file are:\n{self.nearest}" if self.nearest else head
+        if self.nearest:
+            return f"{head}\nThe nearest lines of the file are:\n{self.nearest}"
+        return head
 
 
 @dataclass(frozen=True, slots=True)
@@ -237,7 +239,9 @@ def _path(label: str, known: Container[str]) -> str:
     """
     path = label.strip().strip("`*").removesuffix(":").strip("`*").removeprefix("./").strip()
     bare = _BEFORE_PATH.sub("", label, count=1).rstrip(" \t*`\"':,").removeprefix("./")
-    return bare if path not in known and bare in known else path
+    if path not in known and bare in known:
+        return bare
+    return path
 
 
 def _check(block: EditBlock, base: Mapping[str, bytes | None]) -> None:
@@ -282,7 +286,8 @@ def _edited(path: str, blocks: Sequence[EditBlock], base: Mapping[str, bytes | N
     if first.kind == "WHOLE":
         lines = _bare(first, first.content.body, text)
         if _is_unended(first, lines, text):
-            lines, closed = lines[:-1], False
+            lines = lines[:-1]
+            closed = False
         regions = [trimmed(text, Replacement(0, len(text.lines), lines))]
     else:
         regions, closed = _regions(text, blocks)
@@ -296,7 +301,9 @@ def _edited(path: str, blocks: Sequence[EditBlock], base: Mapping[str, bytes | N
 def _new_file(base: Mapping[str, bytes | None]) -> Text:
     """Return an empty text with the line end that all other files of the task have."""
     ends = {decode(content).usual_end for content in base.values() if content and b"\n" in content}
-    return replace(EMPTY, new_end=ends.pop()) if len(ends) == 1 else EMPTY
+    if len(ends) == 1:
+        return replace(EMPTY, new_end=ends.pop())
+    return EMPTY
 
 
 def _bare(block: EditBlock, lines: Sequence[str], text: Text) -> tuple[str, ...]:
@@ -309,7 +316,9 @@ def _bare(block: EditBlock, lines: Sequence[str], text: Text) -> tuple[str, ...]
         is_model_s = first[2].lower() in ("markdown", "md") and lines[0] not in text.lines
     else:
         is_model_s = not any(_FENCE.match(line) for line in text.lines)
-    return tuple(lines[1:-1]) if is_model_s else tuple(lines)
+    if is_model_s:
+        return tuple(lines[1:-1])
+    return tuple(lines)
 
 
 def _regions(text: Text, blocks: Sequence[EditBlock]) -> tuple[list[Replacement], bool | None]:
@@ -382,9 +391,13 @@ def _only_place(block: EditBlock, text: Text, search: Sequence[str]) -> int | No
     """Return the position of the search, if it matches exactly once."""
     if _is_unended(block, search, text):  # at the end only
         start = len(text.lines) - len(search) + 1
-        return start if not text.closed and start >= 0 and text.lines[start:] == tuple(search[:-1]) else None
+        if not text.closed and start >= 0 and text.lines[start:] == tuple(search[:-1]):
+            return start
+        return None
     places = _places(text.lines, search)
-    return places[0] if len(places) == 1 else None
+    if len(places) == 1:
+        return places[0]
+    return None
 
 
 def _is_unended(block: EditBlock, lines: Sequence[str], text: Text) -> bool:
@@ -396,8 +409,11 @@ def _is_unended(block: EditBlock, lines: Sequence[str], text: Text) -> bool:
 def _places(lines: Sequence[str], search: Sequence[str]) -> list[int]:
     """Return the positions at which the search matches. An empty search matches only an empty file."""
     if not search:
-        return [] if lines else [0]
-    size, wanted = len(search), tuple(search)
+        if lines:
+            return []
+        return [0]
+    size = len(search)
+    wanted = tuple(search)
     starts = (i for i in range(len(lines) - size + 1) if lines[i] == wanted[0])
     return [i for i in starts if tuple(lines[i : i + size]) == wanted]
 

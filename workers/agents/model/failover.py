@@ -47,7 +47,8 @@ class FailoverAgent(Agent):
 
     def __init__(self, choices: Sequence[Choice], switched: Callable[[Switch], None] = ignore_switch) -> None:
         """`choices` are asked in order, and closed with this agent. `switched` is called at each failover."""
-        self._choices, self._switched = tuple(choices), switched
+        self._choices = tuple(choices)
+        self._switched = switched
 
     @override
     async def work(self, context: Context) -> Answer:

@@ -23,11 +23,15 @@ def feedback_parts(title: str, items: Sequence[str]) -> list[str]:
     kept = [_clipped(item) for item in items[:MAX_FEEDBACK_ITEMS]]
     if len(items) > len(kept):
         kept.append(f"({len(items) - len(kept)} more are left out)")
-    return [f"{title}\n" + fenced("Feedback", "\n".join(f"- {item}" for item in kept))] if kept else []
+    if kept:
+        return [f"{title}\n" + fenced("Feedback", "\n".join(f"- {item}" for item in kept))]
+    return []
 
 
 def _clipped(item: str) -> str:
-    return item if len(item) <= MAX_FEEDBACK_CHARS else f"{item[:MAX_FEEDBACK_CHARS]} (the rest is left out)"
+    if len(item) <= MAX_FEEDBACK_CHARS:
+        return item
+    return f"{item[:MAX_FEEDBACK_CHARS]} (the rest is left out)"
 
 
 def file_part(title: str, file: SeenFile) -> str:
@@ -58,13 +62,16 @@ def _written(text: Text) -> str:
         )
     if not text.closed:
         notes.append(f"the last line has no newline: after it one may search for, or write, {UNENDED!r}")
-    return f" ({'; '.join(notes)})" if notes else ""
+    if notes:
+        return f" ({'; '.join(notes)})"
+    return ""
 
 
 def diff_part(title: str, base: SeenFile | None, file: SeenFile, limit: int = MAX_DIFF_LINES) -> str:
     """Format a unified diff. If it is cut at `limit` lines, a note is added."""
     old = base.content if base else None
-    before, after = _as_in_diff(old), _as_in_diff(file.content)
+    before = _as_in_diff(old)
+    after = _as_in_diff(file.content)
     names = (
         "/dev/null" if old is None else file.path,
         "/dev/null" if file.content is None else file.path,

@@ -36,7 +36,8 @@ def others_part(context: Context, room: int) -> Fitting:
     }
     if sum(len(part) for _, part in parts.values()) > room:
         room -= len(_left_out([version for version, _ in parts.values()]))
-    text, left_out = "", list[SeenFile]()
+    text = ""
+    left_out = list[SeenFile]()
     for version, part in parts.values():
         if len(text) + len(part) <= room:
             text += part

@@ -172,15 +172,25 @@ def _first_prompt(context: Context, role: Role, limit: int) -> Prompt:
     mark = delimiter_id(context)
     match context.task.work:
         case EditWork() as work:
-            parts, how, schema = _edit(context, work), with_id(_BLOCKS, mark), None
+            parts = _edit(context, work)
+            how = with_id(_BLOCKS, mark)
+            schema = None
         case ReviewWork() as work:
-            parts, how, schema = _review(context, work), _VOTE, VOTE_SCHEMA
+            parts = _review(context, work)
+            how = _VOTE
+            schema = VOTE_SCHEMA
         case TestWork() as work:
-            parts, how, schema = _test(context, work), with_id(_BLOCKS, mark), None
+            parts = _test(context, work)
+            how = with_id(_BLOCKS, mark)
+            schema = None
         case MergeWork() as work if context.merge is not None:
-            parts, how, schema = _merge(context, work, context.merge), regions_how(mark), None
+            parts = _merge(context, work, context.merge)
+            how = regions_how(mark)
+            schema = None
         case PlanWork() as work:
-            parts, how, schema = _plan(context, work), _PLAN, PLAN_SCHEMA
+            parts = _plan(context, work)
+            how = _PLAN
+            schema = PLAN_SCHEMA
         case other:
             raise AgentError(f"no agent does {type(other).__name__}")
     system = "\n\n".join((role.prompt or DEFAULT_PROMPTS[role.kind], DATA_NOTICE, how))
@@ -193,7 +203,8 @@ def _first_prompt(context: Context, role: Role, limit: int) -> Prompt:
     if room < 0:
         raise too_long(context, limit - room, limit)
     others = others_part(context, room)
-    mapped, most = Fitting(), tokens.room(budget(role.options))
+    mapped = Fitting()
+    most = tokens.room(budget(role.options))
     if context.map is not None and most:
         mapped = map_part(context.map, others.shown, min(most, room - len(others.text)))
     message = f"{needed}{others.text}{mapped.text}"
@@ -277,7 +288,8 @@ def _import_note(path: str, root: str) -> str:
 
 def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
     """Return the regions, each with the lines around it, and what the sides are about."""
-    partial, charset = merge.partial, merged_charset(merge.partial)
+    partial = merge.partial
+    charset = merged_charset(merge.partial)
     sides = (context.file, merge.theirs)
     return [
         f"Resolve the merge conflicts in {context.file.path}: {len(partial.regions)} in all. Say what "

@@ -162,7 +162,8 @@ def content_of(merge: PartialMerge, filled: Mapping[int, Sequence[str]]) -> byte
     Raises:
         Unwritable: a line holds what the file's encoding can't hold.
     """
-    charset, usual = merged_charset(merge), decode(merge.sides[0]).usual_end
+    charset = merged_charset(merge)
+    usual = decode(merge.sides[0]).usual_end
     replacements: dict[int, bytes] = {}
     for region in merge.regions:
         known = {
@@ -190,4 +191,6 @@ def merged_charset(merge: PartialMerge) -> Charset:
 
 def shown(charset: Charset, part: bytes) -> str:
     text = charset.decode(part).replace("\r\n", "\n")
-    return text if not text or text.endswith("\n") else text + "\n"
+    if not text or text.endswith("\n"):
+        return text
+    return text + "\n"

@@ -105,9 +105,15 @@ def answer_of(reply: str, read: Reader[T]) -> ReplyAnswer[T]:
     lines = reply.replace("\r\n", "\n").split("\n")
     parts: list[ReplyPart[T]] = []
     names = set[str]()
-    fence, fences, mark, label, items, i = 0, 0, "", "", 0, 0
+    fence = 0
+    fences = 0
+    mark = ""
+    label = ""
+    items = 0
+    i = 0
     while i < len(lines):
-        line, parsed = lines[i], read(lines, i)
+        line = lines[i]
+        parsed = read(lines, i)
         before = parsed.before if parsed else line
         if opened := _reasoning(before):
             end = _end_of_reasoning(lines, i, opened)
@@ -118,10 +124,15 @@ def answer_of(reply: str, read: Reader[T]) -> ReplyAnswer[T]:
             lines[i] = end[1]
         elif (rest := _after_reasoning(before, names)) is not None:
             # It began in the prompt, or in a way that nobody knows: all before it was reasoning.
-            parts, items, fence, label, lines[i] = [], 0, 0, "", rest + line[len(before) :]
+            parts = []
+            items = 0
+            fence = 0
+            label = ""
+            lines[i] = rest + line[len(before) :]
         elif parsed:
             parts.append(ReplyPart(label, parsed.item, fence))
-            label, items = "", items + 1
+            label = ""
+            items = items + 1
             if items > MAX_ITEMS:
                 return ReplyAnswer(flaw=f"The reply has over {MAX_ITEMS} blocks.")
             i += parsed.lines
@@ -132,7 +143,8 @@ def answer_of(reply: str, read: Reader[T]) -> ReplyAnswer[T]:
             fenced = _FENCE.match(line)
             if fenced and not fence:
                 fences += 1
-                fence, mark = fences, fenced[1]
+                fence = fences
+                mark = fenced[1]
             elif fenced and fenced[1].startswith(mark) and not fenced[2].strip():
                 fence = 0
             elif line.strip() and not fenced:
@@ -187,7 +199,9 @@ def _after_reasoning(line: str, names: Collection[str]) -> str | None:
 
 def _name(tag: re.Match[str]) -> str:
     """Return the name of a tag; empty for channels, of which only the last is the answer."""
-    return "" if tag.lastgroup in (None, "channel") else tag[tag.lastgroup].lower()
+    if tag.lastgroup in (None, "channel"):
+        return ""
+    return tag[tag.lastgroup].lower()
 
 
 def _unended(tag: str) -> str:
@@ -203,7 +217,8 @@ def _without_quotes(parts: Sequence[ReplyPart[T]], unclosed: int) -> ReplyAnswer
     if not any(part.item is not None and not part.fence for part in parts):
         return ReplyAnswer(tuple(parts))
     groups = [(fence, list(group)) for fence, group in groupby(parts, lambda part: part.fence)]
-    kept, quoted = list[ReplyPart[T]](), list[ReplyPart[T]]()
+    kept = list[ReplyPart[T]]()
+    quoted = list[ReplyPart[T]]()
     for i, (fence, group) in enumerate(groups):
         if not fence:
             kept += group

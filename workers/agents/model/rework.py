@@ -46,16 +46,18 @@ def earlier(context: Context) -> Earlier | None:
         former=None,
     )
     answer = as_answer(former, delimiter_id(then))
-    return Earlier(then, answer) if answer is not None else None
+    if answer is not None:
+        return Earlier(then, answer)
+    return None
 
 
 def again_parts(context: Context, former: EarlierWork) -> list[str]:
-    task, may_write = context.task, writable(context)
-    request = (
-        "Correct your change. Your earlier edits are in the files below: don't repeat them."
-        if former.has_landed
-        else "Make your whole change again. None of your earlier edits is in the files below."
-    )
+    task = context.task
+    may_write = writable(context)
+    if former.has_landed:
+        request = "Correct your change. Your earlier edits are in the files below: don't repeat them."
+    else:
+        request = "Make your whole change again. None of your earlier edits is in the files below."
     how = "Answer with blocks against the files as they are now, and keep what others have added."
     # After a conflict, too: if a clean merge was refused, the diffs don't show why.
     parts = [

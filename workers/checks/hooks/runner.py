@@ -111,7 +111,9 @@ class HookRunner:
             return not unchanged.problem
 
         blame = await investigate(refuses_change, accepts_no_change)
-        return unchanged if blame is Blame.BASELINE else changed
+        if blame is Blame.BASELINE:
+            return unchanged
+        return changed
 
     async def describe(self, tree: SnapshotTree) -> str:
         """Try the hooks on one file of each type, and return a line for the user on whether they run."""
@@ -128,7 +130,9 @@ class HookRunner:
     async def _problem_without_change(self, tree: SnapshotTree) -> str:
         self.commands.log.note("[the hooks run again, without any change]")
         result = await self._run(tree, tree)
-        return f"they fail without any change: {result.cause}" if result.refusal else result.problem
+        if result.refusal:
+            return f"they fail without any change: {result.cause}"
+        return result.problem
 
     async def _install(self, before: SnapshotTree, after: SnapshotTree) -> Prepared | None:
         """Return the hooks' own tools. If a job can't install them, its agents don't all try again."""
@@ -146,7 +150,8 @@ class HookRunner:
         return await installer.preparations.failed_installs.attempt(key, partial(installer.prepare, before))
 
     async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
-        commands, manager = self.commands, manager_of(self.hooks)
+        commands = self.commands
+        manager = manager_of(self.hooks)
         setup = commands.setup
         try:
             prepared = await commands.prepare(after)
@@ -187,10 +192,13 @@ async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: Snapshot
 
 
 def _read_edits(sandbox: Sandbox, tree: SnapshotTree) -> list[FileChange]:
-    edits, room = [], MAX_PROPOSAL_BYTES
+    edits = []
+    room = MAX_PROPOSAL_BYTES
     with Directory(sandbox.home) as home:
         for mode, blob, name in _LISTED.findall(home.read(f"{_EDITS}/list", MAX_PROPOSAL_BYTES) or b""):
-            path, entry, content = os.fsdecode(name), None, None
+            path = os.fsdecode(name)
+            entry = None
+            content = None
             if mode in _MODES:
                 content = home.read(f"{_EDITS}/{blob.decode()}", room + 1)
                 if content is None or (room := room - len(content)) < 0:

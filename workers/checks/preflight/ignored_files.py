@@ -21,7 +21,8 @@ from codeconvoy.workers.sandbox.toolchains.programs import matching
 from codeconvoy.workers.sandbox.toolchains.shared_files import MAX_SHARED_BYTES, SETTING, place_files
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
-_MAX_NAMED, _MAX_SEARCHED = 5, 5_000
+_MAX_NAMED = 5
+_MAX_SEARCHED = 5_000
 _NO_FILE = re.compile(r"(?i)no such file|ENOENT|not ?found|n[o']t exist|(?:not|n't) (?:find|open) ")
 _PLACE_OF_ERROR = re.compile(r"\bfrom .*|\S*(?:node_modules|site-packages)/\S*")
 _PATH = re.compile(r"[\w./@+-]*[./][\w./@+-]*\w")
@@ -47,7 +48,9 @@ def name_ignored_files(
     if checked.is_red and tree.clone:
         checked = _explain(checked, outcome, commands, tree, shared)
     note = f"\nNote: agents and their models can read {', '.join(map(repr, shared))} ({SETTING})"
-    return replace(checked, reason=checked.reason + note) if shared else checked
+    if shared:
+        return replace(checked, reason=checked.reason + note)
+    return checked
 
 
 def _explain(
@@ -70,7 +73,8 @@ def _explain(
             "restart a running fleet. Agents and their models can then read it"
         )
 
-    setup, report = commands.setup, outcome.junit
+    setup = commands.setup
+    report = outcome.junit
     needed = next(filter(is_lacking, _missing_paths(outcome.excerpt, tree, setup.directory)), "")
     nearby = [path for path in _nearby_paths(tree, setup.directory) if is_lacking(path)]
     dotenv = next(filter(_DOTENV.fullmatch, nearby), "")

@@ -89,7 +89,8 @@ def _describe_red(exit_code: int, cause: str) -> str:
 
 
 def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, seconds: float) -> Checked:
-    output, code = outcome.output, outcome.exit_code
+    output = outcome.output
+    code = outcome.exit_code
     checked = partial(Checked, passed=code == 0, exit_code=code, detail=output, seconds=outcome.seconds)
     if outcome.failed_prerequisite is not None:
         prefix = "there is no sandbox: " if outcome.failed_prerequisite is Prerequisite.SANDBOX else ""

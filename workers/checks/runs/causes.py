@@ -37,7 +37,10 @@ _DETAIL = re.compile(r"E {2,}|> {2,}|_{3,} .+ _{3,}$|\[\S+ failed\]$|\s*\S+\.\w+
 """pytest's headings and marked lines, the heading of a named check, and a message with its place."""
 MAX_DIGEST_CHARS = 3_200
 _MAX_QUOTED_CHARS = 240
-_QUOTED_TESTS, _QUOTED_TOTALS, _LINES_BEFORE, _LINES_AFTER = 10, 6, 3, 8
+_QUOTED_TESTS = 10
+_QUOTED_TOTALS = 6
+_LINES_BEFORE = 3
+_LINES_AFTER = 8
 
 
 def digest_of(output: str) -> str:
@@ -45,15 +48,15 @@ def digest_of(output: str) -> str:
     if len(output) <= MAX_DIGEST_CHARS:
         return output
     lines = [line.rstrip()[:_MAX_LINE_CHARS] for line in without_colours(output).splitlines() if line.strip()]
-    quoted, room = dict[int, str](), MAX_DIGEST_CHARS
+    quoted = dict[int, str]()
+    room = MAX_DIGEST_CHARS
     for index in _by_importance(lines):
         if index in quoted or not 0 <= index < len(lines):
             continue
-        line = (
-            lines[index]
-            if len(lines[index]) <= _MAX_QUOTED_CHARS
-            else shorten(lines[index], _MAX_QUOTED_CHARS)
-        )
+        if len(lines[index]) <= _MAX_QUOTED_CHARS:
+            line = lines[index]
+        else:
+            line = shorten(lines[index], _MAX_QUOTED_CHARS)
         if (room := room - len(line) - len("\n[…]\n")) < 0:
             break
         quoted[index] = line
@@ -68,7 +71,8 @@ def _by_importance(lines: Sequence[str]) -> Iterator[int]:
         compiled = [re.compile(pattern) for pattern in patterns]
         return [index for index, line in enumerate(lines) if any(p.match(line.lstrip()) for p in compiled)]
 
-    tests, errors = find(_FAILED_TESTS), find((*_ERRORS, _DETAIL.pattern))
+    tests = find(_FAILED_TESTS)
+    errors = find((*_ERRORS, _DETAIL.pattern))
     errors = [index for index in errors if "Warning: " not in lines[index]]
     yield from find((_TOTALS.pattern,))[-_QUOTED_TOTALS:]
     yield len(lines) - 1
@@ -112,7 +116,9 @@ def plain_lines(output: str) -> list[str]:
 def shorten(text: str, limit: int = MAX_CAUSE_CHARS) -> str:
     """Fit a text on one line. It is cut between words if possible: half a secret would not be redacted."""
     line = " ".join(text.split())
-    return line if len(line) <= limit else f"{line[:limit].rpartition(' ')[0] or line[: limit - 1]}…"
+    if len(line) <= limit:
+        return line
+    return f"{line[:limit].rpartition(' ')[0] or line[: limit - 1]}…"
 
 
 def _unmarked_lines(output: str) -> list[str]:

@@ -50,7 +50,9 @@ class ReportedTest:
 
     def __str__(self) -> str:
         name = self.name if self.group in ("", self.name) else f"{self.group}::{self.name}"
-        return f"{self.project}/{name}" if self.project else name
+        if self.project:
+            return f"{self.project}/{name}"
+        return name
 
     @property
     def is_module(self) -> bool:
@@ -137,7 +139,8 @@ def _parse(content: bytes, path: str, project: str = "") -> "_Cases":
     parser = expat.ParserCreate()
     parser.StartElementHandler = cases.start
     parser.EndElementHandler = cases.end
-    parser.CharacterDataHandler, parser.buffer_text = cases.take_text, True
+    parser.CharacterDataHandler = cases.take_text
+    parser.buffer_text = True
     parser.StartDoctypeDeclHandler = _refuse_doctype
     try:
         parser.Parse(_CONTROL.sub(b" ", content).lstrip(), True)
@@ -174,7 +177,8 @@ class _Cases:
         if tag == "testsuite":
             self._suite = _shorten(attributes.get("name", ""))
         elif tag == "testcase":
-            self._case, self._attributes = self._identify(attributes), attributes
+            self._case = self._identify(attributes)
+            self._attributes = attributes
             self._result = "skipped" if attributes.get("status") in ("disabled", "notrun") else "passed"
         elif tag == "skipped" and self._open[-1] == "testcase" and self._result != "failed":
             is_failure = self._result == "skipped" and _COULD_NOT_RUN.match(attributes.get("message", ""))
@@ -229,7 +233,9 @@ def _tool_of(tag: str, attributes: dict[str, str]) -> str:
 
 
 def _shorten(name: str) -> str:
-    return name if len(name) <= MAX_NAME_CHARS else f"{name[:MAX_NAME_CHARS]}…{sha256(name.encode())[:12]}"
+    if len(name) <= MAX_NAME_CHARS:
+        return name
+    return f"{name[:MAX_NAME_CHARS]}…{sha256(name.encode())[:12]}"
 
 
 def argument_for(test: ReportedTest, files: Container[str]) -> str:
@@ -239,7 +245,9 @@ def argument_for(test: ReportedTest, files: Container[str]) -> str:
     """
     argument = _argument(test, files)
     # A tool would read `-x` as an option, and pytest `@x` as a file of options.
-    return "" if len(argument) > MAX_NAME_CHARS or argument.startswith(("-", "@")) else argument
+    if len(argument) > MAX_NAME_CHARS or argument.startswith(("-", "@")):
+        return ""
+    return argument
 
 
 def _argument(test: ReportedTest, files: Container[str]) -> str:
@@ -250,7 +258,9 @@ def _argument(test: ReportedTest, files: Container[str]) -> str:
             return test.name.partition("/")[0]
         case "jest" | "vitest" | "surefire":
             return test.group
-    return "" if test.tool == _COMMAND else test.name
+    if test.tool == _COMMAND:
+        return ""
+    return test.name
 
 
 def _node_id(test: ReportedTest, files: Container[str]) -> str:

@@ -117,7 +117,9 @@ class CommandPasses:
         return [stored for stored in passes if stored is not None]
 
     def _earlier_failure(self) -> StoredFailure | None:
-        return _read(self._failure_path, StoredFailure) if self.job_id else None
+        if self.job_id:
+            return _read(self._failure_path, StoredFailure)
+        return None
 
     def _write(self, path: Path, run: StoredPass | StoredFailure) -> None:
         new = self.directory / f"new.{secrets.token_hex(8)}"

@@ -122,7 +122,9 @@ class _Run:
     @property
     def workspace(self) -> str:
         """The workspace whose changes the command runs on; empty if it runs on a base commit."""
-        return self.tree.repositories.workspace if self.tree.committed.changes else ""
+        if self.tree.committed.changes:
+            return self.tree.repositories.workspace
+        return ""
 
     def may_use(self, result: Manifest) -> bool:
         """Return whether the tree has all work of agents that a result was made on.
@@ -192,7 +194,8 @@ class Preparations:
 
     def estimate(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> float:
         """Return the seconds of a command's latest run; 0 if a result can be reused. This blocks."""
-        key, selected = self.key(command, tree, directory), select_inputs(command, inputs, directory, tree)
+        key = self.key(command, tree, directory)
+        selected = select_inputs(command, inputs, directory, tree)
         if self._find(_Run(command, tree, directory, key, selected, CommandLog(), is_fresh=False)):
             return 0.0
         return self.latest_seconds(command, tree, directory)
@@ -200,7 +203,9 @@ class Preparations:
     def latest_seconds(self, command: str, tree: SnapshotTree, directory: str) -> float:
         """Return the seconds of a command's latest run; 0 if there is none. This blocks."""
         latest = self._cache.find(self.key(command, tree, directory), lambda result: result.build is None)
-        return latest.manifest.seconds if latest else 0.0
+        if latest:
+            return latest.manifest.seconds
+        return 0.0
 
     async def warm_start(
         self, command: str, tree: SnapshotTree, prepared: Prepared | None, *, directory: str = ""
@@ -231,7 +236,9 @@ class Preparations:
         if latest is None:
             return _FIRST_RUN
         paths = name_differences(json.loads((latest.directory / INPUTS).read_text()), run.inputs)
-        return f"it depends on {paths}, which changed" if paths else _OTHER_EDITS
+        if paths:
+            return f"it depends on {paths}, which changed"
+        return _OTHER_EDITS
 
     async def _make_with_retries(self, run: _Run) -> Prepared:
         older = await asyncio.to_thread(self._cache.find, run.key, run.may_use)

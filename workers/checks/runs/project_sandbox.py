@@ -78,13 +78,15 @@ class ProjectSandbox:
             directory=directory,
             stdio=stdio,
         )
-        begun, printed = time.monotonic(), CommandLog(self.log.write, MAX_EXCERPT_BYTES)
+        begun = time.monotonic()
+        printed = CommandLog(self.log.write, MAX_EXCERPT_BYTES)
         self.log.note(f"$ {label}")
         last_output = begun
         async for chunk in session.chunks():
             printed.write(chunk)
             last_output = time.monotonic()
-        exit_code, seconds = await session.wait(), time.monotonic() - begun
+        exit_code = await session.wait()
+        seconds = time.monotonic() - begun
         end_note = "[stopped at its time limit]" if session.timed_out else f"[exit status {exit_code}]"
         self.log.note(end_note)
         output = printed.content().decode(errors="replace")
@@ -97,7 +99,9 @@ class ProjectSandbox:
             status = CheckOutcome.FAILED
             cause = await asyncio.to_thread(find_cause, output) or f"exit status {exit_code}"
         else:
-            status, cause, excerpt = CheckOutcome.PASSED, "", ""
+            status = CheckOutcome.PASSED
+            cause = ""
+            excerpt = ""
         if status is not CheckOutcome.PASSED:
             await self.services.verify()
         return CommandOutcome(

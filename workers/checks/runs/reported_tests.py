@@ -45,14 +45,16 @@ class JunitFiles:
     """
 
     def __init__(self, checkout: Path, glob: str) -> None:
-        self._checkout, self._glob = checkout, glob
+        self._checkout = checkout
+        self._glob = glob
         self._old = set(self._find())
 
     def read(self, normalise: Callable[[bytes], bytes] = bytes) -> JunitReport:
         paths = sorted(path for path, _ in set(self._find()) - self._old)
         if not paths:
             return JunitReport(problem=f"it wrote no report {self._glob!r}", is_absent=True)
-        reports, room = list[JunitReport](), MAX_BYTES
+        reports = list[JunitReport]()
+        room = MAX_BYTES
         with Directory(self._checkout) as checkout:
             for path in paths:
                 content = checkout.read(path, MAX_FILE_BYTES + 1) or b""
@@ -69,7 +71,9 @@ class JunitFiles:
     def _project_of(self, path: str) -> str:
         """Return the folder of a report that `convoy init` has set up. Others may differ in each run."""
         folder, name = os.path.split(path)
-        return folder if "**" in self._glob and name in (REPORT_FILE, JVM_STYLE_REPORT_FILE) else ""
+        if "**" in self._glob and name in (REPORT_FILE, JVM_STYLE_REPORT_FILE):
+            return folder
+        return ""
 
     def _find(self) -> Iterator[tuple[str, int]]:
         """Yield each matching regular file, with the time of its last write."""

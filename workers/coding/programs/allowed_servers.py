@@ -68,7 +68,9 @@ def _broken_claude_rule(program: AgentProgram) -> str:
         variables = URL_VARIABLES[cloud.platform] if cloud else ("ANTHROPIC_BASE_URL",)
         is_pinned = any(_calls(program, rules.env.get(name)) for name in variables)
         is_allowed = is_pinned and "customEndpoint" in rules.allowed_providers
-    return "" if is_allowed else "allowedProviders"
+    if is_allowed:
+        return ""
+    return "allowedProviders"
 
 
 def _broken_codex_rule(program: AgentProgram, directory: Path) -> str:
@@ -78,7 +80,9 @@ def _broken_codex_rule(program: AgentProgram, directory: Path) -> str:
     if allowed is not None and "openai" not in allowed:
         urls = codex_accounts.provider_urls(directory)
         if not any(_calls(program, urls.get(name)) for name in allowed):
-            return "model_provider" if rules.model_provider else "allowed_model_providers"
+            if rules.model_provider:
+                return "model_provider"
+            return "allowed_model_providers"
     has_openai_key = not program.subscription and _host_of(program) == "api.openai.com"
     if (
         has_openai_key

@@ -73,7 +73,9 @@ def cloud_account(settings: ClaudeSettings, environment: Mapping[str, str]) -> A
 
 
 def _cloud(platform: Platform, settings: ClaudeSettings, variables: Mapping[str, str]) -> Cloud:
-    region, project, regions = "", "", dict[str, str]()
+    region = ""
+    project = ""
+    regions = dict[str, str]()
     if platform.is_aws:
         region = _name(variables, "AWS_REGION", "AWS_DEFAULT_REGION")
         region = region or _name(_read_profile(variables), "region") or "us-east-1"  # Claude Code's default
@@ -144,11 +146,16 @@ def _with_credentials(
         token = variables.get("ANTHROPIC_AUTH_TOKEN", "")
         token_source = None if token else settings.key_helper(variables)
         return replace(account, token=token, source=token_source)
-    library, command, login = "azure", "", ""
+    library = "azure"
+    command = ""
+    login = ""
     if platform.is_aws:
-        library, command, login = "aws", settings.aws_credential_export, settings.aws_auth_refresh
+        library = "aws"
+        command = settings.aws_credential_export
+        login = settings.aws_auth_refresh
     elif platform is Platform.VERTEX:
-        library, login = "google", settings.gcp_auth_refresh
+        library = "google"
+        login = settings.gcp_auth_refresh
     source = TokenSource(
         setting=f"credentials for {TITLES[platform]}",
         library=library,
@@ -173,7 +180,8 @@ def _name(variables: Mapping[str, str], *names: str) -> str:
 
 def _read_profile(variables: Mapping[str, str]) -> dict[str, str]:
     """Return the settings of the AWS profile and of its services. Importing botocore takes too long."""
-    profile, directory = variables.get("AWS_PROFILE", "default"), f"{variables.get('HOME', '')}/.aws"
+    profile = variables.get("AWS_PROFILE", "default")
+    directory = f"{variables.get('HOME', '')}/.aws"
     values: dict[str, str] = {}
     for path in (
         variables.get("AWS_CONFIG_FILE", f"{directory}/config"),

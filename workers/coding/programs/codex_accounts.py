@@ -70,7 +70,8 @@ def codex_account(directory: Path, default: Account, environment: Mapping[str, s
         if account.name in SUBSCRIPTIONS and not is_same_server(settings.chatgpt_base_url, _CHATGPT):
             raise UnsupportedSetting("chatgpt_base_url")
         return account
-    provider, named = settings.model_providers.get(settings.model_provider), settings.model_provider
+    provider = settings.model_providers.get(settings.model_provider)
+    named = settings.model_provider
     if provider is None or not provider.base_url or provider.aws is not None or named == "amazon-bedrock":
         raise UnsupportedSetting(f"model_provider {named!r}")
     key = environment.get(provider.env_key, provider.experimental_bearer_token)

@@ -35,7 +35,8 @@ def configured_account(preset: str, default: Account, environment: Mapping[str, 
         return replace(default, url=default.url or environment.get("OPENAI_API_BASE", ""))
     if preset == "gemini" and is_on(environment.get("GOOGLE_GENAI_USE_VERTEXAI", "")):
         return _refused(default, UnsupportedSetting("GOOGLE_GENAI_USE_VERTEXAI"))
-    read, login = _READERS.get(preset), presets()[preset].login
+    read = _READERS.get(preset)
+    login = presets()[preset].login
     if read is None or login is None:
         return default
     try:
@@ -53,7 +54,9 @@ def claude_account(default: Account, environment: Mapping[str, str]) -> Account:
     if has_own and not any(is_on(environment.get(name, "")) for name in SWITCHES):
         return default
     account = configured_account("claude-code", default, environment)
-    return default if account.name in SUBSCRIPTIONS else account
+    if account.name in SUBSCRIPTIONS:
+        return default
+    return account
 
 
 def _refused(default: Account, bad: BadInput) -> Account:
@@ -63,7 +66,8 @@ def _refused(default: Account, bad: BadInput) -> Account:
 
 def _claude_code(directory: Path, default: Account, environment: Mapping[str, str]) -> Account:
     settings = read_claude_settings(directory)
-    own, variables = settings.variables, {**environment, **settings.variables}
+    own = settings.variables
+    variables = {**environment, **settings.variables}
     if variables.get("ANTHROPIC_UNIX_SOCKET"):
         raise UnsupportedSetting("ANTHROPIC_UNIX_SOCKET")
     if (account := cloud_account(settings, environment)) is not None:

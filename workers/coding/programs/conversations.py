@@ -41,7 +41,8 @@ def conversation_for_user(
     Its id follows from its content, so it never replaces a session that the user has continued.
     """
     digest = sha256(bytes(directory) + session.content).digest()
-    session_id, entries = str(uuid.UUID(bytes=digest[:16], version=4)), list(_entries(session.content))
+    session_id = str(uuid.UUID(bytes=digest[:16], version=4))
+    entries = list(_entries(session.content))
     home = session.path.partition("/")[0]
     name = next((name for name in _CONVERTERS if presets()[name].session.startswith(f"{home}/")), None)
     if name is None or (login := presets()[name].login) is None:
@@ -70,7 +71,8 @@ def _for_claude(entries: Sequence[Entry], session_id: str, worktree: Path, direc
     nearest: dict[str, str | None] = {}
     """For each entry, the nearest one that is kept: itself, or an ancestor."""
     for entry in entries:
-        own, parent = str(entry.get("uuid")), nearest.get(str(entry.get("parentUuid")))
+        own = str(entry.get("uuid"))
+        parent = nearest.get(str(entry.get("parentUuid")))
         message = None if entry.get("isSidechain") else _claude_message(entry)
         nearest[own] = parent if message is None else own
         if message is not None:
@@ -92,7 +94,9 @@ def _claude_message(entry: Entry) -> Entry | None:
             return dict(message)
         case {"message": {"role": "user" | "assistant", "content": list(blocks)} as message}:
             shown = [block for block in blocks if not _has_type(block, "thinking", "redacted_thinking")]
-            return {**message, "content": shown} if shown else None
+            if shown:
+                return {**message, "content": shown}
+            return None
     return None
 
 

@@ -199,7 +199,9 @@ def _printed(before: Progress, fields: dict[str, Any]) -> Iterator[tuple[EntryKi
 
 
 def _limited(message: str) -> str:
-    return message if len(message) <= MAX_ANSWER_CHARS else message[:MAX_ANSWER_CHARS] + _CUT
+    if len(message) <= MAX_ANSWER_CHARS:
+        return message
+    return message[:MAX_ANSWER_CHARS] + _CUT
 
 
 def _event(text: str) -> dict[str, Any] | None:
@@ -207,7 +209,9 @@ def _event(text: str) -> dict[str, Any] | None:
         event = json.loads(text)
     except (ValueError, RecursionError):
         return None
-    return event if isinstance(event, dict) else None
+    if isinstance(event, dict):
+        return event
+    return None
 
 
 def _search(path: str, event: dict[str, Any]) -> Any:
@@ -227,7 +231,9 @@ def _text(value: object) -> str:
         return " ".join(filter(None, map(_text, value)))
     if value is None or value is False:
         return ""
-    return _encodable(value).strip() if isinstance(value, str) else json.dumps(value)
+    if isinstance(value, str):
+        return _encodable(value).strip()
+    return json.dumps(value)
 
 
 def _encodable(text: str) -> str:
@@ -240,9 +246,13 @@ def _tokens(value: object) -> tuple[int, int, int] | None:
         case [int(into), int(cached), int(out)] if all(
             0 <= count < MAX_TOKENS for count in (into, cached, out)
         ):
-            return (into, cached, out) if into else None
+            if into:
+                return into, cached, out
+            return None
     return None
 
 
 def _dollars(value: object) -> float:
-    return float(value) if isinstance(value, int | float) and 0 < value < MAX_DOLLARS else 0.0
+    if isinstance(value, int | float) and 0 < value < MAX_DOLLARS:
+        return float(value)
+    return 0.0

@@ -126,14 +126,15 @@ def program_of(role: Role) -> AgentProgram:
     Raises:
         BadInput: there is no such preset, or its program is not installed.
     """
-    field, options, preset = f"roles.{role.name}.options", role.options, _preset(role)
+    field = f"roles.{role.name}.options"
+    options = role.options
+    preset = _preset(role)
     executable = shutil.which(preset.program)
     if executable is None:
-        remedy = (
-            f"Run `{preset.install}` where its worker runs"
-            if preset.install
-            else "Install it, or give its path"
-        )
+        if preset.install:
+            remedy = f"Run `{preset.install}` where its worker runs"
+        else:
+            remedy = "Install it, or give its path"
         raise BadInput(
             f"{field}.preset", f"{preset.title} is not installed: there is no {preset.program!r}", remedy
         )
@@ -159,7 +160,9 @@ def model_of(role: Role) -> Role:
     """
     options = role.options
     calls_model = role.provider == CODING_AGENT and options.keys() & {"preset", "key"}
-    return _with_api(role, _preset(role)) if calls_model and not uses_subscription(role) else role
+    if calls_model and not uses_subscription(role):
+        return _with_api(role, _preset(role))
+    return role
 
 
 def _login_of(role: Role, preset: Preset) -> Path | None:
@@ -170,7 +173,8 @@ def _login_of(role: Role, preset: Preset) -> Path | None:
     """
     if "login" not in role.options:
         return None
-    field, login_option = f"roles.{role.name}.options.login", role.options["login"]
+    field = f"roles.{role.name}.options.login"
+    login_option = role.options["login"]
     if preset.login is None:
         known = ", ".join(name for name, candidate in presets().items() if candidate.login is not None)
         raise BadInput(field, f"{preset.title} can't use a login here", f"Use a key, or one of: {known}")
@@ -198,7 +202,9 @@ def _preset(role: Role) -> Preset:
         return for_subscription(
             preset, vendor_servers(role)[0], has_internet=options.get("internet") == "true"
         )
-    return for_cloud(preset, cloud) if cloud else preset
+    if cloud:
+        return for_cloud(preset, cloud)
+    return preset
 
 
 def _with_api(role: Role, preset: Preset) -> Role:

@@ -22,7 +22,8 @@ def check_program(program: AgentProgram) -> None:
     Raises:
         BadInput: the program does not run, does not know an option, or is not logged in.
     """
-    preset, field = program.preset, f"roles.{program.model.name}.options.preset"
+    preset = program.preset
+    field = f"roles.{program.model.name}.options.preset"
     if preset.has_own_arguments:
         return
     remedy = f"Run `{preset.install}` where its worker runs"

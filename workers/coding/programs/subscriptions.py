@@ -40,7 +40,9 @@ def vendor_servers(role: Role) -> tuple[str, ...]:
     if "base_url" in role.options and "login" not in role.options:
         return (role.options["base_url"],)
     login = _login(role)
-    return login.servers if login else ()
+    if login:
+        return login.servers
+    return ()
 
 
 def subscription_of(role: Role, credentials: Credentials) -> Subscription | None:
@@ -53,8 +55,10 @@ def subscription_of(role: Role, credentials: Credentials) -> Subscription | None
         return None
     if "login" in role.options:
         return Subscription(vendor_servers(role))
-    name, login = role.options["key"], _login(role)
-    variable, token = key_variable(name), credentials.get(f"{name}:token")
+    name = role.options["key"]
+    login = _login(role)
+    variable = key_variable(name)
+    token = credentials.get(f"{name}:token")
     if login is None or login.token != variable or not token:
         reason = f"{variable} is not set, or is not for this program"
         raise BadInput(f"roles.{role.name}.options.key", reason, "Leave the option out")
@@ -94,4 +98,6 @@ def remedy_without_key(role: Role, login: Login, key_remedy: str, environment: M
 
 def _login(role: Role) -> Login | None:
     preset = presets().get(role.options.get("preset", ""))
-    return preset.login if preset else None
+    if preset:
+        return preset.login
+    return None

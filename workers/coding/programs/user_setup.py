@@ -44,7 +44,8 @@ class UserSetup:
             BadInput: a file can't be read, or the files are too large.
         """
         variables: dict[str, str] = {}
-        login, personal = program.preset.login, program.preset.personal
+        login = program.preset.login
+        personal = program.preset.personal
         with Directory(home) as target:
             if self.is_personal and program.is_personal and personal is not None:
                 variables |= self._install_personal(personal, login, target)

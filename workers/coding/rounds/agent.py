@@ -83,7 +83,8 @@ class CodingAgent(TaskAgent):
 
 async def _plan(work: PlanWork, runs: AgentRuns) -> Proposed:
     """Run the agent until it has written a valid plan. Its edits of the checkout are discarded."""
-    tools, task = runs.tools, runs.task
+    tools = runs.tools
+    task = runs.task
     answer = AnswerFile("plan", partial(parse_plan, roles=work.roles))
     async with runs.open() as run:
         tasks = await answer.ask(run, plan_message(task, work.roles, run.briefing, answer.path))

@@ -142,7 +142,9 @@ class AgentCheck:
 
     @property
     def _allowance(self) -> float:
-        return time_after_turn(self.job.scratch_seconds, self.agents) if self.is_gated else math.inf
+        if self.is_gated:
+            return time_after_turn(self.job.scratch_seconds, self.agents)
+        return math.inf
 
     def _is_due(self, name: str) -> bool:
         return self.job.durations.get(name, 0.0) < self._allowance
@@ -169,7 +171,9 @@ class AgentCheck:
         elif self.is_gated and await commands.estimate_prepare(edited) >= self._allowance:
             return None
         # The report may come from a command that is left out.
-        return commands if due == named else commands.with_setup(check=due, check_report="")
+        if due == named:
+            return commands
+        return commands.with_setup(check=due, check_report="")
 
     async def _judge(
         self, commands: SnapshotCommands, tree: SnapshotTree, edited: SnapshotTree, runs: list[CommandOutcome]
@@ -202,7 +206,9 @@ class AgentCheck:
             self._warm_causes.add(first.cause)
             return CheckFailure(command, first, is_warm=True)
         is_blamed = await self._investigate(commands, tree, edited, runs) is Blame.CHANGE
-        return CheckFailure(command, runs[-1]) if is_blamed else None
+        if is_blamed:
+            return CheckFailure(command, runs[-1])
+        return None
 
     def _measure(self, passed: CommandOutcome) -> None:
         """Note a run's durations. Agents that slow each other down must not cost the next one its run."""
@@ -214,7 +220,9 @@ class AgentCheck:
         if self.is_gated:
             return min(self.seconds, OVERDUE_FACTOR * self._allowance)
         usual = sum(self.job.durations.get(name, 0.0) for name in check_commands(commands.setup.check))
-        return self.seconds if self.may_be_slow else min(self.seconds, overdue_after(usual))
+        if self.may_be_slow:
+            return self.seconds
+        return min(self.seconds, overdue_after(usual))
 
     def _may_show_for_free(self, commands: SnapshotCommands, run: CommandOutcome) -> bool:
         is_warm = commands.setup.fresh_check and not run.is_fresh

@@ -59,7 +59,8 @@ class AgentHooks:
         return collected, changed, Objection(reason, message)
 
     def _select(self, edits: Sequence[FileChange], secrets: SharedSecrets) -> list[FileChange]:
-        kept, dropped = [], {}
+        kept = []
+        dropped = {}
         for edit in (edit for edit in edits if edit.path not in secrets.paths):
             if reason := self._why_refused(edit, secrets):
                 dropped[secrets.safe_name(edit.path)] = reason

@@ -94,7 +94,8 @@ class AgentRuns:
     """Opens the runs of one task's agent."""
 
     def __init__(self, tools: Tools, task: Task, log: CommandLog) -> None:
-        self.tools, self.task = tools, task
+        self.tools = tools
+        self.task = task
         self.commands = SnapshotCommands(
             tools.preparations, CheckSetup.of_task(task), log, job_id=task.job_id
         )
@@ -112,7 +113,9 @@ class AgentRuns:
         self, draft: StoredResult | None = None, snapshot: int | None = None
     ) -> AsyncIterator[AgentRun]:
         """Set up the agent on a snapshot, by default the newest, with the edits of a draft on top."""
-        tools, task, program = self.tools, self.task, self._program()
+        tools = self.tools
+        task = self.task
+        program = self._program()
         newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
         wanted = newest if snapshot is None else snapshot
         begun = await tools.activities.begin(task, wanted)
@@ -206,7 +209,8 @@ class AgentRuns:
         return socket, calls
 
     async def _briefing(self, tree: SnapshotTree, sandbox: Sandbox) -> Briefing:
-        tools, task = self.tools, self.task
+        tools = self.tools
+        task = self.task
         network = Network.REGISTRIES if sandbox.policy.agent_downloads else Network.NONE
         if tools.program.has_internet or not sandbox.is_isolated:
             network = Network.INTERNET
@@ -223,7 +227,8 @@ class AgentRuns:
 
     def _program(self) -> AgentProgram:
         """Return the role's program, with the model that the job has chosen."""
-        task, program = self.task, self.tools.program
+        task = self.task
+        program = self.tools.program
         if model := task.models.get(task.role):
             program = replace(program, model=replace(program.model, model=model))
         if program.preset.needs_model and not program.model.model:
@@ -232,14 +237,16 @@ class AgentRuns:
         return program
 
     def _inbox(self) -> Inbox:
-        jobs, task = self.tools.jobs, self.task
+        jobs = self.tools.jobs
+        task = self.task
         if jobs is None or not kind_of(task.work).takes_messages:
             return Inbox()
         return Inbox(task.messages, partial(jobs.messages, task.job_id, task.task_id))
 
     async def _start_transcript(self, stack: AsyncExitStack) -> Callable[[EntryKind, str], None]:
         """Return the function that adds a text to the transcript, which is stored until `stack` closes."""
-        tools, task = self.tools, self.task
+        tools = self.tools
+        task = self.task
         if tools.transcripts is None:
             return lambda kind, text: None
         store = partial(tools.transcripts.add_to_transcript, task.workspace, task.task_id)

@@ -47,7 +47,9 @@ class AnswerFile(Generic[T]):
             answer = self.take(run)
             if check is not None and answer is not None and not isinstance(answer, Objection):
                 return await check(answer) or answer
-            return self._objection("the file does not exist") if answer is None else answer
+            if answer is None:
+                return self._objection("the file does not exist")
+            return answer
 
         self.take(run)  # `prepare` fills the home, and runs the repository's code
         return await run.complete(description, judge)

@@ -31,7 +31,9 @@ async def read_jobs(jobs: Jobs, activities: RedisActivities, task: Task) -> list
 
     async def read_own() -> JobState | None:
         job = await jobs.job(task.job_id)
-        return job if job is not None and task.task_id in job.tasks else None
+        if job is not None and task.task_id in job.tasks:
+            return job
+        return None
 
     running: list[JobState] = []
     job_ids = await activities.join_workspace(task)
@@ -67,11 +69,15 @@ def briefing_of(
 def _described(goal: str) -> str:
     """Return a goal's title. One of a few words, such as a heading, is followed by the next sentence."""
     title, _, body = message_from(goal).partition("\n")
-    return f"{title}: {title_of(body)}" if body and len(title.split()) < _TELLING_WORDS else title
+    if body and len(title.split()) < _TELLING_WORDS:
+        return f"{title}: {title_of(body)}"
+    return title
 
 
 def _preflight_with(job: JobState, checks: dict[str, str]) -> Checked | None:
-    return preflight_of(job) if job.spec is not None and check_commands(job.spec.check) == checks else None
+    if job.spec is not None and check_commands(job.spec.check) == checks:
+        return preflight_of(job)
+    return None
 
 
 def _is_complete(preflight: Checked) -> bool:

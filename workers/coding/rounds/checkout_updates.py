@@ -58,7 +58,8 @@ class CheckoutUpdates:
         )
 
     async def _move(self, collected: Collected) -> str:
-        workspace, snapshot = self._task.workspace, self._checkout.snapshot
+        workspace = self._task.workspace
+        snapshot = self._checkout.snapshot
         changes = await self._tools.workspaces.changes(workspace, snapshot)
         if not changes or changes[-1].number == self._unreachable:
             return ""
@@ -77,7 +78,9 @@ class CheckoutUpdates:
             self._searched.setdefault(path, snapshot)
         self._arrived += arrived
         changed = changed_since(known, arrived)
-        return messages.moved_message(changed) if changed else ""
+        if changed:
+            return messages.moved_message(changed)
+        return ""
 
     def _edits_outdated(self, collected: Collected) -> str:
         """Return a message if the agent edits a file whose older version a search may have shown it."""
@@ -87,7 +90,9 @@ class CheckoutUpdates:
             if edit.path in self._searched
         }
         changed = changed_since(known, self._arrived) if known else {}
-        return messages.moved_message(changed) if changed else ""
+        if changed:
+            return messages.moved_message(changed)
+        return ""
 
 
 def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> OtherChanges:

@@ -26,7 +26,8 @@ class Checkpoints:
     """The checkpoints of one round on one worker. The first is a whole draft, and deltas follow it."""
 
     def __init__(self, task: Task, write: Callable[[Sequence[StoredResult]], Awaitable[None]]) -> None:
-        self._task_id, self._write = task.task_id, write
+        self._task_id = task.task_id
+        self._write = write
         self._seconds = min(CHECKPOINT_SECONDS, task.deadline_seconds / CHECKPOINT_SHARE)
         self._due = time.monotonic() + self._seconds
         self._base: StoredResult | None = None
@@ -94,4 +95,6 @@ def _work_in(draft: StoredResult) -> object:
 
 def _edits_in(draft: StoredResult) -> Sequence[Edit]:
     payload = draft.proposal.payload
-    return payload.edits if isinstance(payload, Proposed) else ()
+    if isinstance(payload, Proposed):
+        return payload.edits
+    return ()

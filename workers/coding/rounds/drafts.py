@@ -106,7 +106,8 @@ async def storing_draft(
     store: Callable[[], Awaitable[None]], task_id: str, ends: float
 ) -> AsyncIterator[None]:
     """Call `store` however the block ends. If storing fails, the block's result or error still counts."""
-    clock, was_cancelled = asyncio.get_running_loop().time, False
+    clock = asyncio.get_running_loop().time
+    was_cancelled = False
     try:
         yield
     except asyncio.CancelledError:
@@ -157,7 +158,8 @@ def stored_name(checkout: Checkout, path: str) -> str:
 
 def _patch(checkout: Checkout, directory: Directory, path: str, room: int) -> bytes:
     """Return the edit of one file; empty if it is too large, or git can't express it."""
-    status, after = _stat(directory, path), None
+    status = _stat(directory, path)
+    after = None
     if status is not None:
         after = directory.read(path, status.st_size) if status.st_size <= room else None
         if after is None or checkout.secrets.why_refused(path, after):
@@ -185,4 +187,6 @@ def _stat(directory: Directory, path: str) -> os.stat_result | None:
             status = os.stat(name, dir_fd=folder, follow_symlinks=False)
     except OSError:
         return None
-    return None if stat.S_ISDIR(status.st_mode) else status
+    if stat.S_ISDIR(status.st_mode):
+        return None
+    return status

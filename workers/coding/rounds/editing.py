@@ -67,7 +67,8 @@ logger = logging.getLogger(__name__)
 
 async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
     """Do one round of a task. A program that can't resolve conflicts, such as a formatter, starts over."""
-    tools, task = runs.tools, runs.task
+    tools = runs.tools
+    task = runs.task
     ends = asyncio.get_running_loop().time() + task.deadline_seconds
     draft = await load_draft(tools, task, work.tests)
     async with runs.open(draft) as run:
@@ -88,7 +89,8 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
 
 
 async def _check_for(runs: AgentRuns, run: AgentRun, ends: float) -> AgentCheck:
-    tools, task = runs.tools, runs.task
+    tools = runs.tools
+    task = runs.task
     view = await tools.workspaces.view(task.workspace)
     gate = view.base.gate if view else None
     check = view.base.check if view else ""
@@ -235,7 +237,8 @@ class EditRound:
             proposed = await self._proposer.propose(reconciled)
             if reconciled.questions:
                 objection = f"{objection}\n\n{reconciled.notice}".strip()
-        writer, redact = self.tools.writer, self.tools.redact
+        writer = self.tools.writer
+        redact = self.tools.redact
         return StoredResult(
             proposal=writer.record(self.task, redact_payload(proposed, redact)),
             is_draft=True,
@@ -248,7 +251,8 @@ class EditRound:
     async def _store_draft(self) -> None:
         if self._proposed is None and not (self.run.has_started and self._stores_failure):
             return  # the earlier draft stays
-        draft, writer = await self.collect_draft(), self.tools.writer
+        draft = await self.collect_draft()
+        writer = self.tools.writer
         try:
             await writer.store_draft(draft)
         except (TooLarge, Refused):

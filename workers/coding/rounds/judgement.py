@@ -62,7 +62,8 @@ def objection_to(
     task: Task, work: EditWork, ended: Ended, collected: Collected, marked: Sequence[str]
 ) -> Objection | None:
     """Return why an agent's edits can't be proposed; None if they can. `marked` files hold conflicts."""
-    progress, paths = ended.progress, [edit.path for edit in collected.edits]
+    progress = ended.progress
+    paths = [edit.path for edit in collected.edits]
     if progress.denied and not (paths or progress.answer):
         named = messages.listed(progress.denied)
         return Objection(

@@ -76,7 +76,9 @@ class OthersWork:
     """Tracks the changes that have landed since an agent began, and the notices that it has had of them."""
 
     def __init__(self, checkouts: Checkouts, task: Task, checkout: Checkout) -> None:
-        self._checkouts, self._task, self._checkout = checkouts, task, checkout
+        self._checkouts = checkouts
+        self._task = task
+        self._checkout = checkout
         self.began = checkout.snapshot
         """The oldest snapshot whose files the agent may still hold."""
         self.known: Mapping[str, bytes] = {}
@@ -225,7 +227,8 @@ class OthersWork:
         return selects
 
     async def _read(self, edits: Edits) -> tuple[Sequence[Change], ConcurrentWork]:
-        files, workspace = self._checkouts.files, self._task.workspace
+        files = self._checkouts.files
+        workspace = self._task.workspace
         changes = await files.workspaces.changes(workspace, self.began, self._checkout.snapshot)
         contents = {blob_id(content): content for content in self.known.values()}
         contents |= {edit.after.blob: edit.content or b"" for edit in edits.values() if edit.after}
@@ -240,9 +243,10 @@ class OthersWork:
         changed = []
         for path, content in self.known.items():
             after = start.get(path)
-            before = (
-                Entry(blob=blob_id(content), mode=after.mode if after else Mode.FILE) if content else None
-            )
+            if content:
+                before = Entry(blob=blob_id(content), mode=after.mode if after else Mode.FILE)
+            else:
+                before = None
             if before != after:
                 changed.append(Changed(path, before, after))
         return [HistoryStep(BRANCH_CHANGE, changed)]
@@ -293,7 +297,8 @@ def _contents(edits: Edits) -> Mapping[str, bytes]:
 
 def _labelled(edits: Edits, marked: Sequence[str], work: ConcurrentWork, changes: Sequence[Change]) -> Edits:
     """Return the `marked` edits, with the titles of the other changes on their conflict markers."""
-    labelled, titles = {}, _titles(changes)
+    labelled = {}
+    titles = _titles(changes)
     for path in work.histories.keys() & marked:
         if (edit := edits[path]).after is not None:
             content = label_conflicts(edit.content or b"", work.histories[path], work.contents, titles)

@@ -46,7 +46,8 @@ VOTE = AnswerFile("vote", _parse_vote)
 
 
 async def review(work: ReviewWork, held: HeldChange | None, runs: AgentRuns) -> Proposed:
-    tools, task = runs.tools, runs.task
+    tools = runs.tools
+    task = runs.task
     opening = _open_file(runs, work.since) if held is None else _open_held(runs, held)
     async with opening as (run, change):
         if work.earlier_votes:
@@ -69,7 +70,8 @@ async def _judge_vote(run: AgentRun, initial: Collected, vote: Vote) -> Objectio
 
 
 async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Proposed:
-    tools, task = runs.tools, runs.task
+    tools = runs.tools
+    task = runs.task
     async with _open_held(runs, held) as (run, change):
         description = review_messages.tester_message(task, run.briefing, change, work.writes)
         hooks = runs.hooks(partial(matches, work.writes))
@@ -83,7 +85,8 @@ async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Pr
 async def _judge_tests(
     run: AgentRun, hooks: AgentHooks, initial: Collected, writes: Sequence[str], ended: Ended
 ) -> Sequence[FileChange] | Objection:
-    collected, refusal = await run.checkout.collect(), None
+    collected = await run.checkout.collect()
+    refusal = None
     if _differences(initial, collected):
         collected, changed, refusal = await hooks.apply(run.checkout, collected)
         await asyncio.to_thread(run.checkout.write_edits, changed)

@@ -30,7 +30,8 @@ class UnseenFiles:
         self._has_notice = False
 
     def continue_draft(self, stored: StoredResult) -> None:
-        draft, self.named = stored.proposal.payload, stored.named_files
+        draft = stored.proposal.payload
+        self.named = stored.named_files
         self._earlier_ignored = [file for file in stored.left_out if file.reason == IGNORED]
         if isinstance(draft, Proposed) and isinstance(draft.result, Worked):
             self._earlier_new = draft.result.new_files
@@ -44,7 +45,8 @@ class UnseenFiles:
             return ""
         ignored = [file.path for file in self._checkout.find_ignored(collected) if file.is_work]
         has_commit = collected.untracked and self._checkout.commits.messages
-        ignored, untracked = self._unnamed(ignored), self._unnamed(collected.untracked if has_commit else ())
+        ignored = self._unnamed(ignored)
+        untracked = self._unnamed(collected.untracked if has_commit else ())
         self.named += (*ignored, *untracked)[:MAX_EDITS]
         self._has_notice = bool(ignored or untracked)
         return messages.unseen_files_message(ignored, untracked)
@@ -54,15 +56,19 @@ class UnseenFiles:
 
     def add_to(self, result: Worked, collected: Collected) -> Worked:
         """Return the result with the task's new and ignored files, and keep the latter. Reads files."""
-        checkout, edits = self._checkout, {edit.path: edit for edit in collected.edits}
+        checkout = self._checkout
+        edits = {edit.path: edit for edit in collected.edits}
 
         def is_in_project(path: str) -> bool:
-            return edits[path].after is not None if path in edits else path in checkout.tree.files
+            if path in edits:
+                return edits[path].after is not None
+            return path in checkout.tree.files
 
         ignored_files = sorted(checkout.find_ignored(collected), key=lambda file: not file.is_work)[
             :MAX_IGNORED_FILES
         ]
-        kept, room = dict[str, LeftOut](), MAX_IGNORED_BYTES
+        kept = dict[str, LeftOut]()
+        room = MAX_IGNORED_BYTES
         for ignored_file in ignored_files:  # one by one, so that the agent's work gets room first
             (file,) = left_out_patches(checkout, {ignored_file.path: IGNORED}, room)
             kept[file.path], room = file, room - len(file.patch)

@@ -29,7 +29,8 @@ class WeakeningNotes:
     """The reason is about the findings, so a later message on another subject does not replace it."""
 
     def continue_draft(self, draft: Proposed) -> None:
-        self.has_failed_check, self.reason = draft.terms.has_failed_check, draft.reason
+        self.has_failed_check = draft.terms.has_failed_check
+        self.reason = draft.reason
         self.early_test_edits = draft.early_test_edits
         is_asked_now = self.run.task.terms.was_questioned and not draft.terms.was_questioned
         self.is_explained = bool(draft.weakened and draft.reason) and not is_asked_now
@@ -40,7 +41,8 @@ class WeakeningNotes:
         message = progress.summary or progress.answer or (progress.step if is_reply else "")
         is_marked = f"{REASON}:" in message
         if is_marked or not self.is_explained:
-            self.reason, self.is_explained = reason_in(message) or self.reason, is_marked
+            self.reason = reason_in(message) or self.reason
+            self.is_explained = is_marked
 
     async def note_failed_check(self, edits: Sequence[FileChange], setup: CheckSetup) -> None:
         """Remember how the tests and the check were edited when the check first failed."""

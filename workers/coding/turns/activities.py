@@ -57,7 +57,9 @@ class RedisActivities:
     """Writes and reads what agents do, by task."""
 
     def __init__(self, redis: Redis, prefix: str, redact: Redact = PATTERN_REDACTOR) -> None:
-        self._redis, self._prefix, self._redact = redis, prefix, redact
+        self._redis = redis
+        self._prefix = prefix
+        self._redact = redact
 
     async def write(self, task_id: str, activity: Activity) -> None:
         """Store the activity of a task's agent. If Redis is unavailable, the update is dropped."""
@@ -147,7 +149,8 @@ class RedisActivities:
     async def join_workspace(self, task: Task) -> set[str]:
         """Note that a task's job has agents on its workspace, and return the ids of all such jobs."""
         with suppress(RedisError, OSError):
-            key, commands = self._jobs_key(task.workspace), self._redis.pipeline()
+            key = self._jobs_key(task.workspace)
+            commands = self._redis.pipeline()
             commands.sadd(key, task.job_id)
             commands.expire(key, KEEP_BEGUN_SECONDS)
             commands.smembers(key)

@@ -139,7 +139,8 @@ class AgentRun:
         Raises:
             AgentError: the program failed, or the last turn ended with an objection.
         """
-        message, preset = message or description, self.program.preset
+        message = message or description
+        preset = self.program.preset
         failed_turns = 0
         denied: dict[str, None] = {}
         has_worked = False
@@ -152,7 +153,8 @@ class AgentRun:
             verdict = await retry_with_room(partial(judge, ended), self.folders)
             if not isinstance(verdict, Objection):
                 return verdict
-            objection, message = verdict, verdict.message
+            objection = verdict
+            message = verdict.message
             denied |= dict.fromkeys(ended.progress.denied)
             has_worked = has_worked or not objection.lacks_work
             if objection.is_fault:
@@ -189,7 +191,8 @@ class AgentRun:
         if self.program.subscription:
             await self.calls.check_budget(self.usage)
         turn, stdin = await self._start(description, message, news)
-        self.has_started, began = True, time.monotonic()
+        self.has_started = True
+        began = time.monotonic()
         try:
             return turn, await turn.run(stdin)
         finally:
@@ -304,9 +307,13 @@ class AgentRun:
             if self.program.subscription:  # its requests don't pass the proxy
                 requests.append(session_entries(self.conversation.tail()))
             uses = next(filter(None, map(tool_uses_in, reversed(requests))), None)
-            return self._loops.check(uses, self.program.preset.title) if uses else ""
+            if uses:
+                return self._loops.check(uses, self.program.preset.title)
+            return ""
 
-        return await asyncio.to_thread(check) if requests or self.program.subscription else ""
+        if requests or self.program.subscription:
+            return await asyncio.to_thread(check)
+        return ""
 
     async def _pending_messages(self, news: Update | None, progress: Progress) -> str:
         """Report the agent's activity, and return a message for it if there is one.
@@ -359,7 +366,8 @@ class AgentRun:
 
 def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
     """Return the error if the program itself has failed, whatever its edits are."""
-    progress, title = ended.progress, preset.title
+    progress = ended.progress
+    title = preset.title
     reason = (progress.failure or _both_ends(ended.errors.strip()) or progress.step).strip()
     if progress.failure:
         return AgentError(f"{title}: {progress.failure[:MAX_QUOTE_CHARS]}", retryable=True)

@@ -82,7 +82,8 @@ class Loop(NamedTuple):
 
     @property
     def description(self) -> str:
-        first, more = self.calls[0], len(self.calls) - 1
+        first = self.calls[0]
+        more = len(self.calls) - 1
         call = first if len(first) <= _MAX_QUOTED_CHARS else f"{first[:_MAX_QUOTED_CHARS]}…"
         if more:
             return (
@@ -118,7 +119,8 @@ class LoopGuard:
         loop = self.loop = find_loop(uses)
         if loop is None:
             return ""
-        cycle, earlier_runs = frozenset(loop.calls), loop.total - loop.repeats
+        cycle = frozenset(loop.calls)
+        earlier_runs = loop.total - loop.repeats
         noticed = self._noticed.get(cycle)
         # An agent that has left its loop and edited files, as to mend a flaky test, has heeded the notice.
         if noticed is None or (earlier_runs > noticed.earlier_runs and self.edits != noticed.edits):
@@ -139,7 +141,8 @@ def find_loop(uses: Sequence[ToolUse]) -> Loop | None:
         start = len(uses) - length
         while start and uses[start - 1].repeats(uses[start - 1 + length]):
             start -= 1
-        repeats, cycle = (len(uses) - start) // length, uses[-length:]
+        repeats = (len(uses) - start) // length
+        cycle = uses[-length:]
         if repeats < MAX_REPEATS:
             continue
         may_poll = any(use.starts_background_work for use in uses[:start])
@@ -153,7 +156,8 @@ def find_loop(uses: Sequence[ToolUse]) -> Loop | None:
 
 def tool_uses_in(conversation: object) -> list[ToolUse]:
     """Return the answered tool calls in a model request, or in the entries of a session file."""
-    calls, uses = dict[str, str](), list[ToolUse]()
+    calls = dict[str, str]()
+    uses = list[ToolUse]()
     with suppress(RecursionError):  # any program in the sandbox can write such a conversation
         for call_id, call, output in _calls_and_results(conversation):
             if call:

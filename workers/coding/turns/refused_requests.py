@@ -14,7 +14,8 @@ class Refusals:
 
     def take(self) -> str:
         """Return a message about the reasons that the agent has not got yet; empty if there are none."""
-        new, self._taken = self.reasons[self._taken :], len(self.reasons)
+        new = self.reasons[self._taken :]
+        self._taken = len(self.reasons)
         if not new:
             return ""
         listed = "".join(f"- {reason}\n" for reason in new)

@@ -31,7 +31,10 @@ class Transcript:
         now: Callable[[], int],
         redact: Redact,
     ) -> None:
-        self._store, self._round, self._now, self._redact = store, round_, now, redact
+        self._store = store
+        self._round = round_
+        self._now = now
+        self._redact = redact
         self._pending: deque[tuple[EntryKind, str]] = deque(maxlen=MAX_PENDING)
 
     def add(self, kind: EntryKind, text: str) -> None:
@@ -41,7 +44,8 @@ class Transcript:
     @asynccontextmanager
     async def recording(self) -> AsyncIterator[None]:
         """Store the texts while the block runs, and the rest at its end."""
-        stop, clock = asyncio.Event(), asyncio.get_running_loop().time
+        stop = asyncio.Event()
+        clock = asyncio.get_running_loop().time
 
         async def flush_until_stopped() -> None:
             while self._pending or not stop.is_set():

@@ -19,7 +19,9 @@ _PILOT = (
 
 def example_message(example: Example, diffs: Sequence[tuple[str, str]]) -> str:
     """Quote the diffs of as many files as fit, and name the others. `diffs` come with their paths."""
-    shown, left_out, room = list[str](), dict[str, None](), MAX_DIFF_CHARS
+    shown = list[str]()
+    left_out = dict[str, None]()
+    room = MAX_DIFF_CHARS
     for path, diff in diffs:
         if 0 < len(diff) <= room:
             shown.append(diff)
@@ -31,4 +33,6 @@ def example_message(example: Example, diffs: Sequence[tuple[str, str]]) -> str:
         fenced("The diff:", "".join(shown)) if shown else "",
         f"Changes of these files are too long to show here: {listed(tuple(left_out))}" if left_out else "",
     )
-    return "\n".join(filter(None, parts)) if diffs else ""
+    if diffs:
+        return "\n".join(filter(None, parts))
+    return ""

@@ -81,7 +81,9 @@ def standing_rules(may_ask: bool) -> str:
 
 def other_goals_note(briefing: Briefing) -> str:
     more = [f"and {briefing.more_goals} more"] if briefing.more_goals else []
-    return f"{OTHER_GOALS}\n{_bullets((*briefing.other_goals, *more))}" if briefing.other_goals else ""
+    if briefing.other_goals:
+        return f"{OTHER_GOALS}\n{_bullets((*briefing.other_goals, *more))}"
+    return ""
 
 
 def first_message(task: Task, work: EditWork, briefing: Briefing, quotes_others: bool = True) -> str:
@@ -136,7 +138,8 @@ def _directory_note(directory: str) -> str:
 
 
 def _check_note(briefing: Briefing) -> str:
-    checks, seconds = briefing.checks, briefing.check_seconds
+    checks = briefing.checks
+    seconds = briefing.check_seconds
     if not checks:
         return "No command is set up to test the project."
     if len(checks) == 1:
@@ -151,9 +154,9 @@ def _duration(seconds: float) -> str:
     """Round coarsely: recorded replies are only found for the same message."""
     if seconds < 5:
         return "a few seconds"
-    return (
-        f"about {round(seconds / 60)} minutes" if seconds >= 90 else f"about {round(seconds, -1) or 5:.0f} s"
-    )
+    if seconds >= 90:
+        return f"about {round(seconds / 60)} minutes"
+    return f"about {round(seconds, -1) or 5:.0f} s"
 
 
 def _installation_note(prepare: str) -> str:
@@ -176,7 +179,9 @@ def _services_note(task: Task) -> str:
 def protection_notice(task: Task) -> str:
     globs = task.terms.protect
     notice = f"Don't create, change or delete files that match {listed(globs)} (patterns as in .gitignore)."
-    return notice if globs else ""
+    if globs:
+        return notice
+    return ""
 
 
 def campaign_notice(task: Task) -> str:
@@ -207,4 +212,6 @@ def _bullets(items: Iterable[str]) -> str:
 
 def _code(command: str) -> str:
     command = command.strip()
-    return f"\n```sh\n{command}\n```" if "\n" in command or "`" in command else f"`{command}`"
+    if "\n" in command or "`" in command:
+        return f"\n```sh\n{command}\n```"
+    return f"`{command}`"

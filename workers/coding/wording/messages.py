@@ -47,7 +47,9 @@ CONTINUED = "You have worked on this task before, and your copy of the project h
 def scope_of(task: Task, work: EditWork) -> str:
     if task.path:
         return f"Work on {listed((task.path, *work.also))}, and edit no other files."
-    return f"Edit only files that match {listed(work.writes)}." if work.writes else ""
+    if work.writes:
+        return f"Edit only files that match {listed(work.writes)}."
+    return ""
 
 
 def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
@@ -78,13 +80,17 @@ def start_over_message(task: Task) -> str:
 
 def lost_message(files: Sequence[LeftOut]) -> str:
     named = listed(with_reasons({file.path: file.reason for file in files}))
-    return f"Your edits of these files could not be taken, and are gone: {named}" if files else ""
+    if files:
+        return f"Your edits of these files could not be taken, and are gone: {named}"
+    return ""
 
 
 def rebased_message(conflicts: Collection[str], changed: Sequence[str]) -> str:
     """Name the files that differ in the workspace to which a draft has moved; empty if none does."""
     paths = list(dict.fromkeys((*conflicts, *changed)))
-    return f"Read these files again, since they have changed on the branch: {listed(paths)}" if paths else ""
+    if paths:
+        return f"Read these files again, since they have changed on the branch: {listed(paths)}"
+    return ""
 
 
 def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequence[str]) -> str:
@@ -120,11 +126,15 @@ def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequ
 def markers_note(lines: Mapping[str, Sequence[int]]) -> str:
     """Say where the conflicts of each file begin; empty if there are none."""
     places = [f"{path}:{line}" for path, numbers in lines.items() for line in numbers]
-    return f"The conflicts begin at {listed(places)}." if places else ""
+    if places:
+        return f"The conflicts begin at {listed(places)}."
+    return ""
 
 
 def refusal_message(refusals: Mapping[str, str]) -> str:
-    return f"Simply keeping both sides would break {listed(with_reasons(refusals))}." if refusals else ""
+    if refusals:
+        return f"Simply keeping both sides would break {listed(with_reasons(refusals))}."
+    return ""
 
 
 def confirm_message(merged: Mapping[str, Sequence[str]]) -> str:
@@ -146,7 +156,9 @@ def changes_message(changes: OtherChanges) -> str:
     if any(change.paths for change in changes.values()):
         again = " Read the named files again before you rely on them."
     heading = f"These changes of others have landed in the meantime, and are in your copy.{again}"
-    return f"{heading}\n{list_changes(changes)}" if changes else ""
+    if changes:
+        return f"{heading}\n{list_changes(changes)}"
+    return ""
 
 
 def moved_message(changes: OtherChanges) -> str:
@@ -278,9 +290,9 @@ def overdue_message(command: str, output: str, comparison: str) -> str:
 def _failure(output: str, cause: str) -> str:
     """Quote an output. Its cause may have been printed long before, or be known only from a report."""
     output = last_lines(output, MAX_OUTPUT_CHARS)
-    return (
-        output if cause in output or cause == find_cause(output) else f"{output}\n\nCause: {cause}".lstrip()
-    )
+    if cause in output or cause == find_cause(output):
+        return output
+    return f"{output}\n\nCause: {cause}".lstrip()
 
 
 def hook_message(output: str, edited: Sequence[str]) -> str:

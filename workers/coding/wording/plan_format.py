@@ -57,9 +57,10 @@ class _Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def plan_message(task: Task, roles: Sequence[str], briefing: Briefing, path: str) -> str:
     choice = f"\n- `role` is optional, and chooses the task's agent: {', '.join(roles)}." if roles[1:] else ""
     protected = task.terms.protect
-    protection_note = (
-        f"No task may create, change or delete files that match {listed(protected)}." if protected else ""
-    )
+    if protected:
+        protection_note = f"No task may create, change or delete files that match {listed(protected)}."
+    else:
+        protection_note = ""
     return paragraphs(
         _REQUEST,
         f"The goal:\n{task.goal}",

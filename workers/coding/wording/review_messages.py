@@ -22,7 +22,8 @@ from codeconvoy.workers.coding.wording.first_message import (
 )
 from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed
 
-DIFF_FILE, VOTES_FILE = "convoy-change.diff", "convoy-reviews.txt"
+DIFF_FILE = "convoy-change.diff"
+VOTES_FILE = "convoy-reviews.txt"
 DISCUSSION_FILE = "convoy-earlier-reviews.txt"
 """Files in the agent's home."""
 MAX_INLINE_BYTES = 24_000
@@ -78,7 +79,9 @@ def _change_parts(task: Task, diff: str) -> Sequence[str]:
 
 
 def _if_short(text: str) -> str:
-    return text if len(text.encode()) <= MAX_INLINE_BYTES else ""
+    if len(text.encode()) <= MAX_INLINE_BYTES:
+        return text
+    return ""
 
 
 def edited_message(paths: Sequence[str], vote_path: str) -> str:
@@ -97,6 +100,6 @@ def no_test_message(paths: Sequence[str], writes: Sequence[str]) -> str:
 
 
 def tests_added_message(paths: Sequence[str]) -> str:
-    return (
-        f"A tester has added tests to your edits. Read them, and keep them: {listed(paths)}" if paths else ""
-    )
+    if paths:
+        return f"A tester has added tests to your edits. Read them, and keep them: {listed(paths)}"
+    return ""

@@ -25,7 +25,9 @@ BY_HOOK = "The project's pre-commit hook has edited your files. The following no
 
 def notice_message(changes: OtherChanges) -> str:
     """Explain why the work of others is back in an agent's files; empty if there is none."""
-    return f"{_RESTORED}\n\n{list_changes(changes)}" if changes else ""
+    if changes:
+        return f"{_RESTORED}\n\n{list_changes(changes)}"
+    return ""
 
 
 def undone_changes(
@@ -87,11 +89,9 @@ def _diff(before: FileVersion, after: FileVersion, contents: Mapping[str, bytes]
         for line in (header, *(origin + line.decode(errors="replace") for origin, line in lines))
     )
     others = len(hunks) - len(shown)
-    return (
-        f"{text}\n    (Hunks that don't touch your edits: {others} more. Keep them.)\n"
-        if others
-        else f"{text}\n"
-    )
+    if others:
+        return f"{text}\n    (Hunks that don't touch your edits: {others} more. Keep them.)\n"
+    return f"{text}\n"
 
 
 def _is_undone(origin: str, line: bytes, surplus: Mapping[bytes, int]) -> bool:

@@ -78,7 +78,9 @@ def rate_limit_wait(status: int, headers: Mapping[str, str], message: str, attem
     ):
         return max(0.0, int(at) - time.time()) + 1
     is_limit = status == HTTPStatus.TOO_MANY_REQUESTS or "rate limit" in message.lower()
-    return SECONDARY_LIMIT_SECONDS * 2.0 ** (attempt - 1) if is_limit else None
+    if is_limit:
+        return SECONDARY_LIMIT_SECONDS * 2.0 ** (attempt - 1)
+    return None
 
 
 class ForgeApi(GitHubAPI):
@@ -86,7 +88,8 @@ class ForgeApi(GitHubAPI):
 
     def __init__(self, client: httpx2.AsyncClient, host: ForgeHost, cache: CACHE_TYPE | None = None) -> None:
         super().__init__("codeconvoy", base_url=host.api, cache=cache)
-        self.host, self._client = host, client
+        self.host = host
+        self._client = client
 
     async def read(self, path: str, kind: type[T]) -> T:
         with self._explained(f"GET {path}"):
@@ -94,7 +97,8 @@ class ForgeApi(GitHubAPI):
 
     async def read_pages(self, path: str, kind: type[T], key: str | None = None) -> list[T]:
         """Get a list by following the `Link` headers. `key` is the field of each page that holds it."""
-        values, length = list[T](), 0
+        values = list[T]()
+        length = 0
         query = f"{'&' if '?' in path else '?'}per_page={PAGE_SIZE}"
         url: str | None = format_url(path + query, {}, base_url=self.base_url)
         with self._explained(f"GET {path}"):
@@ -120,7 +124,8 @@ class ForgeApi(GitHubAPI):
 
         Logs expire, need a right of their own, and are often on another host, which a firewall may block.
         """
-        headers, tail = {**self._authorization(await self._token()), "user-agent": self.requester}, b""
+        headers = {**self._authorization(await self._token()), "user-agent": self.requester}
+        tail = b""
         url = f"{self.base_url}{path}"
         try:
             # The client drops the token if it is redirected to another host.
@@ -203,7 +208,8 @@ class ForgeApi(GitHubAPI):
 
     @contextmanager
     def _explained(self, request: str) -> Iterator[None]:
-        host, request = self.host, request.partition("?")[0]
+        host = self.host
+        request = request.partition("?")[0]
         try:
             yield
         except gidgethub.HTTPException as error:
@@ -250,5 +256,6 @@ def _with_message(response: httpx2.Response) -> bytes:
 
 
 def _has_same_origin(url: str, other: str) -> bool:
-    first, second = httpx2.URL(url), httpx2.URL(other)
+    first = httpx2.URL(url)
+    second = httpx2.URL(other)
     return (first.scheme, first.host, first.port) == (second.scheme, second.host, second.port)

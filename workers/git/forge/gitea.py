@@ -107,8 +107,12 @@ class GiteaForge(RestForge):
             teams = await self._api.read(f"{self._path}/teams", list[_Team])
         except ForgeRefusal as refusal:
             is_of_a_user = refusal.status == HTTPStatus.METHOD_NOT_ALLOWED
-            return True if is_of_a_user else None
-        return True if all(team.can_write for team in teams) else None
+            if is_of_a_user:
+                return True
+            return None
+        if all(team.can_write for team in teams):
+            return True
+        return None
 
     @override
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
@@ -151,7 +155,8 @@ class GiteaForge(RestForge):
 
     @override
     async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
-        path, statuses = f"{self._path}/commits/{pull.commit}/status?{_LIMIT}", []
+        path = f"{self._path}/commits/{pull.commit}/status?{_LIMIT}"
+        statuses = []
         with skipping("commit statuses", skipped):
             statuses = await self._pages(path, _Statuses, lambda page: page.statuses or [])
         return [
@@ -176,7 +181,9 @@ class GiteaForge(RestForge):
 
     async def _reviews(self, pull: PullRequest) -> list[ForgeComment]:
         """List the summaries and the comments on lines. A thread is a line, negative in the old file."""
-        path, on_lines, resolved = f"{self._path}/pulls/{pull.number}/reviews", [], set()
+        path = f"{self._path}/pulls/{pull.number}/reviews"
+        on_lines = []
+        resolved = set()
         reviews = await self._pages(f"{path}?{_LIMIT}", list[_Review], list)
         for review in reviews:
             if review.comments_count and review.state != "PENDING":

@@ -96,8 +96,10 @@ class GitHubForge(RestForge):
 
     @override
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
-        path, read = f"{self._path}/pulls/{pull.number}", self._api.read_pages
-        on_lines, comments = list[_LineComment](), list[ForgeComment]()
+        path = f"{self._path}/pulls/{pull.number}"
+        read = self._api.read_pages
+        on_lines = list[_LineComment]()
+        comments = list[ForgeComment]()
         with skipping("comments on lines", skipped):
             on_lines = await read(f"{path}/comments", _LineComment)
         # Reviews come second: a comment whose review is not known yet could not be seen to be pending.
@@ -135,14 +137,13 @@ class GitHubForge(RestForge):
     async def _in_threads(
         self, pull: PullRequest, comments: Sequence[_LineComment], reviews: Sequence[ReviewJson]
     ) -> list[ForgeComment]:
-        states, converted = {review.id: review.state for review in reviews}, []
+        states = {review.id: review.state for review in reviews}
+        converted = []
         resolved = await self._resolved_threads(pull) if comments else set()
         settled = {comment.id for comment in comments if comment.node_id in resolved}
         for line_comment in comments:
-            state, first = (
-                states.get(line_comment.pull_request_review_id or 0),
-                line_comment.in_reply_to_id or line_comment.id,
-            )
+            state = states.get(line_comment.pull_request_review_id or 0)
+            first = line_comment.in_reply_to_id or line_comment.id
             is_on_line = line_comment.side != "LEFT" and line_comment.subject_type != "file"
             line_number = (line_comment.original_line or 0) if is_on_line else 0
             location = CodeLocation(
@@ -165,7 +166,8 @@ class GitHubForge(RestForge):
         page = {"hasNextPage": True, "endCursor": None}
         while page["hasNextPage"]:
             node = (await self._graphql(_THREADS, id=pull.node_id, after=page["endCursor"]))["node"]
-            threads, page = threads + node["reviewThreads"]["nodes"], node["reviewThreads"]["pageInfo"]
+            threads = threads + node["reviewThreads"]["nodes"]
+            page = node["reviewThreads"]["pageInfo"]
             self._api.check_length("reviewThreads", len(threads))
         return {
             first["id"] for thread in threads if thread["isResolved"] for first in thread["comments"]["nodes"]

@@ -46,14 +46,17 @@ class PostJson(msgspec.Struct, kw_only=True):
 
     @property
     def author(self) -> str:
-        return self.user.login if self.user else ""
+        if self.user:
+            return self.user.login
+        return ""
 
     @property
     def is_by_bot(self) -> bool:
         return self.user is not None and (self.user.type == "Bot" or has_bot_name(self.user.login))
 
     def as_comment(self, kind: CommentKind, *, is_settled: bool = False) -> ForgeComment:
-        body, url = self.body or "", self.html_url
+        body = self.body or ""
+        url = self.html_url
         return ForgeComment(
             kind, self.id, self.author, body, url, is_settled=is_settled, is_bot=self.is_by_bot
         )
@@ -156,7 +159,9 @@ class RestForge(Forge):
     """The base of both forges."""
 
     def __init__(self, api: ForgeApi, repository: RepositoryName) -> None:
-        self.repository, self._api, self._path = repository, api, f"/repos/{repository}"
+        self.repository = repository
+        self._api = api
+        self._path = f"/repos/{repository}"
         self.url = f"{api.host.url}/{repository}"
 
     @override
@@ -203,7 +208,9 @@ class RestForge(Forge):
         except ForgeRefusal as refusal:
             if not refusal.lacks_right:
                 raise
-            return None if refusal.status == HTTPStatus.FORBIDDEN else False
+            if refusal.status == HTTPStatus.FORBIDDEN:
+                return None
+            return False
 
     @override
     async def issue(self, number: int) -> ForgeIssue:

@@ -58,12 +58,16 @@ class _CheckRun(_Job):
 
     @property
     def slug(self) -> str:
-        return self.app.slug if self.app else ""
+        if self.app:
+            return self.app.slug
+        return ""
 
     @property
     def batch(self) -> int:
         """The suite of a workflow's run. Other apps have one suite for all their runs, so each is alone."""
-        return self.check_suite.id if self.check_suite and self.slug == _ACTIONS else -self.id
+        if self.check_suite and self.slug == _ACTIONS:
+            return self.check_suite.id
+        return -self.id
 
 
 class _WorkflowRun(msgspec.Struct):
@@ -162,7 +166,8 @@ class GitHubChecks:
         return await self.api.read_pages(f"{self.path}/check-runs/{run}/annotations", _Annotation)
 
     async def _failed_jobs(self, commit: str, skipped: list[str]) -> list[FailedCheck]:
-        runs, jobs = await self._workflow_runs(commit), list[tuple[Hashable, int, _Job]]()
+        runs = await self._workflow_runs(commit)
+        jobs = list[tuple[Hashable, int, _Job]]()
         suspects = {run.workflow for run in runs if run.conclusion not in ("success", "skipped")}
         for run in runs:
             if run.workflow in suspects:

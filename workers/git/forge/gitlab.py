@@ -79,7 +79,9 @@ class _Post(msgspec.Struct):
 
     @property
     def login(self) -> str:
-        return self.author.username if self.author else ""
+        if self.author:
+            return self.author.username
+        return ""
 
 
 class _MergeRequest(_Post):
@@ -140,14 +142,17 @@ class GitLabForge(Forge):
     """A project on GitLab."""
 
     def __init__(self, api: ForgeApi, repository: RepositoryName) -> None:
-        self.repository, self._api, self._path = repository, api, _path_of(repository)
+        self.repository = repository
+        self._api = api
+        self._path = _path_of(repository)
         self.url = f"{api.host.url}/{repository}"
         self._positions: dict[str, _Position] = {}
         """The place of each discussion on the diff, by its id."""
 
     @override
     async def check_access(self, base: str) -> None:
-        own, source = await self._api.read(self._path, _Project), self._api.host.token_source
+        own = await self._api.read(self._path, _Project)
+        source = self._api.host.token_source
         if own.archived or not own.can_create_merge_request_in:
             reason = f"{self.repository} is archived, or takes no merge requests from the user of {source}"
             raise BadInput("pull_request.remote", reason, "Name another remote, or ask for access")
@@ -167,7 +172,8 @@ class GitLabForge(Forge):
                 reason = f"{head} is not a fork of {self.repository}"
                 raise BadInput("pull_request.fork", reason, "Fork it on the forge, and add that as a remote")
         # git may push with the key of another user. An administrator has access without being a member.
-        user, member = await self._api.read("/user", _User), None
+        user = await self._api.read("/user", _User)
+        member = None
         with suppress(ForgeRefusal):
             member = await self._api.read(f"{_path_of(head)}/members/all/{user.id}", _Member)
         if member is not None and not member.can_write:
@@ -191,7 +197,9 @@ class GitLabForge(Forge):
         except ForgeRefusal as refusal:
             if not refusal.lacks_right:
                 raise
-            return None if refusal.status == HTTPStatus.FORBIDDEN else False
+            if refusal.status == HTTPStatus.FORBIDDEN:
+                return None
+            return False
         return False
 
     @override
@@ -234,7 +242,8 @@ class GitLabForge(Forge):
             # Without it, a fork's merge request may go to the project that it was forked from.
             "target_project_id": (await self._api.read(self._path, _Project)).id,
         }
-        path, waits = f"{_path_of(head)}/merge_requests", iter(_BRANCH_WAITS)
+        path = f"{_path_of(head)}/merge_requests"
+        waits = iter(_BRANCH_WAITS)
         while True:
             try:
                 return (await self._api.write("POST", path, data, _MergeRequest)).convert()
@@ -258,7 +267,8 @@ class GitLabForge(Forge):
 
     @override
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
-        discussions, comments = [], []
+        discussions = []
+        comments = []
         with skipping("discussions", skipped):
             discussions = await self._api.read_pages(f"{self._path_to(pull.number)}/discussions", _Discussion)
         bots = await self._bots_among(discussions)
@@ -289,9 +299,15 @@ class GitLabForge(Forge):
         # A note has no part of the diff, so the lines are taken from the file as its author saw it.
         if (at := self._positions.get(comment.thread)) is None:
             return ""
-        sign, commit, path, line = " ", at.head_sha, at.new_path, at.new_line
+        sign = " "
+        commit = at.head_sha
+        path = at.new_path
+        line = at.new_line
         if not line:
-            sign, commit, path, line = "-", at.base_sha, at.old_path, at.old_line
+            sign = "-"
+            commit = at.base_sha
+            path = at.old_path
+            line = at.old_line
         if not (commit and path and line):
             return ""
         try:
@@ -312,7 +328,9 @@ class GitLabForge(Forge):
 
     @override
     async def output_of(self, check: FailedCheck) -> str:
-        return script_output(await self._api.read_log(check.log)) if check.log else ""
+        if check.log:
+            return script_output(await self._api.read_log(check.log))
+        return ""
 
     @override
     async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:

@@ -78,7 +78,8 @@ class PipelineReader:
         )
 
     async def _failed_in(self, pipeline: PipelineJson, prefix: str, depth: int) -> list[FailedCheck]:
-        project, read = f"/projects/{pipeline.project_id}", self.api.read_pages
+        project = f"/projects/{pipeline.project_id}"
+        read = self.api.read_pages
         if pipeline.yaml_errors:
             return [FailedCheck(f"{prefix}pipeline", self.commit, pipeline.web_url, pipeline.yaml_errors)]
         statuses = []

@@ -60,7 +60,9 @@ class Address:
     @property
     def authority(self) -> str:
         host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{host}:{self.port}" if self.port else host
+        if self.port:
+            return f"{host}:{self.port}"
+        return host
 
 
 def ssh_destination(url: str) -> str:
@@ -68,7 +70,9 @@ def ssh_destination(url: str) -> str:
     if "://" not in url:
         return url.partition(":")[0]
     parts = urlsplit(url)
-    return parts.netloc.removesuffix(f":{parts.port}") if "ssh" in parts.scheme else ""
+    if "ssh" in parts.scheme:
+        return parts.netloc.removesuffix(f":{parts.port}")
+    return ""
 
 
 class ForgeKind(StrEnum):
@@ -97,21 +101,27 @@ class ForgeHost:
         if self.kind is not ForgeKind.GITHUB:
             return f"{self.url}/api/{'v1' if self.kind is ForgeKind.GITEA else 'v4'}"
         own = Address.of(self.url)
-        return f"https://api.{own.host}" if _is_cloud(own.host) else f"{self.url}/api/v3"
+        if _is_cloud(own.host):
+            return f"https://api.{own.host}"
+        return f"{self.url}/api/v3"
 
     def name_of(self, url: str) -> RepositoryName | None:
         """Return the repository that a remote's URL names; None if it is not on this forge."""
-        own, other = Address.of(self.url), Address.of(url)
+        own = Address.of(self.url)
+        other = Address.of(url)
         if other.is_web:
             is_here = other.authority == own.authority and f"{other.path}/".startswith(_folder(own.path))
             path = other.path.removeprefix(_folder(own.path))
         else:
-            is_here, path = other.host in (own.host, *self.ssh_hosts), other.path
+            is_here = other.host in (own.host, *self.ssh_hosts)
+            path = other.path
         parts = path.removesuffix(".git").split("/")
         *groups, name = parts
         has_owner = len(groups) == 1 or (bool(groups) and self.kind is ForgeKind.GITLAB)
         is_valid = is_here and has_owner and all(map(_SEGMENT.fullmatch, parts))
-        return RepositoryName("/".join(groups), name) if is_valid else None
+        if is_valid:
+            return RepositoryName("/".join(groups), name)
+        return None
 
     def with_alias(self, url: str, host_name: HostName | None) -> Self:
         """Return the forge with a remote's host as a further name, if ssh resolves that to this forge."""
@@ -121,7 +131,8 @@ class ForgeHost:
 
     def git_server(self, url: str, transport: Transport) -> GitServer:
         """Return a remote with the token, if git reaches it at the very address that the token is for."""
-        own, other = Address.of(self.url), Address.of(url)
+        own = Address.of(self.url)
+        other = Address.of(url)
         if (other.scheme, other.authority) != (own.scheme, own.authority):
             return GitServer(url, transport)
         user = "oauth2" if self.kind is ForgeKind.GITLAB else "x-access-token"
@@ -157,7 +168,8 @@ def find_host(
 
 def _resolved(url: str, host_name: HostName | None) -> str:
     """Return a remote's URL with the real host in place of an alias of ssh."""
-    destination, remote = ssh_destination(url), Address.of(url)
+    destination = ssh_destination(url)
+    remote = Address.of(url)
     name = host_name(destination) if host_name and destination else ""
     if name in ("", remote.host):
         return url
@@ -251,7 +263,9 @@ def _token_of_gh(host: str, environment: Mapping[str, str]) -> str:
     except OSError as error:
         reason = f"`gh auth token` failed: {type(error.__cause__ or error).__name__}"
         raise BadInput("pull_request", reason, "Unlock its keyring, or set GH_TOKEN") from error
-    return "" if done.status else done.stdout.decode(errors="replace").strip()
+    if done.status:
+        return ""
+    return done.stdout.decode(errors="replace").strip()
 
 
 def _checked(host: ForgeHost) -> ForgeHost:
@@ -280,4 +294,6 @@ def _is_cloud(host: str) -> bool:
 
 
 def _folder(path: str) -> str:
-    return f"{path}/" if path else ""
+    if path:
+        return f"{path}/"
+    return ""

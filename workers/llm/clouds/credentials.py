@@ -83,7 +83,8 @@ class RenewedCredentials:
     def __init__(self, source: TokenSource) -> None:
         self._source = source
         self._token = RenewedToken(self._obtain, source.seconds)
-        self._login_lock, self._next_login = threading.Lock(), float("-inf")
+        self._login_lock = threading.Lock()
+        self._next_login = float("-inf")
 
     async def get(self, refused: AccessGrant | None = None) -> AccessGrant:
         """Return the credentials. If they equal those that were `refused`, there are no newer ones.

@@ -17,7 +17,8 @@ _ERROR_TYPES = {
 _EXCEPTIONS = {kind: name for name, kind in _ERROR_TYPES.items()}
 _STRING = 7
 """The type of a header's value."""
-_PRELUDE_BYTES, _CHECKSUM_BYTES = 12, 4
+_PRELUDE_BYTES = 12
+_CHECKSUM_BYTES = 4
 
 
 async def to_events(chunks: AsyncIterable[bytes]) -> AsyncIterator[bytes]:

@@ -12,7 +12,8 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform
 
-MESSAGES, COUNT = "/v1/messages", "/v1/messages/count_tokens"
+MESSAGES = "/v1/messages"
+COUNT = "/v1/messages/count_tokens"
 _STREAMED = "invoke-with-response-stream"
 _VERTEX_COUNT = "count-tokens"
 _PATHS = {
@@ -45,7 +46,8 @@ def from_cloud(platform: Platform, target: str, body: bytes) -> tuple[str, bytes
     path = urlsplit(target).path
     if (match := _PATHS[platform].fullmatch(path)) is None:
         raise BadInput(path, "the proxy does not forward it", "Only calls of models are forwarded")
-    model, action = unquote(match["model"]), match["action"]
+    model = unquote(match["model"])
+    action = match["action"]
     if model == _VERTEX_COUNT:
         return COUNT, body
     fields: dict[str, object] = {**_fields(body), "model": model}
@@ -76,7 +78,8 @@ def to_cloud(cloud: Cloud, project: str, path: str, body: bytes) -> tuple[str, b
     """
     if path not in (MESSAGES, COUNT):
         raise BadInput(path, "the cloud has no such endpoint", "Only calls of models are forwarded")
-    model, fields = model_in(body), dict[str, object](_fields(body))
+    model = model_in(body)
+    fields = dict[str, object](_fields(body))
     is_stream = fields.get("stream") == msgspec.Raw(b"true")
     if path == MESSAGES:
         fields.setdefault("anthropic_version", _VERSIONS[cloud.platform])

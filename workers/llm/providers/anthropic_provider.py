@@ -59,7 +59,8 @@ class AnthropicProvider(Provider):
 
     @override
     async def call(self, request: Call) -> Reply:
-        sent, create = messages_body(request), self._client.messages.with_streaming_response.create
+        sent = messages_body(request)
+        create = self._client.messages.with_streaming_response.create
         used = {STREAM if "stream" in sent else WHOLE, *sent} - {"max_tokens"}
         if isinstance(sent["system"], list):
             used.add(BLOCKS)

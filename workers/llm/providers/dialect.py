@@ -25,8 +25,10 @@ _TEXTS = (
 )
 """The fields of errors that hold texts; others repeat the input."""
 
-STREAM, WHOLE = "stream", "whole replies"
-SYSTEM, DEVELOPER = "system role", "developer role"
+STREAM = "stream"
+WHOLE = "whole replies"
+SYSTEM = "system role"
+DEVELOPER = "developer role"
 BLOCKS = "system blocks"
 """The system text as a list, marked for the server's cache."""
 LIMITS = ("max_tokens", "max_completion_tokens")
@@ -92,7 +94,8 @@ def refusals(error: object, used: Collection[str]) -> frozenset[str]:
         error: the body of the server's error, as it was decoded.
         used: the features of the request.
     """
-    text, used = explained(error), FEATURES & {*used}
+    text = explained(error)
+    used = FEATURES & {*used}
     named = {feature for name in _names(error) for feature in _FIELDS.get(name, (name,))} & used
     features = named or (_first_named(text, used) if _REFUSED.search(text) else set())
     if _OF_VALUE.search(text):
@@ -179,7 +182,8 @@ class Dialect(msgspec.Struct, frozen=True, array_like=True):
 
 def by_options(options: Mapping[str, str]) -> tuple[frozenset[str], frozenset[str]]:
     """Return what the options of a role leave out of its requests, and all that they decide about."""
-    left_out, decided = set[str](), set[str]()
+    left_out = set[str]()
+    decided = set[str]()
     for option, (features, taken) in _OPTIONS.items():
         if (value := options.get(option)) is not None:
             decided |= {*features}
@@ -205,4 +209,6 @@ def adapted(known: frozenset[str], refused: frozenset[str]) -> frozenset[str]:
     if WHOLE in refused:
         known -= {STREAM}  # It was only asked for whole replies to be sure of their end.
     after = known | refused
-    return known if any(pair <= after and not pair <= known for pair in PAIRS) else after
+    if any(pair <= after and not pair <= known for pair in PAIRS):
+        return known
+    return after

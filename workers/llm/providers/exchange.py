@@ -171,7 +171,9 @@ class Server:
                 Failure.INTERRUPTED, cause, server=self.name, refused=frozenset((STREAM,) if never else ())
             )
         is_short = reply.usage.tokens_out < request.max_output_tokens
-        return reply if is_short else replace(reply, stop=Stop.TRUNCATED)
+        if is_short:
+            return reply
+        return replace(reply, stop=Stop.TRUNCATED)
 
 
 def error_in(document: object) -> object:
@@ -206,7 +208,9 @@ def note_refusals(failed: CallFailed, used: Collection[str]) -> None:
 
 def server_name(provider: str, base_url: str, vendors: str) -> str:
     """Return the name of a server for errors: many are compatible with one provider."""
-    return provider if base_url == vendors else f"{provider} ({host_of(base_url)})"
+    if base_url == vendors:
+        return provider
+    return f"{provider} ({host_of(base_url)})"
 
 
 def supported_fields(request: Call, **fields: object) -> dict[str, Any]:
@@ -219,11 +223,15 @@ async def documents(chunks: AsyncIterator[bytes]) -> AsyncIterator[tuple[Documen
     Raises:
         ValueError: the reply is not JSON.
     """
-    data, others, is_stream, event = b"", list[bytes](), False, b""
+    data = b""
+    others = list[bytes]()
+    is_stream = False
+    event = b""
     async for line in _lines(chunks):
         field, _, value = line.partition(b":")
         if field == b"data":
-            is_stream, data = True, data + value.strip()
+            is_stream = True
+            data = data + value.strip()
             if data == b"[DONE]":
                 yield DONE, False
                 return

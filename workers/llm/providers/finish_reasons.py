@@ -71,7 +71,8 @@ def stop_for(table: Finish, reason: str, server: str) -> Stop:
     Raises:
         CallFailed: the reply is incomplete, or may be.
     """
-    name, known = repr(reason[:MAX_NAME_CHARS]), _plain(reason)
+    name = repr(reason[:MAX_NAME_CHARS])
+    known = _plain(reason)
     if stop := table.get(known):
         return stop
     if known in table:

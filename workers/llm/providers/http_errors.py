@@ -109,14 +109,16 @@ def connection_failure(provider: str, error: Exception, *, is_timeout: bool) -> 
 
 def _cause(error: BaseException) -> str:
     """Return the operating system's reason for a failed connection, such as `connection refused`."""
-    cause, last = error, error
+    cause = error
+    last = error
     for _ in range(MAX_CAUSES):
         if isinstance(cause, OSError) and cause.strerror:
             return cause.strerror.lower()
         following = cause.__cause__ or cause.__context__
         if following is None:
             break
-        last, cause = cause, following
+        last = cause
+        cause = following
     return (str(error.__cause__ or last) or type(error).__name__)[:MAX_CAUSE_CHARS].rstrip(".").lower()
 
 
@@ -165,7 +167,8 @@ def _with_usage_limit(failed: CallFailed, headers: Mapping[str, str], message: s
     seconds = usage_limit_seconds(headers, failed.body, failed.retry_after, time.time())
     if seconds is None:
         return failed
-    is_awaited, cause = seconds <= LONGEST_USAGE_LIMIT, message[:MAX_CAUSE_CHARS]
+    is_awaited = seconds <= LONGEST_USAGE_LIMIT
+    cause = message[:MAX_CAUSE_CHARS]
     if not is_awaited:
         cause = f"the account has no credit or quota left for {seconds / 86_400:.0f} days: {cause}"
     limit = CallFailed(
@@ -208,7 +211,9 @@ def requests_at_once(message: str) -> int | None:
         return int(match[1])
     if _ONE_AT_ONCE.search(message):
         return 1
-    return 0 if _AT_ONCE.search(message) else None
+    if _AT_ONCE.search(message):
+        return 0
+    return None
 
 
 def body_failure(provider: str, body: object, key: str) -> CallFailed:

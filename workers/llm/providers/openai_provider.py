@@ -65,9 +65,11 @@ class OpenAIProvider(Provider):
     @override
     async def call(self, request: Call) -> Reply:
         if self._api == "responses":
-            sent, create = responses_body(request), self._client.responses.with_streaming_response.create
+            sent = responses_body(request)
+            create = self._client.responses.with_streaming_response.create
             return await self._server.ask(create, request, sent, features(request, sent), Response())
-        sent, create_chat = chat_body(request), self._client.chat.completions.with_streaming_response.create
+        sent = chat_body(request)
+        create_chat = self._client.chat.completions.with_streaming_response.create
         return await self._server.ask(create_chat, request, sent, features(request, sent), Completion())
 
     @override

@@ -49,7 +49,8 @@ class Completion(ReplyReader):
         return False
 
     def _add_choice(self, choice: Document) -> None:
-        partial, part = self.partial, choice.get("delta") or {}
+        partial = self.partial
+        part = choice.get("delta") or {}
         if "delta" in choice:
             self._has_deltas = True
             partial.streamed_chars += _chars(part)
@@ -101,10 +102,8 @@ class Response(ReplyReader):
         partial.finish_reason = str(details.get("reason") or response.get("status") or "")
         if usage := response.get("usage"):
             inputs = usage.get("input_tokens_details") or {}
-            cached, partial.tokens_written = (
-                inputs.get("cached_tokens") or 0,
-                inputs.get("cache_write_tokens") or 0,
-            )
+            cached = inputs.get("cached_tokens") or 0
+            partial.tokens_written = inputs.get("cache_write_tokens") or 0
             searches = sum(1 for item in response["output"] if item.get("type") == "web_search_call")
             partial.surcharges = Surcharges(searches=searches, percent=percent_of(response))
             partial.usage = usage.get("input_tokens"), cached, usage.get("output_tokens")
@@ -199,7 +198,9 @@ class GeneratedContent(ReplyReader):
 
 def _number(counts: object, name: str) -> int:
     number = counts.get(name) if isinstance(counts, dict) else 0
-    return number if isinstance(number, int) and 0 < number < 2**31 else 0
+    if isinstance(number, int) and 0 < number < 2**31:
+        return number
+    return 0
 
 
 def _chars(delta: object) -> int:

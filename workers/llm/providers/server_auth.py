@@ -42,7 +42,9 @@ class ServerAuth(httpx2.Auth):
 
     def __init__(self, access: ServerAccess, server: str, *, is_sdk: bool = False) -> None:
         """`server` is named in errors. An SDK adds headers from variables that may be meant for another."""
-        self._access, self._server, self._is_sdk = access, server, is_sdk
+        self._access = access
+        self._server = server
+        self._is_sdk = is_sdk
 
     async def guard_redirect(self, request: httpx2.Request) -> None:
         """Remove the secrets from a request that an SDK has redirected to another server."""
@@ -59,7 +61,9 @@ class ServerAuth(httpx2.Auth):
             CallFailed: there are none. It may be retried: its user can log in meanwhile.
         """
         try:
-            return await self._access.renewed.get(refused) if self._access.renewed else None
+            if self._access.renewed:
+                return await self._access.renewed.get(refused)
+            return None
         except Unavailable as error:
             raise NoCredentials(self._server, error) from None
 
@@ -87,7 +91,8 @@ class ServerAuth(httpx2.Auth):
         return bool(_AWS_REFUSAL.search(f"{response.headers.get('x-amzn-errortype')} {response.text}"))
 
     def _prepare(self, request: httpx2.Request, grant: AccessGrant | None) -> httpx2.Request:
-        access, cloud = self._access, self._access.cloud
+        access = self._access
+        cloud = self._access.cloud
         try:
             url, body, region = self._route(request, grant)
         except BadInput as error:
@@ -130,7 +135,8 @@ class ServerAuth(httpx2.Auth):
 
     def _route(self, request: httpx2.Request, grant: AccessGrant | None) -> tuple[httpx2.URL, bytes, str]:
         """Return the URL, the body and the region of a request."""
-        cloud, body = self._access.cloud, request.content
+        cloud = self._access.cloud
+        body = request.content
         if cloud is None or cloud.platform is Platform.FOUNDRY:
             return request.url, body, ""
         base = self._access.url.removesuffix("/v1")

@@ -107,14 +107,16 @@ def access_of(role: Role, credentials: Credentials) -> ServerAccess:
     Raises:
         BadInput: the key is missing, a key or header can't be sent over HTTP, or a library is missing.
     """
-    name, place = role.options.get("key", role.provider), f"roles.{role.name}"
+    name = role.options.get("key", role.provider)
+    place = f"roles.{role.name}"
     key, token, lines = (credentials.get(f"{name}{part}", "") for part in ("", ":token", ":headers"))
     remedy = f"Set the key {name!r} where this process starts ({key_variable(name)})"
     if name in SUBSCRIPTIONS:
         reason = "a subscription's token is only for its vendor's coding agent"
         raise BadInput(f"{place}.options.key", reason, "Use an API key or a cloud account")
     connection = decoding.from_json(credentials.get(f"{name}:connection", "{}"), type=_Connection)
-    source, cloud = connection.source, cloud_of(role)
+    source = connection.source
+    cloud = cloud_of(role)
     _check_libraries(cloud, source, f"{place}.provider")
     if connection.tls.certificate:
         ssl_context(connection.tls)
@@ -160,7 +162,9 @@ def _listed(option: str) -> list[str]:
         items = shlex.split(option)
     except ValueError:
         return [option]
-    return items if shlex.join(items) == option else [option]
+    if shlex.join(items) == option:
+        return items
+    return [option]
 
 
 def _parse_headers(lines: Iterable[str], source: str) -> dict[str, str]:
@@ -178,7 +182,9 @@ def url_of(role: Role) -> str:
     version = VERSIONS[role.provider]
     if (cloud := cloud_of(role)) is not None and has_own_routes(cloud.platform):
         return url + version  # even if it ends so already: `ServerAuth` replaces this one
-    return url if role.provider == "openai" or url.endswith(version) else url + version
+    if role.provider == "openai" or url.endswith(version):
+        return url
+    return url + version
 
 
 def is_same_server(first: str, second: str) -> bool:
@@ -198,4 +204,6 @@ def key_headers(provider: str, key: str) -> Mapping[str, str]:
         return {}
     if provider == "anthropic":
         return {"x-api-key": key}
-    return {"x-goog-api-key": key} if provider == "gemini" else {"authorization": f"Bearer {key}"}
+    if provider == "gemini":
+        return {"x-goog-api-key": key}
+    return {"authorization": f"Bearer {key}"}

@@ -35,7 +35,9 @@ def usage_limit_seconds(
     if retry_after is None:
         return None
     is_named = _CODE in str(body) or _REPORTED.search(str(body))
-    return max(retry_after, SHORTEST_WAIT) if is_named or retry_after > LONGEST_RATE_LIMIT else None
+    if is_named or retry_after > LONGEST_RATE_LIMIT:
+        return max(retry_after, SHORTEST_WAIT)
+    return None
 
 
 def _end_in(headers: Mapping[str, str], body: object, now: float) -> float | None:
@@ -61,4 +63,6 @@ def reported_limit_seconds(failure: str, ends: int, now: float) -> float | None:
     """
     if now < ends <= now + LONGEST_USAGE_LIMIT:
         return max(ends - now, SHORTEST_WAIT)
-    return UNKNOWN_WAIT if _REPORTED.search(failure) else None
+    if _REPORTED.search(failure):
+        return UNKNOWN_WAIT
+    return None

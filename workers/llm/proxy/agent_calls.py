@@ -91,11 +91,14 @@ class AgentCalls:
         pause: Pause | None = None,
     ) -> None:
         """The arguments are those of `ModelProxy` and its `open`."""
-        self._pause, self._closing = pause or Pause(), asyncio.Event()
+        self._pause = pause or Pause()
+        self._closing = asyncio.Event()
         self._held_at: list[float] = []
         """When each request came that the pause holds back."""
-        self._models, self._origin = models, origin
-        self._seconds, self._report = seconds, report
+        self._models = models
+        self._origin = origin
+        self._seconds = seconds
+        self._report = report
         wait_seconds = float(models.role.options.get("wait_seconds", WAIT_SECONDS))
         self._waits = Waits(server_of(models.role), wait_seconds)
         self._last_output = 0
@@ -107,7 +110,8 @@ class AgentCalls:
         """The latest reply was cut off below our limit, so more room would not help."""
         self.cut_by = ""
         """Names the limit of ours with which the latest call was cut off or refused; otherwise empty."""
-        self._conversation, self._identities = Conversation(), Identities()
+        self._conversation = Conversation()
+        self._identities = Identities()
         self._delivered: Counter[str] = Counter()
         """Replies that the agent has got, by request: if it asks the same again it wants another one."""
         self._running: dict[asyncio.Task[web.StreamResponse], HttpReceiver] = {}
@@ -143,7 +147,8 @@ class AgentCalls:
     async def note_own_failure(self, failure: str, limit_ends: int) -> None:
         """Set `failure` if an agent that calls its vendor directly has reported a usage limit."""
         if (seconds := reported_limit_seconds(failure, limit_ends, time.time())) is not None:
-            models, cause = self._models, self._models.redact(failure)[:MAX_CAUSE_CHARS]
+            models = self._models
+            cause = self._models.redact(failure)[:MAX_CAUSE_CHARS]
             self.failure = await models.usage_limits.note(models.role, seconds, cause)
 
     async def check_budget(self, reported: Usage | None) -> None:
@@ -267,21 +272,26 @@ class AgentCalls:
         cut = f"codeconvoy cut a reply off at {tokens:,} tokens"
         if 0 < self._roles_limit <= tokens:
             return f"{cut}. Raise the option max_output_tokens of role {self._models.role.name}"
-        return f"{cut}, the limit that it had set for the budget" if self._origin.has_cap else ""
+        if self._origin.has_cap:
+            return f"{cut}, the limit that it had set for the budget"
+        return ""
 
     async def _call(self, asked: ProxyRequest, receiver: HttpReceiver, added: int, ceiling: int) -> Reply:
         """Make a call, or wait until one can be made.
 
         A request without an output limit gets `added`. A later call could raise that to `ceiling`.
         """
-        model, parts = asked.model or self._models.role.model, parts_of(asked.document)
+        model = asked.model or self._models.role.model
+        parts = parts_of(asked.document)
         provider = self._models.provider_of(model)
         self._check_task_limit(self.spent)
         bound, new = await self._most_input(asked, model, parts)
         asked_at = time.time()
         identity = self._identities.of(asked.target, asked.document, parts)
-        origin, number = self._origin, self._delivered[identity]
-        own_limit, roles_limit = max(asked.limits.values(), default=None), self._roles_limit
+        origin = self._origin
+        number = self._delivered[identity]
+        own_limit = max(asked.limits.values(), default=None)
+        roles_limit = self._roles_limit
         limit = min(filter(None, (own_limit, roles_limit)), default=added)
         full_output = (roles_limit or ceiling) if own_limit is None and not self._server_cuts else 0
         forwarded = Forwarded(

@@ -23,7 +23,8 @@ class Waits:
 
     def __init__(self, server: str, seconds: float) -> None:
         """`seconds` is how long a request is retried."""
-        self._server, self._seconds = server, seconds
+        self._server = server
+        self._seconds = seconds
         self._receivers: set[HttpReceiver] = set()
         self._last: CallFailed | Unavailable | None = None
         """Kept until a reply comes: between two requests the agent waits for the same cause."""
@@ -33,9 +34,13 @@ class Waits:
         """Why the agent waits; empty if it does not."""
         if self._last is not None and not any(receiver.has_begun for receiver in self._receivers):
             last = self._last
-            return last.reason if isinstance(last, CallFailed) else f"{last.service}: {last.reason}"
+            if isinstance(last, CallFailed):
+                return last.reason
+            return f"{last.service}: {last.reason}"
         silent = min((time.monotonic() - receiver.silent_since for receiver in self._receivers), default=0.0)
-        return f"{self._server} has sent nothing for {silent:.0f} s" if silent > SILENT_SECONDS else ""
+        if silent > SILENT_SECONDS:
+            return f"{self._server} has sent nothing for {silent:.0f} s"
+        return ""
 
     async def call(self, provider: Provider, call: Call, receiver: HttpReceiver) -> Reply:
         """Make a call, again and again until one succeeds or the agent has got a part of the reply."""

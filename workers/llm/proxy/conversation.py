@@ -103,7 +103,8 @@ class Conversation:
 
 
 def _new_parts(parts: Sequence[RequestPart], known: CountedRequest) -> list[RequestPart]:
-    left, new = Counter(known.digests), []
+    left = Counter(known.digests)
+    new = []
     for part in parts:
         if left[part.digest]:
             left[part.digest] -= 1
@@ -235,7 +236,9 @@ def _attachment_correction(content: object) -> int:
 def _length(content: object) -> int:
     if isinstance(content, dict):
         return sum(map(_length, content.values()))
-    return len(content) if isinstance(content, str) else 0
+    if isinstance(content, str):
+        return len(content)
+    return 0
 
 
 def _attachment_tokens(kind: str, data: str) -> int:

@@ -107,7 +107,8 @@ def read_request(api: str, method: str, path: str, headers: Mapping[str, str], b
     Raises:
         BadInput: the API has no such endpoint, or the body is not what it takes.
     """
-    url, version = urlsplit(path), VERSIONS[api]
+    url = urlsplit(path)
+    version = VERSIONS[api]
     below = url.path.removeprefix(version)
     endpoint = _endpoint(api, method, below) if url.path.startswith(f"{version}/") else None
     if endpoint is None:
@@ -135,7 +136,9 @@ def read_request(api: str, method: str, path: str, headers: Mapping[str, str], b
 def reader_for(provider: str, sent: Forwarded) -> ReplyReader | None:
     """Return a new reader for the reply to a request; None if that costs nothing."""
     endpoint = _endpoint(provider, sent.method, urlsplit(sent.target).path)
-    return endpoint.reader() if endpoint is not None and endpoint.reader is not None else None
+    if endpoint is not None and endpoint.reader is not None:
+        return endpoint.reader()
+    return None
 
 
 def _endpoint(api: str, method: str, path: str) -> Endpoint | None:

@@ -29,7 +29,8 @@ class Models:
         """The arguments are those of `ModelProxy`."""
         options = {"reply_ttl_seconds": str(REPLY_TTL_SECONDS), **role.options}
         self.role = replace(role, options=options)
-        self._chain, self.has_internet = chain, has_internet
+        self._chain = chain
+        self.has_internet = has_internet
         self.platform = access.cloud.platform if access.cloud else None
         self.budgets = chain.budgets()
         self.counts = chain.states(COUNTS, CountedRequest, KEEP_COUNTS_SECONDS)
@@ -85,7 +86,9 @@ class Models:
             return own
         listed = replace(own, options={k: v for k, v in own.options.items() if not k.startswith("price_")})
         price = price_of(listed)
-        return listed if price is not None and not price.assumption else own
+        if price is not None and not price.assumption:
+            return listed
+        return own
 
     async def close(self) -> None:
         for provider in self._providers.values():

@@ -23,7 +23,9 @@ class HttpReceiver(Receiver):
 
     def __init__(self, http: "web.Request", *, is_bedrock: bool = False) -> None:
         """A client of Bedrock gets events in AWS's binary format."""
-        self._http, self._is_bedrock, self._is_binary = http, is_bedrock, False
+        self._http = http
+        self._is_bedrock = is_bedrock
+        self._is_binary = False
         self._response: web.StreamResponse | None = None
         self.has_ended = False
         self.silent_since = time.monotonic()

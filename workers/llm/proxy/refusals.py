@@ -55,7 +55,8 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
         return ErrorAnswer(error.status, body, answer_headers)
     if isinstance(error, CallFailed) and error.failure is Failure.REJECTED:
         return invalid(api, redact(error.reason))
-    status, kind = 503, "api_error" if api == "anthropic" else "server_error"
+    status = 503
+    kind = "api_error" if api == "anthropic" else "server_error"
     if isinstance(error, Unavailable):
         pause = error.retry_within
     return _refusal(api, status, kind, redact(str(error)), _wait(pause))

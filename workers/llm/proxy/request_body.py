@@ -27,7 +27,9 @@ def added_fields(request: Call, sent: Forwarded) -> dict[str, object]:
 def lowered_fields(request: Call, sent: Forwarded) -> dict[str, object]:
     """Return the fields that lower the agent's own output limit to that of the call."""
     is_lower = sent.own_limit is not None and request.max_output_tokens < sent.own_limit
-    return _limit_fields(sent.body, sent.limits, request.max_output_tokens) if is_lower else {}
+    if is_lower:
+        return _limit_fields(sent.body, sent.limits, request.max_output_tokens)
+    return {}
 
 
 def thinking_budget(document: Mapping[str, Any]) -> int:
@@ -50,8 +52,6 @@ def _limit_fields(body: bytes, names: tuple[str, ...], tokens: int) -> dict[str,
 
 
 def with_fields(body: bytes, fields: Mapping[str, object]) -> bytes:
-    return (
-        msgspec.json.encode({**decoding.from_json(body, type=dict[str, msgspec.Raw]), **fields})
-        if fields
-        else body
-    )
+    if fields:
+        return msgspec.json.encode({**decoding.from_json(body, type=dict[str, msgspec.Raw]), **fields})
+    return body

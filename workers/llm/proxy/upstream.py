@@ -105,7 +105,10 @@ class ForwardingProvider(Provider):
             redact: knows the other secrets of this process.
         """
         self.name = provider
-        self._server, self._access, self._key, self._idle = server, access, access.secret, idle_seconds
+        self._server = server
+        self._access = access
+        self._key = access.secret
+        self._idle = idle_seconds
         self._redact = redact
         # A redirect could lead the key to another host.
         self._client = httpx2.AsyncClient(
@@ -194,7 +197,8 @@ class ForwardingProvider(Provider):
         self, response: httpx2.Response, sent: Forwarded, received: _Response
     ) -> AsyncIterator[bytes]:
         """Yield whole lines of a response. Each is sent to the agent once the next one is asked for."""
-        asked, rest = sent.body.decode("latin-1"), b""
+        asked = sent.body.decode("latin-1")
+        rest = b""
         headers = {
             name: self._strike(value, asked)
             for name, value in without(response.headers, _OF_CONNECTION).items()
@@ -222,7 +226,8 @@ class ForwardingProvider(Provider):
 
     def _reply(self, request: Call, response: httpx2.Response, received: _Response) -> Reply:
         request_id = request_id_in(response.headers)
-        body, reader = b"".join(received.body), received.reader
+        body = b"".join(received.body)
+        reader = received.reader
         if reader is None:
             return replace(reply_of(self.name, request, "", Stop.FINISHED, None, request_id), body=body)
         partial = reader.partial

@@ -75,7 +75,9 @@ class CircuitOpen(ModelUnavailable):
 
 def failures_of(state: BreakerState) -> str:
     cause = state.cause or "its calls failed"
-    return f"{cause}, {state.failures} times in a row" if state.failures > 1 else cause
+    if state.failures > 1:
+        return f"{cause}, {state.failures} times in a row"
+    return cause
 
 
 _SERVICE = frozenset((Failure.OVERLOADED, Failure.SERVER, Failure.TIMEOUT, Failure.CONNECTION))
@@ -126,7 +128,8 @@ def after_call(
         return state, None
     if not failed:
         return BreakerState(cause=cause, recent=state.recent), None
-    failures, recent = state.failures + 1, state.recent.plus(now, failed=1)
+    failures = state.failures + 1
+    recent = state.recent.plus(now, failed=1)
     if state.opened_at is not None or (failures >= limits.threshold and recent.have_mostly_failed):
         return BreakerState(failures, now, cause=cause), None
     return BreakerState(failures, cause=cause, recent=recent), None
@@ -134,7 +137,9 @@ def after_call(
 
 def after_cancel(state: BreakerState | None, began: float) -> BreakerState:
     state = state or BreakerState()
-    return state if _is_late(state, began) else msgspec.structs.replace(state, probe_until=0.0)
+    if _is_late(state, began):
+        return state
+    return msgspec.structs.replace(state, probe_until=0.0)
 
 
 def _is_late(state: BreakerState, began: float) -> bool:

@@ -400,7 +400,9 @@ class BudgetMeter(Meter):
 
     def __init__(self, budgets: Budgets, held: Held, attempt: Amounts) -> None:
         """`attempt` is the worst case of one request."""
-        self._budgets, self._held, self._attempt = budgets, held, attempt
+        self._budgets = budgets
+        self._held = held
+        self._attempt = attempt
         self.assumed: tuple[Assumed, ...] = ()
         self.spent = Amounts()
         self.is_logged = False
@@ -429,7 +431,9 @@ class BudgetMeter(Meter):
 
     def _estimate(self) -> Amounts:
         """Return the cost of the call if its worker dies before the next renewal."""
-        return self._with(self._running(RENEW_SECONDS)) if self._running else self.spent
+        if self._running:
+            return self._with(self._running(RENEW_SECONDS))
+        return self.spent
 
     def _with(self, more: Amounts) -> Amounts:
         # A process that notices its deadline late has not made a longer call.
@@ -440,7 +444,8 @@ class BudgetMeter(Meter):
     def count(self, spent: Amounts, assumption: str = "") -> None:
         if assumption and spent.nano_usd:
             self.assumed += (Assumed(nano_usd=spent.nano_usd, reason=assumption),)
-        self.spent, self._running = self._with(spent), None
+        self.spent = self._with(spent)
+        self._running = None
 
 
 class BudgetedProvider(ProviderWrapper):
@@ -453,7 +458,8 @@ class BudgetedProvider(ProviderWrapper):
         super().__init__(provider)
         self._price = price
         self._budgets = budgets
-        self._role, self._attempts = role, attempts
+        self._role = role
+        self._attempts = attempts
 
     @override
     async def call(self, request: Call) -> Reply:

@@ -30,8 +30,12 @@ class JobBudgetLog(BudgetLog):
         source: str,
     ) -> None:
         """Nothing is opened before it is needed: few processes call a model."""
-        self._bus, self._codec, self._topics = bus, codec, topics
-        self._jobs, self._now, self._source = jobs, now, source
+        self._bus = bus
+        self._codec = codec
+        self._topics = topics
+        self._jobs = jobs
+        self._now = now
+        self._source = source
         self._producer: Producer | None = None
 
     @cached_property

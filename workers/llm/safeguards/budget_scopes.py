@@ -40,7 +40,9 @@ def day_of(timestamp: int) -> int:
 
 def day_name(day: int, owner: str | None = None) -> str:
     """Return the name of an owner's day, or of the fleet's. All jobs without an owner share the owner ""."""
-    return f"fleet:{day}" if owner is None else f"owner:{day}:{owner}"
+    if owner is None:
+        return f"fleet:{day}"
+    return f"owner:{day}:{owner}"
 
 
 def scopes_of(origin: Origin, day: int) -> list[Scope]:

@@ -105,7 +105,8 @@ def reserve(
     running = [hold.worst for hold in state.held.values() if hold.until > now]
     spent = _spent(state, now)
     taken = total(spent, running)
-    need, admission = need or Need(worst, worst), Admission.HELD
+    need = need or Need(worst, worst)
+    admission = Admission.HELD
     usual, least = (shortened(amounts, spent, budget) for amounts in (need.usual, need.least))
     if exceeds(spent + least, budget):
         admission = Admission.REFUSED
@@ -146,7 +147,9 @@ def room(state: BudgetState | None, now: float, budget: Budget) -> tuple[BudgetS
 def _granted(cap: int, taken: int, usual: int, worst: int) -> int:
     """Return how much of one unit a call holds. A cap of 0 is none."""
     free = cap - taken
-    return min(worst, free, usual + max(0, free - 2 * usual) // SHARES) if cap else worst
+    if cap:
+        return min(worst, free, usual + max(0, free - 2 * usual) // SHARES)
+    return worst
 
 
 def _lease_end(now: float, ms: int) -> float:
@@ -166,7 +169,9 @@ def renew(
 def shortened(worst: Amounts, spent: Amounts, budget: Budget) -> Amounts:
     """Return the most that a call can cost if it ends when the budget's seconds do."""
     left = cap_of(budget).ms - spent.ms
-    return msgspec.structs.replace(worst, ms=left) if 0 < left < worst.ms else worst
+    if 0 < left < worst.ms:
+        return msgspec.structs.replace(worst, ms=left)
+    return worst
 
 
 def confirm(
@@ -225,4 +230,6 @@ def end_reading(
 
 
 def _seen(state: BudgetState | None, now: float) -> BudgetState:
-    return LOST if state is None or 0 < state.reading_until <= now else state
+    if state is None or 0 < state.reading_until <= now:
+        return LOST
+    return state

@@ -139,7 +139,8 @@ class CountedProvider(ProviderWrapper):
     @override
     async def call(self, request: Call) -> Reply:
         clock = asyncio.get_running_loop().time
-        began, outcome = clock(), _CANCELLED
+        began = clock()
+        outcome = _CANCELLED
         try:
             reply = await self._provider.call(request)
             outcome = str(reply.stop)
@@ -187,7 +188,8 @@ class Chain:
     def around(self, role: Role, provider: Provider, attempts: int = ATTEMPTS) -> Provider:
         """Wrap a role's provider in all safeguards. `attempts` limits the requests of one call."""
         server = server_of(role)
-        limits, rates = breaker_limits(role), rates_of(role)
+        limits = breaker_limits(role)
+        rates = rates_of(role)
         price = price_of(role)
         redacting = RedactingProvider(provider, self.redact)
         traced = TracedProvider(redacting, role.options.get("base_url", ""), self.tracing)
@@ -195,7 +197,8 @@ class Chain:
         metered = MeteredProvider(counted, role, price, self.metrics, self.clock)
         dialects = self.states("dialect", Dialect, KEEP_DIALECT_SECONDS)
         adapting = AdaptingProvider(metered, server, dialects, role.options)
-        places, most = self.states("places", RunningRequests), concurrent_requests(role)
+        places = self.states("places", RunningRequests)
+        most = concurrent_requests(role)
         concurrent = ConcurrentProvider(adapting, server, places, most)
         limited = LimitedProvider(
             concurrent, server, self.states("line", LineState), rates, self._waited(role.model)

@@ -64,7 +64,9 @@ def limit_of(state: RunningRequests | None, now: float, option: int) -> int:
     """Return how many requests may run at a time; 0: any number."""
     if option or state is None:
         return option
-    return state.learned if now < state.learned_until else 0
+    if now < state.learned_until:
+        return state.learned
+    return 0
 
 
 def enter(
@@ -99,7 +101,8 @@ def leave(
         survived = began < state.began < now - OVERLAP_SECONDS
         state = _without_guess(state) if survived else state
         return msgspec.structs.replace(state, cuts=0, takes_many=state.takes_many or survived), None
-    cuts, learned = state.cuts, failed.at_once
+    cuts = state.cuts
+    learned = failed.at_once
     if failed.failure in _CUT and failed.is_sent and not state.takes_many:
         if began >= state.began:
             return msgspec.structs.replace(_without_guess(state), cuts=0, broke_at=now), None
@@ -114,7 +117,9 @@ def leave(
 
 
 def _without_guess(state: RunningRequests) -> RunningRequests:
-    return msgspec.structs.replace(state, learned=0, is_guessed=False) if state.is_guessed else state
+    if state.is_guessed:
+        return msgspec.structs.replace(state, learned=0, is_guessed=False)
+    return state
 
 
 class NoPlace(ModelUnavailable):

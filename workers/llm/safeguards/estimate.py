@@ -40,7 +40,9 @@ def reported_tokens(partial: PartialReply) -> Tokens | None:
     if partial.has_error and not (partial.has_output or partial.streamed_chars):
         return tokens or Tokens(0, 0, 0)
     has_ended = partial.has_error or partial.finish_reason
-    return tokens if has_ended and tokens and tokens.out else None
+    if has_ended and tokens and tokens.out:
+        return tokens
+    return None
 
 
 def estimated_tokens(
@@ -59,7 +61,8 @@ def estimated_tokens(
 
 
 def _input(request: Call, partial: PartialReply) -> Tokens:
-    forwarded, most = request.forwarded, most_input(request)
+    forwarded = request.forwarded
+    most = most_input(request)
     surcharges = forwarded.surcharges if forwarded else NO_SURCHARGES
     may_have_searched = forwarded is not None and not forwarded.is_stream and surcharges.searches
     if partial.ran_tools or may_have_searched:
@@ -67,7 +70,8 @@ def _input(request: Call, partial: PartialReply) -> Tokens:
     if (reported := partial.tokens) is not None:
         return reported
     if forwarded is None:
-        into, cached = math.ceil((most - OVERHEAD_TOKENS) / BYTES_PER_TOKEN), 0
+        into = math.ceil((most - OVERHEAD_TOKENS) / BYTES_PER_TOKEN)
+        cached = 0
     else:
         size = forwarded.input_size
         into = min(most, size.counted + math.ceil(size.new / BYTES_PER_TOKEN))

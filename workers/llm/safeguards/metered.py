@@ -37,7 +37,9 @@ no reply, and nothing is charged."""
 def price_for(request: Call, role: Role, price: Price | None) -> Price | None:
     """Return the price of a call. A model without any gets one only for a budget in money: it may be free."""
     needs_one = request.origin is not None and request.origin.limits_money
-    return budget_price(role) if price is None and needs_one else price
+    if price is None and needs_one:
+        return budget_price(role)
+    return price
 
 
 def _is_free(error: BaseException, partial: PartialReply) -> bool:
@@ -73,8 +75,10 @@ class MeteredProvider(ProviderWrapper):
         Raises:
             Unavailable: the request must not be sent.
         """
-        meter, partial = request.meter, PartialReply()
-        price, began = price_for(request, self._role, self._price), self._clock()
+        meter = request.meter
+        partial = PartialReply()
+        price = price_for(request, self._role, self._price)
+        began = self._clock()
 
         def cost(billed: Tokens | None, later: float = 0.0) -> Amounts:
             seconds = self._clock() - began + later
@@ -83,7 +87,8 @@ class MeteredProvider(ProviderWrapper):
 
         if meter is not None:
             await meter.begin(lambda later: cost(None, later))
-        began, billed = self._clock(), None
+        began = self._clock()
+        billed = None
         try:
             reply = await self._provider.call(replace(request, meter=None, partial=partial))
             if not reply.usage_estimated:

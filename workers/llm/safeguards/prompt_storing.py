@@ -46,7 +46,9 @@ class StoringProvider(ProviderWrapper):
         super().__init__(provider)
         self._server = server
         self._store = store
-        self._metrics, self._redact, self._now = metrics, redact, now
+        self._metrics = metrics
+        self._redact = redact
+        self._now = now
         self._writing: set[asyncio.Task[None]] = set()
 
     @override

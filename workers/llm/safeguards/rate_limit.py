@@ -73,7 +73,8 @@ def take_place(
     seconds until the place is due."""
     state = state or LineState()
     start = max(now, state.closed_until)
-    requests_due, wait = state.requests_due, start - now
+    requests_due = state.requests_due
+    wait = start - now
     if rates.requests_per_minute:
         requests_due, due = _next(requests_due, start, 60.0 / (rates.requests_per_minute * state.share))
         wait = max(wait, due - now)
@@ -133,7 +134,9 @@ def left_line(state: LineState | None, rates: Rates, reserved: int) -> LineState
     if rates.requests_per_minute:
         back = 60.0 / (rates.requests_per_minute * state.share)
         state = msgspec.structs.replace(state, requests_due=state.requests_due - back)
-    return settled(state, rates, reserved, 0) if rates.tokens_per_minute else state
+    if rates.tokens_per_minute:
+        return settled(state, rates, reserved, 0)
+    return state
 
 
 class LineTooLong(ModelUnavailable):
@@ -160,7 +163,8 @@ class LimitedProvider(ProviderWrapper):
         super().__init__(provider)
         self._key = name
         self._states = states
-        self._rates, self._waited = rates, waited
+        self._rates = rates
+        self._waited = waited
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -170,7 +174,8 @@ class LimitedProvider(ProviderWrapper):
             Unavailable: nor was one, and the place in line is given back.
             CallFailed: the call failed.
         """
-        reserved, max_wait = estimate(request, self.name), min(LONGEST_WAIT, request.deadline_seconds)
+        reserved = estimate(request, self.name)
+        max_wait = min(LONGEST_WAIT, request.deadline_seconds)
         wait = await self._states.change(
             self._key, lambda state, now: take_place(state, now, self._rates, reserved, max_wait)
         )
@@ -187,7 +192,8 @@ class LimitedProvider(ProviderWrapper):
             )
             raise
         except CallFailed as failed:
-            limited, pause = failed.failure is Failure.RATE_LIMITED, failed.retry_after
+            limited = failed.failure is Failure.RATE_LIMITED
+            pause = failed.retry_after
             await self._states.change(
                 self._key, lambda state, now: adapt_rate(state, now, limited=limited, retry_after=pause)
             )

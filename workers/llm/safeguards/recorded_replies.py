@@ -68,14 +68,19 @@ class RedisReplies(ReplyStore):
     """Replies in Redis."""
 
     def __init__(self, redis: Redis, prefix: str, ttl_seconds: int = TTL_SECONDS) -> None:
-        self._redis, self._prefix, self._ttl = redis, f"{prefix}:reply", ttl_seconds
-        self._renew, self._release = redis.register_script(_RENEW), redis.register_script(_RELEASE)
+        self._redis = redis
+        self._prefix = f"{prefix}:reply"
+        self._ttl = ttl_seconds
+        self._renew = redis.register_script(_RENEW)
+        self._release = redis.register_script(_RELEASE)
 
     @override
     async def get(self, prompt: str) -> Reply | None:
         with unavailable_on_error():
             raw = cast("bytes | None", await self._redis.get(self._key(prompt)))
-        return decoding.from_msgpack(zlib.decompress(raw), type=Reply) if raw else None
+        if raw:
+            return decoding.from_msgpack(zlib.decompress(raw), type=Reply)
+        return None
 
     @override
     async def put(self, prompt: str, reply: Reply) -> None:
@@ -128,7 +133,9 @@ class RecordedProvider(ProviderWrapper):
         super().__init__(provider)
         self._server = name
         self._store = store
-        self._metrics, self._tracing, self._redact = metrics, tracing, redact
+        self._metrics = metrics
+        self._tracing = tracing
+        self._redact = redact
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -156,7 +163,8 @@ class RecordedProvider(ProviderWrapper):
 
     async def _kept(self, prompt: str, request: Call) -> Reply | str:
         """Return the reply, or the name under which this call holds the prompt."""
-        holder, outcome = uuid.uuid4().hex, "hit"
+        holder = uuid.uuid4().hex
+        outcome = "hit"
 
         async def read() -> Reply | str | None:
             nonlocal outcome

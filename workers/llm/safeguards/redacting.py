@@ -24,4 +24,6 @@ class RedactingProvider(ProviderWrapper):
         reply = await self._provider.call(request)
         asked = "\n".join((request.system, *(message.content for message in request.messages)))
         text = self._redact.without_given_away(reply.text, asked)
-        return replace(reply, text=text) if text != reply.text else reply
+        if text != reply.text:
+            return replace(reply, text=text)
+        return reply

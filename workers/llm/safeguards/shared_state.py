@@ -90,7 +90,9 @@ class RedisAtomicMap(AtomicMap[S]):
 
     def __init__(self, redis: Redis, prefix: str, kind: type[S], keep_seconds: int) -> None:
         """A value expires if it is not changed for `keep_seconds`."""
-        self._prefix, self._kind, self._keep = prefix, kind, keep_seconds
+        self._prefix = prefix
+        self._kind = kind
+        self._keep = keep_seconds
         self._read, self._set = map(redis.register_script, self._scripts)
         self._turns: dict[str, asyncio.Lock] = {}
         """Serialises this process's retries on each key, which would otherwise conflict with each other."""
@@ -128,7 +130,9 @@ class RedisAtomicMap(AtomicMap[S]):
         return self._decoded(raw, *run)
 
     def _decoded(self, raw: bytes | None, run: bytes = b"") -> S | None:
-        return decoding.from_msgpack(raw[len(run) :], type=self._kind) if raw else None
+        if raw:
+            return decoding.from_msgpack(raw[len(run) :], type=self._kind)
+        return None
 
     def _key(self, name: str) -> str:
         return f"{{{self._prefix}:{name}}}"
@@ -148,7 +152,9 @@ class FallbackAtomicMap(AtomicMap[S]):
         self, shared: AtomicMap[S], local: LocalAtomicMap[S], on_access: Callable[[bool], None]
     ) -> None:
         """`on_access` is called after each change, with whether the shared map could be reached."""
-        self._shared, self._local, self._on_access = shared, local, on_access
+        self._shared = shared
+        self._local = local
+        self._on_access = on_access
 
     @override
     async def change(self, name: str, change: "Change[S, R]") -> R:

@@ -72,7 +72,9 @@ def _server(base_url: str) -> Attributes:
 
 
 def _kind_of(error: BaseException) -> str:
-    return str(error.failure) if isinstance(error, CallFailed) else type(error).__name__
+    if isinstance(error, CallFailed):
+        return str(error.failure)
+    return type(error).__name__
 
 
 def _asked(provider: str, request: Call) -> Attributes:

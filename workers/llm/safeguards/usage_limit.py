@@ -45,7 +45,9 @@ class UsageLimitReached(ModelUnavailable, Paused):
 def account_of(role: Role) -> str:
     """Name what a usage limit belongs to: provider, server and model, with the login or key that pays."""
     payer = "a login" if "login" in role.options else role.options.get("key", "")
-    return f"{server_of(role)} with {payer}" if payer else server_of(role)
+    if payer:
+        return f"{server_of(role)} with {payer}"
+    return server_of(role)
 
 
 class UsageLimits:
@@ -53,7 +55,8 @@ class UsageLimits:
 
     def __init__(self, states: AtomicMap[UsageLimit], now: Callable[[], int]) -> None:
         """`now` gives milliseconds since the epoch."""
-        self._states, self._now = states, now
+        self._states = states
+        self._now = now
 
     async def check(self, role: Role) -> None:
         """Raise `UsageLimitReached` while a role's limit lasts."""

@@ -29,7 +29,9 @@ def cost_of(tokens: Tokens, price: Price | None) -> Amounts:
 def worst_of(request: Call, price: Price | None) -> Amounts:
     """Return the most that one request can cost, without its time: a token is at least one byte,
     none of the prompt is in the server's cache, and the reply is as long as it may be."""
-    into, out, money = most_input(request), request.max_output_tokens, 0
+    into = most_input(request)
+    out = request.max_output_tokens
+    money = 0
     if price is not None:
         more = request.forwarded.surcharges if request.forwarded else NO_SURCHARGES
         plain = Tokens(into, 0, out, 0, replace(more, written_1h=0))

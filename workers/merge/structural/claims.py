@@ -52,7 +52,8 @@ def check_claims(syntax: Syntax | None, base: Sequence[Item], slots: Sequence[Sl
     # A claim that the base has already is not exclusive. But constants of many series share one list.
     shared = {claim for item in base for claim in _claims(syntax, item)} if doubled else set()
     for claim in doubled:
-        left, right = ours[claim].item, theirs[claim].theirs
+        left = ours[claim].item
+        right = theirs[claim].theirs
         if claim not in shared or (claim.kind == b"value" and left.kind is ItemKind.FIELD):
             raise Unmergeable(f"both sides use {claim}, for {left} and {right}")
 
@@ -117,6 +118,7 @@ def _normal(text: bytes) -> bytes:
     text = b"".join(_TOKEN.findall(text.replace(b"'", b'"').replace(b"`", b'"')))
     if match := _NUMBER.fullmatch(text):
         with suppress(ValueError):
-            number, count = int(match[1], 0), int(match[3] or 0)
+            number = int(match[1], 0)
+            count = int(match[3] or 0)
             return b"%d" % (number**count if match[2] == b"**" else number << count)
     return text

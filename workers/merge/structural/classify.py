@@ -54,7 +54,9 @@ def core(syntax: Syntax, node: Node) -> Node:
 
 def field(node: Node, *names: str) -> bytes:
     child = next(filter(None, map(node.child_by_field_name, names)), None)
-    return (child.text or b"") if child else b""
+    if child:
+        return child.text or b""
+    return b""
 
 
 def ancestors(node: Node) -> Iterator[Node]:
@@ -78,7 +80,8 @@ def target(node: Node) -> bytes:
 
 def values_of(syntax: Syntax, item: Item) -> list[Node]:
     """Return the values that an item gives to its names. Only Go declares several in one item."""
-    values, pending = [], [core(syntax, item.node)] if item.node else []
+    values = []
+    pending = [core(syntax, item.node)] if item.node else []
     while pending:
         node = pending.pop()
         if node.type in ("const_declaration", "var_spec_list"):
@@ -117,7 +120,9 @@ def _unwrapped(value: Node) -> Node:
 def _default_kind(syntax: Syntax, parent: Node) -> ItemKind:
     kind = syntax.lists.get(parent.type) or syntax.comma_lists.get(parent.type, ItemKind.PART)
     if syntax.is_data and kind is ItemKind.ELEMENT:
-        return ItemKind.ENTRY if any(map(_DEPENDENCIES.search, _keys(ancestors(parent))[:2])) else kind
+        if any(map(_DEPENDENCIES.search, _keys(ancestors(parent))[:2])):
+            return ItemKind.ENTRY
+        return kind
     if parent.parent and parent.type in ("list", "tuple"):
         return {b"__all__": ItemKind.IMPORT, b"__slots__": ItemKind.FIELD}.get(
             field(parent.parent, "left"), kind
@@ -129,7 +134,9 @@ def _assigned_kind(syntax: Syntax, block: Node) -> ItemKind:
     if _ORDERED_CLASS.search(class_header(block)):
         return ItemKind.PARAMETER
     is_local = any(ancestor.type in syntax.functions for ancestor in ancestors(block))
-    return ItemKind.STATEMENT if is_local else ItemKind.FIELD
+    if is_local:
+        return ItemKind.STATEMENT
+    return ItemKind.FIELD
 
 
 def _statement_kind(syntax: Syntax, item: Item, node: Node, assigned: ItemKind) -> ItemKind:
@@ -146,18 +153,18 @@ def _statement_kind(syntax: Syntax, item: Item, node: Node, assigned: ItemKind) 
         return ItemKind.FIELD
     if item.text.endswith(b"auto()"):
         return ItemKind.PARAMETER
-    return assigned if re.fullmatch(rb"[\w$]+", target(node)) else ItemKind.STATEMENT
+    if re.fullmatch(rb"[\w$]+", target(node)):
+        return assigned
+    return ItemKind.STATEMENT
 
 
 def _argument_kind(item: Item, node: Node, parent: Node) -> ItemKind:
     if parent.type.endswith("parameters") and (field(node, "value") or item.text.startswith(b"**")):
         return ItemKind.PARAMETER
     # A tuple or a Go literal with one value on each line is a table rather than a record.
-    return (
-        ItemKind.ELEMENT
-        if parent.type in ("tuple", "literal_value") and b"\n" in item.gap
-        else ItemKind.POSITIONAL
-    )
+    if parent.type in ("tuple", "literal_value") and b"\n" in item.gap:
+        return ItemKind.ELEMENT
+    return ItemKind.POSITIONAL
 
 
 def _name(syntax: Syntax, item: Item, node: Node) -> bytes:
@@ -174,16 +181,22 @@ def _name(syntax: Syntax, item: Item, node: Node) -> bytes:
         case ItemKind.FIELD | ItemKind.KEYWORD | ItemKind.PARAMETER:
             return (item.text if node.type == "string" else target(node)).strip(b"'\"")
         case ItemKind.ELEMENT if re.search("case|match_arm|switch_", node.type):
-            return b"default" if item.text.startswith(b"default") else target(node)
+            if item.text.startswith(b"default"):
+                return b"default"
+            return target(node)
         case _:
-            return item.type.encode() if item.kind is ItemKind.PART else b""
+            if item.kind is ItemKind.PART:
+                return item.type.encode()
+            return b""
 
 
 def _data_name(item: Item, node: Node) -> bytes:
     if node.type.endswith("pair") or node.type == "table":
         return _key(node)
     package = _PACKAGE.match(item.text) if item.kind is ItemKind.ENTRY else None
-    return re.sub(rb"[_.]", b"-", package[1].lower()) if package else b""
+    if package:
+        return re.sub(rb"[_.]", b"-", package[1].lower())
+    return b""
 
 
 def _key(node: Node) -> bytes:
@@ -196,6 +209,8 @@ def _rank(item: Item) -> int:
     if item.kind in (ItemKind.PARAMETER, ItemKind.POSITIONAL, ItemKind.KEYWORD) and item.text.startswith(
         (b"*", b"..")
     ):
-        return 2 if item.text.startswith(b"**") else 1
+        if item.text.startswith(b"**"):
+            return 2
+        return 1
     default_rank = -1 if item.kind in (ItemKind.IMPORT, ItemKind.POSITIONAL) else 0
     return _RANKS.get(item.type, default_rank)

@@ -161,7 +161,8 @@ def _changed_kinds(syntax: Syntax, old: Item, new: Item) -> frozenset[ItemKind]:
 
 
 def _edits(syntax: Syntax, base: ItemList, side: Matching) -> Iterator[_Edit]:
-    starts, ends = [], [0]
+    starts = []
+    ends = [0]
     for item in base.items:
         starts.append(ends[-1] + item.gap.count(b"\n"))
         ends.append(starts[-1] + item.content.count(b"\n"))
@@ -169,11 +170,13 @@ def _edits(syntax: Syntax, base: ItemList, side: Matching) -> Iterator[_Edit]:
     for hunk in side.hunks:
         kinds = frozenset(item.kind for item in (*base.items[hunk.start : hunk.end], *hunk.items))
         # The blank lines around a hunk count as its own.
-        first, last = min(ends[hunk.start] + 1, starts[hunk.start]), max(ends[hunk.end] + 1, starts[hunk.end])
+        first = min(ends[hunk.start] + 1, starts[hunk.start])
+        last = max(ends[hunk.end] + 1, starts[hunk.end])
         yield _Edit(first, last, kinds, hunk)
     for index, new in side.kept.items():
         if (old := base.items[index]).content != new.content:
-            before, after = old.content.split(b"\n"), new.content.split(b"\n")
+            before = old.content.split(b"\n")
+            after = new.content.split(b"\n")
             first = starts[index] + _common_lines(before, after)
             last = ends[index + 1] + 1 - _common_lines(before[::-1], after[::-1])
             kinds = _changed_kinds(syntax, old, new)

@@ -68,7 +68,8 @@ def _merge(path: str, texts: Sequence[bytes]) -> tuple[bytes, set[MergeRule], tu
     is_crlf = {2 * text.count(b"\r\n") > text.count(b"\n") for text in texts if b"\n" in text}
     if len(is_crlf) > 1:
         raise Unmergeable("one side changes the line ends")
-    newline, language = b"\r\n" if any(is_crlf) else b"\n", format_of(path)
+    newline = b"\r\n" if any(is_crlf) else b"\n"
+    language = format_of(path)
     # The YAML grammar keeps its open blocks in a buffer of fixed size.
     if language == "yaml" and any(map(_DEEP_YAML.search, texts)):
         raise Unmergeable(f"it is nested deeper than {MAX_DEPTH} levels")

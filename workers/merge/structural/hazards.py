@@ -108,8 +108,11 @@ def _walk(syntax: Syntax, roots: Iterable[Node | None]) -> Iterator[Node]:
 
 def _is_label(node: Node) -> bool:
     """Return whether a node is the name of an attribute or a keyword, and so no variable."""
-    previous, parent = node.prev_sibling, node.parent
-    return previous.type == "." if previous else bool(parent and parent.type == "keyword_argument")
+    previous = node.prev_sibling
+    parent = node.parent
+    if previous:
+        return previous.type == "."
+    return bool(parent and parent.type == "keyword_argument")
 
 
 def _assignments(syntax: Syntax, nodes: Iterable[Node]) -> dict[bytes, set[bytes | None]]:

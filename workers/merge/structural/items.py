@@ -17,7 +17,9 @@ class Unmergeable(Exception):
 
     def added_to(self, reason: str) -> str:
         """Return the reason of git's conflict, followed by this one."""
-        return f"{reason}: {self}" if self.args else reason
+        if self.args:
+            return f"{reason}: {self}"
+        return reason
 
 
 class ItemKind(Enum):
@@ -60,7 +62,9 @@ class Item:
     @property
     def type(self) -> str:
         """The type of its syntax node; empty for prose."""
-        return self.node.type if self.node else ""
+        if self.node:
+            return self.node.type
+        return ""
 
     @property
     def content(self) -> bytes:
@@ -108,4 +112,6 @@ def pick(base: bytes, ours: bytes, theirs: bytes) -> bytes | None:
     """Return the side that has changed, or None if both have changed in different ways."""
     if ours == base:
         return theirs
-    return ours if theirs in (base, ours) else None
+    if theirs in (base, ours):
+        return ours
+    return None

@@ -23,7 +23,9 @@ class ListWriter:
 
     def __init__(self, versions: Sequence[ItemList], fallback: bytes, *, has_commas: bool = False) -> None:
         """`fallback` separates two items if no version shows how."""
-        self._versions, self._fallback, self._has_commas = versions, fallback, has_commas
+        self._versions = versions
+        self._fallback = fallback
+        self._has_commas = has_commas
         self._next = {item: right for version in versions for item, right in pairwise(version.items)}
         self._previous = {right: item for item, right in self._next.items()}
         base, ours, theirs = map(_style, versions)
@@ -39,11 +41,9 @@ class ListWriter:
         Raises:
             Unmergeable: both sides changed the text around the items, or a comment would swallow code.
         """
-        parts, is_in_comment, has_blank = (
-            [self._frame([version.head for version in self._versions])],
-            False,
-            False,
-        )
+        parts = [self._frame([version.head for version in self._versions])]
+        is_in_comment = False
+        has_blank = False
         separators = self._commas(items) if self._has_commas else [item.separator for item in items]
         for before, slot, item, separator in zip([None, *slots], slots, items, separators, strict=False):
             gap = self._gap(before, slot, has_blank=has_blank)
@@ -76,9 +76,13 @@ class ListWriter:
         if self._is_restyled and self._model in known:
             return known[self._model]
         if self._is_restyled:
-            return self._inner_gap(model[-1]) if before else model[0].gap
+            if before:
+                return self._inner_gap(model[-1])
+            return model[0].gap
         if gaps := [gap for side, gap in known.items() if side != BASE]:
-            return gaps[-1] if gaps[0] == known.get(BASE) else gaps[0]
+            if gaps[0] == known.get(BASE):
+                return gaps[-1]
+            return gaps[0]
         if before is None:
             return model[0].gap
         if before.item.kind is ItemKind.PROSE and before.item.rank > 0 and before.item in self._next:
@@ -99,7 +103,9 @@ class ListWriter:
         following = self._next.get(item)
         if following and following.kind is item.kind and following.rank == item.rank:
             return following.gap
-        return item.gap if b"\n" in item.gap else self._fallback
+        if b"\n" in item.gap:
+            return item.gap
+        return self._fallback
 
     def _commas(self, items: Sequence[Item]) -> list[bytes]:
         members = _members(items)

@@ -58,7 +58,8 @@ def match(base: Sequence[Item], side: Sequence[Item]) -> Matching:
         elif (i_end - i) * (j_end - j) <= MAX_COMPARISONS:
             pairs += [(i + a, j + b) for a, b in _similar_pairs(base[i:i_end], side[j:j_end])]
     # An item that was only moved is not an edit of the one that stood in its place.
-    before, after = Counter(old), Counter(new)
+    before = Counter(old)
+    after = Counter(new)
     moved = {key for key, count in before.items() if after[key] == count}
     pairs = [(i, j) for i, j in pairs if old[i] == new[j] or moved.isdisjoint((old[i], new[j]))]
     return Matching({i: side[j] for i, j in pairs}, list(_hunks(pairs, len(base), side)))
@@ -84,7 +85,9 @@ def _score(old: Item, new: Item) -> float:
         return 0
     score = 1 if old.compact == new.compact else similarity(old.words, new.words)
     if old.name != new.name:
-        return score if old.kind is ItemKind.DEFINITION and score >= _RENAMED else 0
+        if old.kind is ItemKind.DEFINITION and score >= _RENAMED:
+            return score
+        return 0
     if old.kind is ItemKind.IMPORT and not old.name and not {*b"{("} & {*old.text, *new.text}:
         return 0  # two imports from one package share most of their words
     has_grown = old.node is not None and old.words <= new.words
@@ -92,12 +95,16 @@ def _score(old: Item, new: Item) -> float:
     is_likely = (
         old.name or old.kind is ItemKind.PART or has_grown or (has_same_start and old.text[:1].isalpha())
     )
-    return (1 + score) / 2 if is_likely else score
+    if is_likely:
+        return (1 + score) / 2
+    return score
 
 
 def _hunks(pairs: list[tuple[int, int]], length: int, side: Sequence[Item]) -> Iterator[ItemHunk]:
-    i = j = 0
+    i = 0
+    j = 0
     for next_i, next_j in (*pairs, (length, len(side))):
         if (i, j) != (next_i, next_j):
             yield ItemHunk(i, next_i, list(side[j:next_j]))
-        i, j = next_i + 1, next_j + 1
+        i = next_i + 1
+        j = next_j + 1

@@ -66,7 +66,9 @@ class TreeMerge:
         """The rules that were used."""
         self.shared: tuple[str, ...] = ()
         """The functions and classes that both sides have changed, if a rule that needs a check was used."""
-        self._syntax, self._sources, self._newline = syntax, sources, newline
+        self._syntax = syntax
+        self._sources = sources
+        self._newline = newline
         self._nodes = 0
 
     def run(self) -> bytes:
@@ -132,7 +134,8 @@ class TreeMerge:
         return merge_prose(texts, self._line_break(items[OURS], OURS))
 
     def _merge_text(self, items: Sequence[Item], depth: int) -> bytes:
-        base, texts = items[BASE], [item.text for item in items]
+        base = items[BASE]
+        texts = [item.text for item in items]
         self._check_indentation(items)
         if (merged := pick(*texts)) is not None:
             return merged
@@ -165,14 +168,17 @@ class TreeMerge:
         rules = self.rules | {MergeRule.LAYOUT}
         try:
             is_short = items[BASE].text.count(b"\n") < _SHORT_LINES
-            return changed if is_short else self._merge_children(items, depth)
+            if is_short:
+                return changed
+            return self._merge_children(items, depth)
         except Unmergeable:
             return changed
         finally:
             self.rules = rules
 
     def _merge_children(self, items: Sequence[Item], depth: int) -> bytes:
-        syntax, nodes = self._syntax, [item.node for item in items if item.node]
+        syntax = self._syntax
+        nodes = [item.node for item in items if item.node]
         versions = self._split(items, nodes)
         if all(node.type in syntax.functions for node in nodes):
             hazards.check_variables(syntax, nodes)
@@ -245,4 +251,6 @@ def _merge_lines(texts: Sequence[bytes]) -> bytes:
     base, ours, theirs, result = (Counter(text.splitlines()) for text in (*texts, merged))
     repeated = ((result - (ours | theirs)).keys() - base.keys()) & ours.keys()
     revived = {line for line in result if sorted((ours[line], theirs[line])) == [0, base[line]]}
-    return b"" if any(re.search(rb"\w", line) for line in repeated | revived) else merged
+    if any(re.search(rb"\w", line) for line in repeated | revived):
+        return b""
+    return merged

@@ -59,7 +59,9 @@ def prose_rules(texts: Sequence[bytes]) -> set[MergeRule]:
     """Return the rules that a merge of prose needs. The doctests of one text are one program."""
     base, ours, theirs = (_DOCTEST.findall(text) for text in texts)
     has_code = len({tuple(base), tuple(ours), tuple(theirs)}) == len(texts)
-    return {MergeRule.PROSE, MergeRule.STATEMENTS} if has_code else {MergeRule.PROSE}
+    if has_code:
+        return {MergeRule.PROSE, MergeRule.STATEMENTS}
+    return {MergeRule.PROSE}
 
 
 def merge_docstring(texts: Sequence[bytes], line_break: bytes) -> bytes:
@@ -88,9 +90,11 @@ def merge_changelog(texts: Sequence[bytes], line_break: bytes) -> bytes:
 
 
 def _split(text: bytes, line_break: bytes) -> ItemList:
-    items, at = list[Item](), 0
+    items = list[Item]()
+    at = 0
     for piece in _UNIT.finditer(text):
-        gap, unit = text[at : piece.start()], piece[0]
+        gap = text[at : piece.start()]
+        unit = piece[0]
         lines = (gap if items else line_break + gap).split(b"\n")
         rank = -len(lines[-1]) if len(lines) > 1 else _SAME_LINE
         if piece["underline"]:
@@ -124,7 +128,9 @@ def _without_repeats(slots: Sequence[Slot]) -> Iterator[Slot]:
     added: dict[bytes, bool] = {}
     owner: Slot | None = None
     for slot, following in zip(slots, [*slots[1:], None], strict=False):
-        item, is_ours, is_common = slot.item, bool(slot.ours), bool(slot.ours and slot.theirs)
+        item = slot.item
+        is_ours = bool(slot.ours)
+        is_common = bool(slot.ours and slot.theirs)
         if item.name:
             added.clear()
         # Two new entries may well end alike, as in "The default is None."
@@ -154,7 +160,9 @@ def _merged(slot: Slot) -> Item:
     text = merge_text(Sides(*(item.text for item in slot if item)))
     if text is None:
         raise Unmergeable(f"both sides change {slot.base}")
-    return slot.item if text == slot.item.text else replace(slot.item, text=text)
+    if text == slot.item.text:
+        return slot.item
+    return replace(slot.item, text=text)
 
 
 def _is_release(item: Item) -> bool:

@@ -77,10 +77,8 @@ def _check_moves(base: Sequence[Item], ours: Matching, theirs: Matching) -> None
 
 def _join(versions: Sequence[ItemList], ours: ItemHunk, theirs: ItemHunk) -> list[Slot]:
     """Order what the sides put at one place."""
-    left, right = (
-        [Slot(None, item, None) for item in ours.items],
-        [Slot(None, None, item) for item in theirs.items],
-    )
+    left = [Slot(None, item, None) for item in ours.items]
+    right = [Slot(None, None, item) for item in theirs.items]
     if not (left and right):
         return left + right
     if are_equal(ours.items, theirs.items):
@@ -94,23 +92,30 @@ def _join(versions: Sequence[ItemList], ours: ItemHunk, theirs: ItemHunk) -> lis
             if all(group == sorted(group, key=key) for group in groups):
                 return sorted(left + right, key=lambda slot: (slot.item.rank, key(_sort_text(slot.item))))
     if (ours.start == ours.end) != (theirs.start == theirs.end):  # an insertion precedes what is replaced
-        return left + right if ours.start == ours.end else right + left
+        if ours.start == ours.end:
+            return left + right
+        return right + left
     return list(_by_rank(deque(left), deque(right)))
 
 
 def _sort_text(item: Item) -> bytes:
-    return item.name if item.kind is ItemKind.ENTRY else item.text.strip(b"'\";")
+    if item.kind is ItemKind.ENTRY:
+        return item.name
+    return item.text.strip(b"'\";")
 
 
 def _paragraph(items: Sequence[Item], run: Sequence[Item]) -> list[bytes]:
     """Return the texts between the blank lines around a run; none if it has a blank line itself."""
-    first, last = items.index(run[0]), items.index(run[-1])
+    first = items.index(run[0])
+    last = items.index(run[-1])
     breaks = [
         i for i, item in enumerate(items) if item.gap.count(b"\n") > 1 or item.kind != items[i - 1].kind
     ]
     start = max((i for i in breaks if i <= first), default=0)
     end = min((i for i in breaks if i > first), default=len(items))
-    return [_sort_text(item) for item in items[start:end]] if last < end else []
+    if last < end:
+        return [_sort_text(item) for item in items[start:end]]
+    return []
 
 
 def _by_rank(ours: deque[Slot], theirs: deque[Slot]) -> Iterator[Slot]:

@@ -20,7 +20,8 @@ MAX_PARSE_SECONDS = 2
 ATTRIBUTE = re.compile(rb"^\s*(?:#!?\[|@|//go:|// \+build)", re.MULTILINE)
 """Matches the lines among an item's comments that a compiler reads."""
 
-_SMALL_BYTES, _CHUNK_BYTES = 64 * 1024, 4096
+_SMALL_BYTES = 64 * 1024
+_CHUNK_BYTES = 4096
 _LITERAL = re.compile(r"^(?:template_)?string$|string_literal$|_scalar$|^(?:quoted_key|regex)$|comment$")
 _OPENERS = frozenset({"(", "[", "{", "import", "const"})
 _TOML_TABLES = frozenset({"table", "table_array_element"})
@@ -29,16 +30,21 @@ _PARAGRAPHS = re.compile(rb".*\S(?=[ \t\r]*\n[ \t\r]*\n)", re.DOTALL)
 
 
 def parse(syntax: Syntax, source: bytes) -> Node | None:
-    parser, deadline = Parser(Language(syntax.load())), time.thread_time() + MAX_PARSE_SECONDS
+    parser = Parser(Language(syntax.load()))
+    deadline = time.thread_time() + MAX_PARSE_SECONDS
 
     def read(offset: int, _: object) -> bytes:
-        return source[offset : offset + _CHUNK_BYTES] if time.thread_time() < deadline else b""
+        if time.thread_time() < deadline:
+            return source[offset : offset + _CHUNK_BYTES]
+        return b""
 
     # Error recovery can be very slow, so a large file is first tried with input that ends at the deadline.
     if len(source) > _SMALL_BYTES and (parser.parse(read).root_node.has_error or not read(0, None)):
         return None
     root = parser.parse(source).root_node
-    return None if root.has_error else root
+    if root.has_error:
+        return None
+    return root
 
 
 def is_leaf(node: Node) -> bool:
@@ -52,7 +58,8 @@ def split(syntax: Syntax, source: bytes, parent: Item) -> ItemList:
     Raises:
         Unmergeable: there are too many.
     """
-    node, end = parent.node, parent.start + len(parent.text)
+    node = parent.node
+    end = parent.start + len(parent.text)
     assert node is not None, "prose has no syntax"
     if node.named_child_count > MAX_ITEMS:
         raise Unmergeable(f"a list has more than {MAX_ITEMS} members")
@@ -65,10 +72,12 @@ def split(syntax: Syntax, source: bytes, parent: Item) -> ItemList:
         children = [child for child in children[opened:] if child.type not in syntax.attributes]
         if children and children[-1].type in (")", "]", "}"):
             end = children.pop().start_byte
-    head, items = source[parent.start : at], list[Item]()
+    head = source[parent.start : at]
+    items = list[Item]()
     for child in children:
         if is_list and items and child.type in (",", ";"):
-            item, stop = items[-1], child.end_byte
+            item = items[-1]
+            stop = child.end_byte
             item.separator += item.tail + source[at:stop]
         else:
             stop = _end(syntax, source, child)
@@ -137,7 +146,9 @@ def _head_length(node: Node, children: Sequence[Node]) -> int:
 
 def _after_tail(source: bytes, at: int, end: int) -> int:
     tail = _TAIL.match(source, at, end)
-    return tail.end() if tail else at
+    if tail:
+        return tail.end()
+    return at
 
 
 def _end(syntax: Syntax, source: bytes, node: Node) -> int:
@@ -147,7 +158,9 @@ def _end(syntax: Syntax, source: bytes, node: Node) -> int:
         return node.start_byte + len(source[node.start_byte : node.end_byte].rstrip())
     end = _end(syntax, source, last)
     is_open = node.type in syntax.blocks or node.type in _TOML_TABLES
-    return _after_tail(source, end, len(source)) if is_open else end
+    if is_open:
+        return _after_tail(source, end, len(source))
+    return end
 
 
 def _items(syntax: Syntax, source: bytes, node: Node, at: int, end: int) -> Iterator[Item]:

@@ -51,7 +51,8 @@ class SkipMarks:
     """The records that operators have skipped. Each call reads only the marks that are new."""
 
     def __init__(self, bus: Bus, dead_letters: str) -> None:
-        self._bus, self._dead_letters = bus, dead_letters
+        self._bus = bus
+        self._dead_letters = dead_letters
         self._positions: dict[TopicPartition, int] = {}
         self._points: set[tuple[str, int, int]] = set()
 

@@ -22,7 +22,9 @@ def key_bytes(key: str) -> bytes:
 def key_text(key: bytes | None) -> str:
     """Return a key as a record carries it: none is the empty key; bytes that are not UTF-8 become lone
     surrogates, so that a foreign record can neither crash a reader nor lose its key."""
-    return "" if key is None else key.decode("utf-8", "surrogateescape")
+    if key is None:
+        return ""
+    return key.decode("utf-8", "surrogateescape")
 
 
 def check_limits(outputs: Sequence[Outgoing], offsets: Mapping[TopicPartition, Committed] | None) -> None:

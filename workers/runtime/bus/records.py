@@ -55,7 +55,8 @@ class ReadAhead(Generic[R]):
 
     def peek(self, records: Iterable[Record]) -> Iterator[R]:
         if self._is_folding:  # a new batch: drop what a stopped partition has left of the last one
-            self._values, self._is_folding = {}, False
+            self._values = {}
+            self._is_folding = False
         for record in records:
             with suppress(Undecodable):
                 value = decoded(self._codec, record, self._kind)

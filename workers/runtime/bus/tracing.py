@@ -38,7 +38,9 @@ _NOTHING = nullcontext(INVALID_SPAN)
 
 def context_in(headers: Headers) -> Headers:
     """Return the trace context in the headers of a record; empty if it is missing or malformed."""
-    return _written(_read(headers)) if TRACEPARENT in headers else _NOWHERE
+    if TRACEPARENT in headers:
+        return _written(_read(headers))
+    return _NOWHERE
 
 
 def carried(outputs: Sequence[Outgoing], context: Headers) -> Sequence[Outgoing]:

@@ -75,7 +75,9 @@ class Archiver:
         async def read_restored(names: Sequence[str]) -> Sequence[bytes | None]:
             return [restored.get(name, value) for name, value in zip(names, await read(names), strict=True)]
 
-        return read_restored if restored else read
+        if restored:
+            return read_restored
+        return read
 
     def note_batch(self, folded: Mapping[str, Sequence[int]]) -> FieldChanges:
         """Note the offsets of a batch by key. Return the fields to which the batch's own are added."""

@@ -27,7 +27,9 @@ class Committer:
         commit: Callable[[Mapping[TopicPartition, Committed]], Awaitable[None]],
     ) -> None:
         self._commit = commit
-        self._assigned, self._attempts, self._beat = assigned, attempts, beat_seconds
+        self._assigned = assigned
+        self._attempts = attempts
+        self._beat = beat_seconds
         self._moved: set[int] = set()
         """Partitions whose offsets have moved."""
         self._ended: list[At] = []
@@ -60,8 +62,10 @@ class Committer:
             BusError: the client is of no use any more.
         """
         async with self._turn:
-            moved, ended = self._moved & self._assigned.keys(), self._ended
-            self._moved, self._ended = set(), []
+            moved = self._moved & self._assigned.keys()
+            ended = self._ended
+            self._moved = set()
+            self._ended = []
             owned = [self._assigned[number] for number in moved]
             try:
                 if owned:

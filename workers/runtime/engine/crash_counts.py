@@ -85,7 +85,8 @@ class RedisAttempts(Attempts):
     """Stores starts in Redis, in one hash for each partition."""
 
     def __init__(self, redis: Redis, prefix: str, group: str) -> None:
-        self._redis, self._stem = redis, f"{prefix}:attempts:{group}"
+        self._redis = redis
+        self._stem = f"{prefix}:attempts:{group}"
         self._begin = redis.register_script(_BEGIN)
 
     @override

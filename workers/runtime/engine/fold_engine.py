@@ -58,14 +58,18 @@ class FoldEngine(Generic[S]):
         given them once the batch is stored, without those that were only sent again."""
         self._write_outputs = write or (lambda producer, outputs: producer.write(outputs))
         self._after_write = after_write
-        self._declared, self._context, self._limits = consumer, context, limits or FoldLimits()
-        self._metrics, self._now = context.metrics, context.now
+        self._declared = consumer
+        self._context = context
+        self._limits = limits or FoldLimits()
+        self._metrics = context.metrics
+        self._now = context.now
         self._commit_seconds = context.metrics.commit_seconds
         self._stops = Stops(context.bus, context.dead_letters, context.health, context.metrics)
         self._states = FoldStates(consumer, context, store, self._limits, observer)
         self._partitions = self._states.partitions
         self._consumer: Consumer
-        self._tick_at = self._active_at = 0.0
+        self._tick_at = 0.0
+        self._active_at = 0.0
         self._disconnects = 0
         self._committed: Mapping[TopicPartition, Committed] = {}
 
@@ -91,8 +95,10 @@ class FoldEngine(Generic[S]):
             await self._states.close()
 
     async def _turn(self, stop: asyncio.Event, consumer: Consumer, producer: Producer) -> None:
-        context, limits = self._context, self._limits
-        clock, last_skip_check = asyncio.get_running_loop().time, 0.0
+        context = self._context
+        limits = self._limits
+        clock = asyncio.get_running_loop().time
+        last_skip_check = 0.0
         while not stop.is_set():
             records = await consumer.poll(limits.batch, self._poll_seconds(clock()))
             context.health.is_broker_down = consumer.is_broker_down
@@ -195,14 +201,16 @@ class FoldEngine(Generic[S]):
                 if record.offset >= partition.live_from:
                     letter = self._context.garbage(record, undecodable)
                     batch.outputs.extend(carried([letter], context_in(record.headers)))
-            batch.position, batch.last = record.offset + 1, record
+            batch.position = record.offset + 1
+            batch.last = record
         if batch.position >= partition.live_from:
             for key, state in batch.states.items():
                 self._report_wait(partition, key, state, batch)
         return batch
 
     def _step(self, partition: Partition, batch: Batch[S], record: Record) -> None:
-        key, now = record.key, self._now()
+        key = record.key
+        now = self._now()
         before = batch.states[key] if key in batch.states else self._states.loaded(partition, key)
         is_live = record.offset >= partition.live_from
         resend = 1000 * self._limits.resend_seconds
@@ -226,7 +234,8 @@ class FoldEngine(Generic[S]):
 
     def _report_wait(self, partition: Partition, key: str, state: S, batch: Batch[S]) -> None:
         """Report a wait that has run out; the fact counts when it is folded."""
-        when, now = self._declared.wait(state), self._now()
+        when = self._declared.wait(state)
+        now = self._now()
         if when is not None and when <= now and self._is_unreported(partition, key, when):
             partition.reported[key] = when, asyncio.get_running_loop().time()
             batch.outputs.extend(self._declared.due(key, state, now))
@@ -303,7 +312,8 @@ class FoldEngine(Generic[S]):
         """Write the outputs of the last minute again: those of the last owner after an assignment, all if a
         broker was lost. It may have lost what it had acknowledged, and nobody asks again for an event."""
         if partition.resend:
-            fields, partition.resend = partition.resend, ()
+            fields = partition.resend
+            partition.resend = ()
             stored = await self._states.read(partition, fields)
             batch.again += partition.recent.outputs(stored, self._now())
 

@@ -40,8 +40,11 @@ class FoldStates(Generic[S]):
         limits: FoldLimits,
         observer: Observer[S] | None,
     ) -> None:
-        self._fold, self._context, self._store = fold, context, store
-        self._limits, self._observer = limits, observer
+        self._fold = fold
+        self._context = context
+        self._store = store
+        self._limits = limits
+        self._observer = observer
         self._owner = f"{context.instance}/{uuid.uuid4().hex[:12]}"
         self._cache = StateCache[S](limits.states, limits.state_bytes, fold.weigh)
         self.partitions: dict[int, Partition] = {}
@@ -55,7 +58,8 @@ class FoldStates(Generic[S]):
         starts = {at: await self._store.take(at.partition, self._owner) for at in committed}
         limits = await watermarks(self._context.bus, committed)  # later: the last owner might be ahead
         for at, offsets in committed.items():
-            position, (_, end) = starts[at], limits[at]
+            position = starts[at]
+            (_, end) = limits[at]
             if position > end:
                 logger.warning(
                     "%s/%s: the broker has lost offsets %s to %s", at.topic, at.partition, end, position
@@ -235,8 +239,10 @@ class FoldStates(Generic[S]):
             return
         if partition.unobserved is None:
             partition.unobserved = tuple(partition.due)
-        number, count = partition.at.partition, self._limits.observed_at_once
-        keys, partition.unobserved = partition.unobserved[:count], partition.unobserved[count:]
+        number = partition.at.partition
+        count = self._limits.observed_at_once
+        keys = partition.unobserved[:count]
+        partition.unobserved = partition.unobserved[count:]
         if keys:
             await self.load(partition, dict.fromkeys(keys, ()))
             await self._observer.stored({number: {key: (None, self._cache[number, key]) for key in keys}})

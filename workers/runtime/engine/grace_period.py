@@ -25,7 +25,8 @@ class GracePeriod:
 
     async def wait(self, ends: float) -> None:
         """Wait for the running tasks. The period `ends` at this time of the event loop's clock."""
-        limits, clock = self.limits, asyncio.get_running_loop().time
+        limits = self.limits
+        clock = asyncio.get_running_loop().time
         if self.lanes.running:
             logger.info("waiting up to %.0f s for %d running tasks", ends - clock(), self.lanes.running)
         await self._wait_for_tasks(ends, self.hurry.is_set)

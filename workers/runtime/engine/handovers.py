@@ -48,7 +48,9 @@ class HeldLeases:
     ) -> None:
         """`forget_starts` is called for ended tasks, so that the new owner does not count them as crashes."""
         self.owner = f"{instance}/{uuid.uuid4().hex[:12]}"
-        self._leases, self._limits, self._forget_starts = leases, limits, forget_starts
+        self._leases = leases
+        self._limits = limits
+        self._forget_starts = forget_starts
         self._claims: list[_Claim] = []
         self._count = 0
         self._changed = asyncio.Event()
@@ -153,8 +155,11 @@ class AwaitedLeases:
         freed: Callable[[], None],
     ) -> None:
         """`freed` is called when more keys may start."""
-        self._leases, self._owner, self._limits = leases, owner, limits
-        self._assigned, self._freed = assigned, freed
+        self._leases = leases
+        self._owner = owner
+        self._limits = limits
+        self._assigned = assigned
+        self._freed = freed
         self._seen: dict[tuple[Assignment, str], tuple[Lease, bool, float]] = {}
         """For each leased key: its last lease, whether that is still stored, and when either changed."""
         self._is_unavailable = False
@@ -211,7 +216,8 @@ class AwaitedLeases:
             self._freed()
 
     async def _still_leased(self, assignment: Assignment) -> frozenset[str]:
-        partition, keys = assignment.at.partition, assignment.leased
+        partition = assignment.at.partition
+        keys = assignment.leased
         unwritten = frozenset(key for lender, key in self._leasing if lender is assignment)
         if keys is None:
             leases = await self._leases.take(partition, self._owner)
@@ -231,7 +237,8 @@ class AwaitedLeases:
             return False
         now = asyncio.get_running_loop().time()
         last, was_stored, since = self._seen.get((assignment, key), (RELEASED, False, now))
-        lease, is_stored = stored or last, stored is not None
+        lease = stored or last
+        is_stored = stored is not None
         # After an outage, the holder gets the whole time again: it could not renew either.
         if self._is_unavailable or (lease, is_stored) != (last, was_stored):
             since = now

@@ -43,7 +43,9 @@ class Health:
     def started(self) -> None:
         self.turned_at = self.clock()
         self.progressed_at = self.turned_at
-        self.behind, self.failure, self.interruption = False, "", ""
+        self.behind = False
+        self.failure = ""
+        self.interruption = ""
         self.stopped.clear()
 
     def interrupted(self, why: str) -> None:
@@ -58,7 +60,8 @@ class Health:
         is_failing = bool(self.interruption) and now - self.interrupted_at < FAILING_SECONDS
         self.behind = behind or is_failing
         if progressed or not self.behind:
-            self.progressed_at, self.interruption = now, ""
+            self.progressed_at = now
+            self.interruption = ""
 
     @property
     def progress_age(self) -> float:
@@ -78,7 +81,8 @@ class Health:
         on."""
         if self.failure:
             return (self.failure,)
-        now, reasons = self.clock(), []
+        now = self.clock()
+        reasons = []
         if self.is_hanging:
             reasons.append(f"the loop has been blocked for {now - self.turned_at:.0f} s")
         if self.behind and now - self.progressed_at > self.progress_limit:

@@ -144,7 +144,9 @@ class Lanes:
         while self._suspects and not self._suspects[0].waiting:  # it was cleared
             self._suspects.popleft()
         if self._suspects:
-            return self._begin(self._suspects.popleft()) if not self.running else None
+            if not self.running:
+                return self._begin(self._suspects.popleft())
+            return None
         if self._is_alone:
             return None
         if self.running < self._slots and (lane := self._ready.next()) is not None:
@@ -231,11 +233,15 @@ class Lanes:
     @property
     def spare_slots(self) -> int:
         """The free slots that no task of this engine waits for."""
-        return 0 if self._ready or self._suspects or self._is_alone else self._slots - self.running
+        if self._ready or self._suspects or self._is_alone:
+            return 0
+        return self._slots - self.running
 
     @property
     def unblocks_at(self) -> float | None:
-        return self._blocked[0][0] if self._blocked else None
+        if self._blocked:
+            return self._blocked[0][0]
+        return None
 
     def clear(self, partitions: Collection[int]) -> list[Delivery]:
         """Remove and return the waiting tasks of these partitions. Running tasks stay."""
@@ -289,7 +295,9 @@ class Lanes:
         return lane
 
     def _release(self, lane: Lane, *, is_put_off: bool = False) -> Delivery:
-        delivery, lane.running, lane.task = lane.running, None, None
+        delivery = lane.running
+        lane.running = None
+        lane.task = None
         assert delivery is not None, "only a running lane is released"
         self.running -= 1
         self._ready.free_slot(delivery.share, is_put_off=is_put_off)

@@ -94,7 +94,8 @@ class RedisLeases(Leases):
     """Leases in Redis."""
 
     def __init__(self, redis: Redis, prefix: str, group: str) -> None:
-        self._redis, self._stem = redis, f"{prefix}:leases:{group}"
+        self._redis = redis
+        self._stem = f"{prefix}:leases:{group}"
         self._scripts = {script: redis.register_script(script) for script in (_TAKE, _CLAIM, _UPDATE)}
 
     @override

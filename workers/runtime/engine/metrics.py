@@ -56,7 +56,8 @@ class EngineMetrics:
 
     def __init__(self, families: Families, name: str) -> None:
         """A pool engine's `name` is its role."""
-        self._families, self._name = families, name
+        self._families = families
+        self._name = name
         self.records = families.records.labels(name)
         self.dead_letters = families.dead_letters.labels(name)
         self.rebalances = families.rebalances.labels(name)

@@ -66,7 +66,9 @@ class PoolEngine:
         loans: Loans | None = None,
     ) -> None:
         """`hurry` and `pause` are those of the `GracePeriod`. Without `loans`, it shares no tasks."""
-        self._handler, self._context, self._topic = handler, context, topic
+        self._handler = handler
+        self._context = context
+        self._topic = topic
         limits = limits or PoolLimits()
         self._limits = limits
         self._metrics = context.metrics
@@ -120,7 +122,8 @@ class PoolEngine:
             awaited=self._awaited,
         )
         self._helpers: list[asyncio.Task[None]] = []
-        self._polled_at = self._trusted_from = 0.0
+        self._polled_at = 0.0
+        self._trusted_from = 0.0
 
     async def run(self, stop: asyncio.Event) -> None:
         """Run until `stop` is set. Then leave the group, and give running tasks the grace period to end.

@@ -41,9 +41,15 @@ class PoolRebalances(RebalanceListener):
         held: HeldLeases,
         awaited: AwaitedLeases,
     ) -> None:
-        self._context, self._limits, self._assigned = context, limits, assigned
-        self._lanes, self._starter, self._committer, self._stops = lanes, starter, committer, stops
-        self._held, self._awaited = held, awaited
+        self._context = context
+        self._limits = limits
+        self._assigned = assigned
+        self._lanes = lanes
+        self._starter = starter
+        self._committer = committer
+        self._stops = stops
+        self._held = held
+        self._awaited = awaited
 
     @override
     async def assigned(
@@ -87,7 +93,8 @@ class PoolRebalances(RebalanceListener):
 
         A task that gets no lease has `drain_seconds` to end, and is then cancelled.
         """
-        limits, clock = self._limits, asyncio.get_running_loop().time
+        limits = self._limits
+        clock = asyncio.get_running_loop().time
         for number in partitions:
             if assignment := self._assigned.get(number):
                 assignment.is_ending = True

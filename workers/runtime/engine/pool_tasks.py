@@ -41,11 +41,19 @@ class PoolTasks:
         on_end: Callable[[Delivery], None],
     ) -> None:
         """`on_end` is called as soon as the slot of a task is free, however the task has ended."""
-        self._handler, self._context, self._limits = handler, context, limits
-        self._assigned, self._lanes, self._attempts = assigned, lanes, attempts
-        self._committer, self._stops, self._redact = committer, stops, redact
-        self._produce, self._on_end = produce, on_end
-        self._tracing, self._task_seconds = context.tracing, context.metrics.task_seconds
+        self._handler = handler
+        self._context = context
+        self._limits = limits
+        self._assigned = assigned
+        self._lanes = lanes
+        self._attempts = attempts
+        self._committer = committer
+        self._stops = stops
+        self._redact = redact
+        self._produce = produce
+        self._on_end = on_end
+        self._tracing = context.tracing
+        self._task_seconds = context.metrics.task_seconds
         self.starter = Starter(
             lanes,
             attempts,
@@ -69,8 +77,10 @@ class PoolTasks:
 
     async def _work(self, lane: Lane) -> None:
         """Run one task, until its outputs are on the log or a retry is scheduled."""
-        delivery, task = lane.running, lane.task
-        assert delivery is not None and task is not None, "begun by `begin`"
+        delivery = lane.running
+        task = lane.task
+        assert delivery is not None, "begun by `begin`"
+        assert task is not None, "begun by `begin`"
         try:
             if delivery.outputs is None:
                 delivery.outputs = await self._run_traced(delivery)
@@ -95,7 +105,8 @@ class PoolTasks:
 
     async def _run_handler(self, delivery: Delivery) -> Sequence[Outgoing]:
         """Return the outputs of a task, or its dead letter if no retry can help."""
-        record, clock = delivery.record, asyncio.get_running_loop().time
+        record = delivery.record
+        clock = asyncio.get_running_loop().time
         try:
             began = clock()
             try:
@@ -180,7 +191,8 @@ class PoolTasks:
     def _stop_partition(self, delivery: Delivery, undecodable: Undecodable) -> Sequence[Delivery]:
         """Stop at a record that a later version may read. Return the deliveries behind it, which are dropped
         and read again."""
-        assignment, record = delivery.assignment, delivery.record
+        assignment = delivery.assignment
+        record = delivery.record
         if assignment.is_ending:
             return ()
         at = record.offset

@@ -37,8 +37,12 @@ class Starter:
             give_up: called with a lane whose task is given up.
             later: called with a lane whose task can't be noted now.
         """
-        self._lanes, self._attempts, self._deaths = lanes, attempts, deaths
-        self._begin, self._give_up, self._later = begin, give_up, later
+        self._lanes = lanes
+        self._attempts = attempts
+        self._deaths = deaths
+        self._begin = begin
+        self._give_up = give_up
+        self._later = later
         self._chosen: list[Lane] = []
         self._noting: asyncio.Task[None] | None = None
         self._is_stopped = False
@@ -85,7 +89,8 @@ class Starter:
 
     async def _note_all(self) -> None:
         while self._chosen:
-            chosen, self._chosen = self._chosen, []
+            chosen = self._chosen
+            self._chosen = []
             deliveries = [lane.running for lane in chosen if lane.running is not None]
             try:
                 attempts = await self._note(deliveries)

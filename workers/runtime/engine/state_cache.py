@@ -15,7 +15,8 @@ class StateCache(LRUCache[tuple[int, str], S]):
     def __init__(self, count: int, size: int, weigh: Callable[[S], int]) -> None:
         """At most `count` states of `size` bytes in all, as `weigh` estimates them, survive `shrink`."""
         super().__init__(math.inf, weigh)
-        self._count, self._size = count, size
+        self._count = count
+        self._size = size
 
     def forget(self, partition: int) -> None:
         for name in [name for name in self if name[0] == partition]:

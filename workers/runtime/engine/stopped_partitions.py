@@ -20,7 +20,8 @@ class Stops:
 
     def __init__(self, bus: Bus, dead_letters: str, health: Health, metrics: EngineMetrics) -> None:
         self._marks = SkipMarks(bus, dead_letters)
-        self._health, self._metrics = health, metrics
+        self._health = health
+        self._metrics = metrics
         self._offsets: dict[TopicPartition, int] = {}
         self.unskipped: set[TopicPartition] = set()
         """The stopped partitions for which the last successful read of the log found no skip mark."""

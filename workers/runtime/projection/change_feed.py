@@ -35,7 +35,8 @@ class ChangeWaiters:
     @contextmanager
     def waiting_for(self, fields: Iterable[str]) -> Iterator[asyncio.Event]:
         """Yield an event that is set whenever one of these fields may have changed."""
-        event, fields = asyncio.Event(), dict.fromkeys(fields)
+        event = asyncio.Event()
+        fields = dict.fromkeys(fields)
         for name in fields:
             self._waiting.setdefault(name, {})[event] = None
         try:
@@ -62,7 +63,8 @@ class ChangeFeed:
     """The channel of a fleet, in Redis."""
 
     def __init__(self, redis: Redis, prefix: str) -> None:
-        self._redis, self._name = redis, f"{prefix}:changed"
+        self._redis = redis
+        self._name = f"{prefix}:changed"
 
     async def publish(self, fields: Sequence[str]) -> None:
         """Publish the names of changed fields, in one request. Never raises: a task that misses them finds

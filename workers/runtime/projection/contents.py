@@ -44,7 +44,8 @@ class RedisBlobs(BlobCache):
     """Contents in Redis, by workspace, so that a workspace can be erased."""
 
     def __init__(self, redis: Redis, prefix: str) -> None:
-        self._redis, self._prefix = redis, prefix
+        self._redis = redis
+        self._prefix = prefix
 
     @override
     async def get(self, workspace: str, blobs: Sequence[str]) -> Blobs:

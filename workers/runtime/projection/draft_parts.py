@@ -24,7 +24,8 @@ _Delta = list[bytes | tuple[int, int]]
 def split_draft(draft: StoredResult, base: StoredResult | None = None) -> Iterator[StoredResult]:
     """Yield the records that hold a draft, or its delta from `base`, in the order of writing."""
     packed = msgspec.msgpack.encode(draft)
-    digest, base_digest = ids.sha256(packed), ""
+    digest = ids.sha256(packed)
+    base_digest = ""
     if base is not None:
         packed_base = msgspec.msgpack.encode(base)
         base_digest = ids.sha256(packed_base)
@@ -44,20 +45,25 @@ def join_draft(records: Sequence[StoredResult]) -> StoredResult | None:
     """
     if records and records[0].part is None:
         return records[0]
-    packed, digest = b"", ""
+    packed = b""
+    digest = ""
     parts = [record.part for record in records if record.part is not None]
     for (result, base), group in groupby(parts, lambda part: (part.sha256, part.base)):
         if base == digest:
             content = b"".join(part.content for part in group)
             content = _apply(decoding.from_msgpack(content, type=_Delta), packed) if base else content
             if ids.sha256(content) == result:
-                packed, digest = content, result
-    return decoding.from_msgpack(packed, type=StoredResult) if packed else None
+                packed = content
+                digest = result
+    if packed:
+        return decoding.from_msgpack(packed, type=StoredResult)
+    return None
 
 
 def _blocks(draft: StoredResult) -> Iterator[bytes]:
     """Yield the bulk of a draft, in the order in which it is packed."""
-    payload, session = draft.proposal.payload, draft.session
+    payload = draft.proposal.payload
+    session = draft.session
     contents = [edit.content or b"" for edit in payload.edits] if isinstance(payload, Proposed) else []
     if session is not None:
         contents += (session.content, *(file.content for file in session.known))
@@ -67,7 +73,9 @@ def _blocks(draft: StoredResult) -> Iterator[bytes]:
 
 
 def _delta(packed: bytes, base: bytes, blocks: Iterator[bytes]) -> _Delta:
-    copies, source, target = list[tuple[int, int, int]](), 0, 0
+    copies = list[tuple[int, int, int]]()
+    source = 0
+    target = 0
     for block in blocks:
         if len(block) >= MIN_COPY_BYTES:
             origin = base.index(block, source)
@@ -76,7 +84,8 @@ def _delta(packed: bytes, base: bytes, blocks: Iterator[bytes]) -> _Delta:
             if (start := packed.find(block, target)) >= 0 or (start := packed.find(block)) >= 0:
                 copies.append((start, origin, len(block)))
                 target = start + len(block)
-    delta, done = _Delta(), 0
+    delta = _Delta()
+    done = 0
     for start, origin, length in sorted(copies):
         if start >= done:
             delta += (packed[done:start], (origin, origin + length))

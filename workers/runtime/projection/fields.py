@@ -50,7 +50,9 @@ def version_in(raw: bytes) -> File:
 
 
 def results_in(raw: bytes | None) -> Stored:
-    return _STORED.decode(raw) if raw is not None else Stored()
+    if raw is not None:
+        return _STORED.decode(raw)
+    return Stored()
 
 
 _CHANGES = msgspec.msgpack.Decoder(decoding.analysed(Change))

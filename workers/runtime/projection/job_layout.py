@@ -26,7 +26,11 @@ from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.results import Imported, Planned, Published
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
-_HEADER, _PART, _TASK, _UNIT, _MESSAGES = "j:", "o:", "k:", "u:", "m:"
+_HEADER = "j:"
+_PART = "o:"
+_TASK = "k:"
+_UNIT = "u:"
+_MESSAGES = "m:"
 _PARTS: Mapping[str, type[msgspec.Struct]] = {
     "spec": JobSpec,
     "imported": Imported,
@@ -83,7 +87,9 @@ def ledger_field(job_id: str) -> str:
 
 
 def ledger_in(raw: bytes | None) -> Ledger:
-    return decoding.from_msgpack(raw, type=Ledger) if raw is not None else Ledger()
+    if raw is not None:
+        return decoding.from_msgpack(raw, type=Ledger)
+    return Ledger()
 
 
 def spec_field(job_id: str) -> str:
@@ -91,7 +97,9 @@ def spec_field(job_id: str) -> str:
 
 
 def spec_in(raw: bytes | None) -> JobSpec | None:
-    return decoding.from_msgpack(raw, type=JobSpec | None) if raw is not None else None
+    if raw is not None:
+        return decoding.from_msgpack(raw, type=JobSpec | None)
+    return None
 
 
 def imported_field(job_id: str) -> str:
@@ -99,7 +107,9 @@ def imported_field(job_id: str) -> str:
 
 
 def imported_in(raw: bytes | None) -> Imported | None:
-    return decoding.from_msgpack(raw, type=Imported | None) if raw is not None else None
+    if raw is not None:
+        return decoding.from_msgpack(raw, type=Imported | None)
+    return None
 
 
 def messages_field(job_id: str, task_id: str) -> str:
@@ -107,7 +117,9 @@ def messages_field(job_id: str, task_id: str) -> str:
 
 
 def messages_in(raw: bytes | None) -> tuple[UserMessage, ...]:
-    return decoding.from_msgpack(raw, type=tuple[UserMessage, ...]) if raw is not None else ()
+    if raw is not None:
+        return decoding.from_msgpack(raw, type=tuple[UserMessage, ...])
+    return ()
 
 
 def key_of(field: str) -> str:
@@ -128,7 +140,8 @@ def weight_of(job: JobState) -> int:
 
 def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
     """Return the fields that differ. For the same `after` they hold the same bytes in every process."""
-    was, job_id = before or JobState(job_id=after.job_id), after.job_id
+    was = before or JobState(job_id=after.job_id)
+    job_id = after.job_id
     own = {field.name: getattr(after, field.name) for field in _OWN}
     header = _Header(**own, task_count=len(after.tasks), unit_count=len(after.units))
     changes: dict[str, bytes | None] = {job_field(job_id): _pack(header)}

@@ -25,13 +25,16 @@ class JobConsumer(ArchivingFold[JobState]):
     """Base of the consumers of `jobs`, which all store a job's state in the same fields."""
 
     def __init__(self, codec: Codec, topics: Topics) -> None:
-        self._codec, self._topics = codec, topics
+        self._codec = codec
+        self._topics = topics
         self.topic = topics.jobs
         self.partitions = topics.partitions
 
     @override
     def key_of(self, field: str) -> str | None:
-        return job_states.key_of(field) if field[1] == ":" else None
+        if field[1] == ":":
+            return job_states.key_of(field)
+        return None
 
     @override
     def shows_open_work(self, field: str, value: bytes, age: int) -> bool:

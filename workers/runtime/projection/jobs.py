@@ -34,7 +34,9 @@ class StoredJobs(Jobs):
     @override
     async def job(self, job_id: str) -> JobState | None:
         state = await job_states.load(job_id, self._reading(job_id))
-        return state if state.facts else None
+        if state.facts:
+            return state
+        return None
 
     @override
     async def jobs(self) -> Sequence[JobState]:
@@ -71,7 +73,9 @@ class StoredJobs(Jobs):
         entries = await self.fields.find(self.partitions, [job_index.by_group(owner, name)])
         members = [job_index.member_in(raw) for raw in entries.values()]
         members.sort(key=lambda member: (member.submitted_at, member.job_id))
-        return JobGroup(members) if members else None
+        if members:
+            return JobGroup(members)
+        return None
 
     async def _reach(self, partition: int, end: int) -> None:
         await self.fields.read(partition, (), lambda offset, _: offset >= end)

@@ -202,7 +202,8 @@ class ResultIndex(Silent[Stored]):
 
 def _with_draft(state: Stored, draft: StoredResult, offset: int) -> Stored:
     """Index a draft or a part of one. Only a complete draft replaces the previous one; a delta extends it."""
-    round_, part = draft.proposal.round, draft.part
+    round_ = draft.proposal.round
+    part = draft.part
     if round_ < state.draft_round:
         return state
     offsets: tuple[int, ...] = (offset,)

@@ -23,11 +23,15 @@ class RecordReader:
 
     async def proposal(self, workspace: str, offset: int) -> ProposalRecord | None:
         record = await self._read(self.topics.proposals, workspace, offset)
-        return decoded(self.codec, record, ProposalRecord) if record is not None else None
+        if record is not None:
+            return decoded(self.codec, record, ProposalRecord)
+        return None
 
     async def result(self, task_id: str, offset: int) -> StoredResult | None:
         record = await self._read(self.topics.results, task_id, offset)
-        return decoded(self.codec, record, StoredResult) if record is not None else None
+        if record is not None:
+            return decoded(self.codec, record, StoredResult)
+        return None
 
     async def _read(self, topic: str, key: str, offset: int) -> Record | None:
         at = TopicPartition(topic, partition_of(key, self.topics.partitions))
@@ -41,4 +45,6 @@ class RecordReader:
         if not records:
             reason = f"{topic}/{at.partition} returned no record within {READ_SECONDS:.0f} s"
             raise Unavailable("broker", reason, "See `convoy doctor`")
-        return records[0] if records[0].offset == offset else None
+        if records[0].offset == offset:
+            return records[0]
+        return None

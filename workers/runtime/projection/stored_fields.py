@@ -66,7 +66,9 @@ class StoredFields:
                 loaded = await self._load_state(partition, key, names)
             is_live = loaded.fields[0] is not None
             fields = loaded.fields[1:]
-            return fields if is_live and is_enough(loaded.offset, fields) else None
+            if is_live and is_enough(loaded.offset, fields):
+                return fields
+            return None
 
         if (fields := await poll(load, PAUSES, self.seconds)) is not None:
             return fields
@@ -97,7 +99,9 @@ class StoredFields:
     ) -> Loaded:
         async def load() -> Loaded | None:
             loaded = await self.store.load(partition, asked)
-            return loaded if loaded.fields[-1] is not None else None
+            if loaded.fields[-1] is not None:
+                return loaded
+            return None
 
         if self.request_restore is not None:
             async with self._restoring:  # one at a time, or the later states would displace the first

@@ -14,7 +14,9 @@ def takes_back(undo: Change, earlier: Change) -> bool:
     """Return whether a change of `convoy undo` is aimed at an earlier change."""
     if not is_undo(undo) or earlier.commit or earlier.number > undo.number:
         return False
-    return earlier.task_id in undo.reverted_tasks if undo.reverted_tasks else earlier.job_id == undo.reverts
+    if undo.reverted_tasks:
+        return earlier.task_id in undo.reverted_tasks
+    return earlier.job_id == undo.reverts
 
 
 def undone_by_path(changes: Sequence[Change]) -> dict[str, set[int]]:

@@ -84,7 +84,9 @@ class WorkspaceFold(ArchivingFold[S]):
 
     @override
     def key_of(self, field: str) -> str | None:
-        return field[2:].partition(":")[0] if field[1] == ":" else None
+        if field[1] == ":":
+            return field[2:].partition(":")[0]
+        return None
 
     @override
     def shows_open_work(self, field: str, value: bytes, age: int) -> bool:
@@ -121,19 +123,27 @@ def job_field(workspace: str, job_id: str) -> str:
 
 
 def head_in(raw: bytes | None) -> Head:
-    return _HEADS.decode(raw) if raw is not None else Head()
+    if raw is not None:
+        return _HEADS.decode(raw)
+    return Head()
 
 
 def file_in(raw: bytes | None) -> File:
-    return _FILES.decode(raw) if raw is not None else NO_FILE
+    if raw is not None:
+        return _FILES.decode(raw)
+    return NO_FILE
 
 
 def round_in(raw: bytes | None) -> Round:
-    return _ROUNDS.decode(raw) if raw is not None else NO_ROUND
+    if raw is not None:
+        return _ROUNDS.decode(raw)
+    return NO_ROUND
 
 
 def job_in(raw: bytes | None) -> JobEnd:
-    return _JOBS.decode(raw) if raw is not None else OPEN
+    if raw is not None:
+        return _JOBS.decode(raw)
+    return OPEN
 
 
 def weight_of(workspace: Workspace) -> int:

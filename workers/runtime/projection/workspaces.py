@@ -57,7 +57,8 @@ class StoredWorkspaces(Workspaces):
 
     @override
     async def catch_up(self, workspace: str) -> None:
-        log, partition = self.log_contents.log, self._partition(workspace)
+        log = self.log_contents.log
+        partition = self._partition(workspace)
         at = TopicPartition(log.topics.proposals, partition)
         end = (await log.reader.ends([at]))[at]
         await self.fields.read(partition, (), lambda offset, _: offset >= end, f"offset {end} of proposals")

@@ -215,7 +215,8 @@ class RedisStore(StateStore):
 
     def __init__(self, redis: Redis, prefix: str, name: str) -> None:
         self._redis = redis
-        self._prefix, self._name = prefix, name
+        self._prefix = prefix
+        self._name = name
         self._reads = BatchedReads(redis)
         self._loading = asyncio.Semaphore(_CONNECTIONS)
         self._take = redis.register_script(_PRELUDE + _TAKE)
@@ -313,7 +314,9 @@ class RedisStore(StateStore):
         keys = self._keys(partition) + self._keys(partition, shadow=True)
         with unavailable_on_error():
             answer = await self._switch(keys=keys, args=[])
-        return int(answer) if answer else None
+        if answer:
+            return int(answer)
+        return None
 
     async def put(self, partition: int) -> bool:
         """Replace the hash with the shadow, unless the hash is live and ahead: readers never see an older
@@ -399,7 +402,8 @@ class MemoryStore(StateStore):
     async def commit(self, owner: str, writes: Sequence[Write]) -> None:
         for write in writes:
             state = self._hashes.setdefault(write.partition, {})
-            stored, owned_by = state.get(OFFSET, b"0"), state.get(OWNER, b"")
+            stored = state.get(OFFSET, b"0")
+            owned_by = state.get(OWNER, b"")
             refused = (int(stored), owned_by.decode()) != (write.expected, owner)
             _check_written(owner, write, [stored, owned_by] if refused else [])
             for name, value in write.changes.items():

@@ -106,7 +106,8 @@ class BatchedReads:
 
     async def _ask(self) -> None:
         while self._asked:
-            asked, self._asked = self._asked, []
+            asked = self._asked
+            self._asked = []
             groups = _groups(asked)
             try:
                 values = await self._request(groups)
@@ -143,7 +144,8 @@ def _groups(asked: Sequence[_Asked]) -> list[list[_Asked]]:
     for request in asked:
         group, size = latest.get(request.key, ([], MAX_FIELDS))
         if size + len(request.fields) > MAX_FIELDS:
-            group, size = [], 0
+            group = []
+            size = 0
             groups.append(group)
         group.append(request)
         latest[request.key] = group, size + len(request.fields)

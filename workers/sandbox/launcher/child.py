@@ -37,7 +37,9 @@ else:
 NPROC_PER_NAMESPACE = (5, 14)
 """The first kernel in which RLIMIT_NPROC counts the processes of a user namespace, not those of the whole
 host."""
-_PR_SET_PDEATHSIG, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 1, 24, 38
+_PR_SET_PDEATHSIG = 1
+_PR_CAPBSET_DROP = 24
+_PR_SET_NO_NEW_PRIVS = 38
 _KEYCTL = {"x86_64": 250, "aarch64": 219}
 _JOIN_SESSION_KEYRING = 1
 

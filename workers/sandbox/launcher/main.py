@@ -37,7 +37,8 @@ _FILLED_A_SECOND = 8 * 1024**3
 _MAX_PAUSE_SECONDS = 0.5
 """The most seconds between two looks at the memory. Looking all the time would cost each waiting agent a
 hundredth of a core."""
-_PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
+_PR_SET_PDEATHSIG = 1
+_PR_SET_CHILD_SUBREAPER = 36
 
 
 def _interrupt(plan: LaunchPlan, child: int, number: int) -> None:
@@ -72,12 +73,14 @@ class _Child:
     """The child process, and the pipes by which it asks the parent to act."""
 
     def __init__(self, plan: LaunchPlan, command: list[str]) -> None:
-        asking, answering = os.pipe(), os.pipe()
+        asking = os.pipe()
+        answering = os.pipe()
         self.pid = os.fork()
         if self.pid:
             os.close(asking[1])
             os.close(answering[0])
-            self._asked, self._answer = asking[0], answering[1]
+            self._asked = asking[0]
+            self._answer = answering[1]
             return
         try:
             os.close(asking[0])
@@ -112,7 +115,8 @@ class _Watch:
 
     def __init__(self, plan: LaunchPlan, written: int, held: Collection[str]) -> None:
         """Watch the limits that are not `held`. `written` is a descriptor of the command's file system."""
-        self._plan, self._written = plan, written
+        self._plan = plan
+        self._written = written
         self._limits = {"memory", "processes"} - set(held)
         self._filled = self._bytes_in_files()
         self.pause = plan.tick_seconds if self._limits else 3600.0
@@ -173,7 +177,9 @@ def _watch(plan: LaunchPlan, child: int, watch: _Watch) -> int:
         pid, status = os.waitpid(child, os.WNOHANG)
         if pid:
             code = os.waitstatus_to_exitcode(status)
-            return code if code >= 0 else 128 - code
+            if code >= 0:
+                return code
+            return 128 - code
         if watch.needed and (exceeded := watch.exceeded()):
             os.write(2, f"\ncodeconvoy killed the command for its {exceeded}\n".encode())
             return 128 + signal.SIGKILL

@@ -34,7 +34,9 @@ from .places import (
     send_descriptors,
 )
 
-_SIOCSIFFLAGS, _SIOCSIFADDR, _UP = 0x8914, 0x8916, 0x1
+_SIOCSIFFLAGS = 0x8914
+_SIOCSIFADDR = 0x8916
+_UP = 0x1
 _SECOND_ADDRESS = "127.0.0.2"
 """A second loopback address. Without one, Yarn adds a warning to its output, which fails snapshot tests."""
 _MAX_USER_NAMESPACES = "40"

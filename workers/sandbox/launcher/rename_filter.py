@@ -11,8 +11,14 @@ _SECCOMP, _RENAMEAT, RENAMEAT2, *RENAME = (
 )
 """Numbers of system calls. aarch64 has no plain `rename`."""
 _PTRACE_SCOPE = "/proc/sys/kernel/yama/ptrace_scope"
-_SET_FILTER, _NEW_LISTENER, _WAIT_KILLABLE = 1, 0x8, 0x20
-_LOAD, _EQUAL, _RETURN, _ALLOW, _NOTIFY = 0x20, 0x15, 0x06, 0x7FFF0000, 0x7FC00000
+_SET_FILTER = 1
+_NEW_LISTENER = 0x8
+_WAIT_KILLABLE = 0x20
+_LOAD = 0x20
+_EQUAL = 0x15
+_RETURN = 0x06
+_ALLOW = 0x7FFF0000
+_NOTIFY = 0x7FC00000
 
 
 def pause_renames() -> int:

@@ -19,10 +19,15 @@ from collections.abc import Callable, Sequence
 from .places import call, libc
 from .rename_filter import RENAME, RENAMEAT2, pause_renames
 
-_RECEIVE, _SEND, _IS_VALID, _CONTINUE = 0xC0502100, 0xC0182101, 0x40082102, 1
+_RECEIVE = 0xC0502100
+_SEND = 0xC0182101
+_IS_VALID = 0x40082102
+_CONTINUE = 1
 _NOTIFICATION = struct.Struct("=QI4xi12x6Q")
 """The layout of a notification: its id, the thread, the system call and its arguments."""
-_AT_FDCWD, _EXCHANGE, _PATH_MAX = -100, 2, 4096
+_AT_FDCWD = -100
+_EXCHANGE = 2
+_PATH_MAX = 4096
 _CAPABILITIES_V3 = 0x20080522
 
 
@@ -46,7 +51,8 @@ def supervise_renames(change_user: Callable[[], None]) -> None:
 
 
 def _serve(listener: int, change_user: Callable[[], None]) -> None:
-    processes, is_confined = os.open("/proc", os.O_PATH), False
+    processes = os.open("/proc", os.O_PATH)
+    is_confined = False
     waiting = select.poll()
     waiting.register(listener, select.POLLIN)
     while not waiting.poll()[0][1] & select.POLLHUP:

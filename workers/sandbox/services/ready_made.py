@@ -93,7 +93,8 @@ def service_problems(services: Services) -> Iterator[BadInput]:
 
 
 def _problems(field: str, name: str, service: ServiceSpec) -> Iterator[BadInput]:
-    preset, known = preset_of(name, service), ", ".join(_PRESETS)
+    preset = preset_of(name, service)
+    known = ", ".join(_PRESETS)
     if service.preset and service.start:
         yield BadInput(f"{field}.start", "the service has a preset, too", "Leave out preset, or start")
     elif service.preset and preset not in _PRESETS:

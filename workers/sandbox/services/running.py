@@ -62,8 +62,12 @@ class SandboxServices:
         seconds: float = READY_SECONDS,
     ) -> None:
         """Each service has `seconds` to get ready. `directory` and `read_only` are as for `Sandbox.start`."""
-        self._sandbox, self._services, self._log = sandbox, services, log
-        self._directory, self._read_only, self._seconds = directory, read_only, seconds
+        self._sandbox = sandbox
+        self._services = services
+        self._log = log
+        self._directory = directory
+        self._read_only = read_only
+        self._seconds = seconds
         self._sessions: dict[str, Session] = {}
 
     async def start(self) -> None:

@@ -128,7 +128,9 @@ def interpreter_of(program: Path) -> str:
     words = first[2:].decode(errors="replace").split() if first.startswith(b"#!") else []
     if words and words[0].endswith("/env"):
         words = [word for word in words[1:] if not word.startswith("-")]
-    return words[0] if words else ""
+    if words:
+        return words[0]
+    return ""
 
 
 def matching(folder: Path, patterns: Iterable[str]) -> Iterator[Path]:

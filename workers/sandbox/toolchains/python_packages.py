@@ -40,7 +40,8 @@ def extend_environment(activated: Path, home: str, project: str) -> Iterator[Hom
     for program in matching(activated, ["bin/*"]):
         path = f"{ENVIRONMENT}/bin/{program.name}"
         if interpreter_of(program):
-            old, new = os.fsencode(f"{activated}/bin/python"), os.fsencode(f"{home}/{ENVIRONMENT}/bin/python")
+            old = os.fsencode(f"{activated}/bin/python")
+            new = os.fsencode(f"{home}/{ENVIRONMENT}/bin/python")
             if old in (script := program.read_bytes()):
                 yield path, script.replace(old, new), Mode.EXECUTABLE
         elif program.name.startswith(("python", "pypy")):
@@ -53,7 +54,8 @@ def import_packages(prefix: Path, into: str, home: str, project: str) -> Iterato
     A copy of the project from `pip install .` is left out, since a check would test it instead of the edits.
     """
     for packages in matching(prefix, [SITE_PACKAGES]):
-        own, imported = f"{into}/{packages.relative_to(prefix)}", str(packages)
+        own = f"{into}/{packages.relative_to(prefix)}"
+        imported = str(packages)
         if copied := _find_copied(packages, project):
             imported = f"{home}/{own}-inherited"
             for path in _list_others(packages, copied):

@@ -53,18 +53,23 @@ class SharedFile:
 
     @property
     def _text(self) -> str:
-        return "" if b"\0" in self.content else self.content.decode("utf-8-sig", "replace")
+        if b"\0" in self.content:
+            return ""
+        return self.content.decode("utf-8-sig", "replace")
 
 
 def split_entry(entry: str) -> tuple[str, str]:
     """Return the name and the source of an entry of the setting: `/PATH`, or `NAME=/PATH`."""
     name, separator, source = entry.partition("=")
-    return (name, source) if separator and not entry.startswith(("/", "~")) else ("", entry)
+    if separator and not entry.startswith(("/", "~")):
+        return name, source
+    return "", entry
 
 
 def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], Sequence[SetupProblem]]:
     """Read the files that the setting names. Returns them, and a problem for each that can't be shared."""
-    files, problems = [], []
+    files = []
+    problems = []
     for name, source in map(split_entry, entries):
         try:
             files.append(_read(name, source))

@@ -116,7 +116,9 @@ async def read_earlier_start(records: Records, task: Task) -> int | None:
     if task.former is None or task.former.has_landed:
         return None
     record = await records.proposal(task.workspace, task.former.proposal)
-    return record.payload.start if record is not None and isinstance(record.payload, Proposed) else None
+    if record is not None and isinstance(record.payload, Proposed):
+        return record.payload.start
+    return None
 
 
 async def record_rework(files: FileReader, task: Task, proposed: Proposed, began: int) -> Proposed:

@@ -124,12 +124,14 @@ class ContextAgent(TaskAgent):
 
     async def _for_tester(self, context: Context) -> Context:
         """Add how the tests are run: by the check for a held change, and otherwise by `test_command`."""
-        task, command = context.task, ""
+        task = context.task
+        command = ""
         if self.jobs is not None and (spec := await self.jobs.spec(task.job_id)):
             is_held = context.change is not None
-            command = (
-                shell_line(spec.check) if is_held else fill_test_command(spec.test_command, task.subject)
-            )
+            if is_held:
+                command = shell_line(spec.check)
+            else:
+                command = fill_test_command(spec.test_command, task.subject)
         return replace(context, test_command=command, import_root=await self.contexts.import_root(context))
 
     async def _read(self, task: Task, also: Sequence[str], since: int | None = None) -> Context:
@@ -140,7 +142,8 @@ class ContextAgent(TaskAgent):
 
     async def _call(self, task: Task, read: Callable[[], Awaitable[Context]]) -> _Call | None:
         """Run the agent, and restart it if `on_move` asks for that. Return None if the round is over."""
-        clock, workspaces = asyncio.get_running_loop().time, self.contexts.files.workspaces
+        clock = asyncio.get_running_loop().time
+        workspaces = self.contexts.files.workspaces
         began = clock()
         for restarts in range(MAX_RESTARTS + 1):
             with self.calls.go(task) as spent:
@@ -168,7 +171,9 @@ class ContextAgent(TaskAgent):
     async def _with_rework(self, task: Task, proposed: Proposed) -> Proposed:
         """Record what a repeated edit undoes of the changes that its context has shown as diffs."""
         start = await read_earlier_start(self.contexts.records, task) if proposed.edits else None
-        return proposed if start is None else await record_rework(self.contexts.files, task, proposed, start)
+        if start is None:
+            return proposed
+        return await record_rework(self.contexts.files, task, proposed, start)
 
     async def _with_findings(self, context: Context, proposed: Proposed) -> Proposed:
         """Record how the edits weaken tests or the check."""

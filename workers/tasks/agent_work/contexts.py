@@ -69,7 +69,9 @@ class ContextReader:
         if not outermost and root != ("src",):
             root = ()
         is_importable = all(map(str.isidentifier, path.with_suffix("").parts[len(root) :]))
-        return "/".join(root) if is_importable else None
+        if is_importable:
+            return "/".join(root)
+        return None
 
     async def _as_of(self, workspace: str, path: str, change: int) -> SeenFile:
         (filled,) = await self.files.fill(workspace, [await self.files.version(workspace, path, change)])

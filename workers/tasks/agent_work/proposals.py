@@ -40,11 +40,10 @@ def proposal_of(
     """Return the proposal for an answer. `reads` maps each file to the snapshot in which it was read."""
     read = [Judged(path=path, snapshot=number) for path, number in (reads or {}).items()]
     summary = (answer.message.partition("\n")[0] or answer.summary) if isinstance(answer, Edits) else ""
-    message = (
-        (answer.message or answer.summary.strip() or message_from(task.goal))
-        if isinstance(answer, Edits)
-        else ""
-    )
+    if isinstance(answer, Edits):
+        message = answer.message or answer.summary.strip() or message_from(task.goal)
+    else:
+        message = ""
     return Proposed(
         snapshot=snapshot,
         began=snapshot,
@@ -62,7 +61,8 @@ def proposal_of(
 
 
 def edit_of(task: Task, change: FileChange, found_at: int) -> Edit:
-    before, after = change.before, change.after
+    before = change.before
+    after = change.after
     new_content = None if before and after and before.blob == after.blob else change.content
     return Edit(
         path=change.path,
@@ -156,7 +156,8 @@ def _moved_scripts(shown: Mapping[str, SeenFile], files: Sequence[FileEdit]) -> 
 
 def _repeats_landed_edit(context: Context, file: FileEdit) -> bool:
     """Return whether an edit repeats one of the task that has landed, such as adding the same line again."""
-    former, path = context.former, file.path
+    former = context.former
+    path = file.path
     if former is None or not former.has_landed or path not in former.made:
         return False
     now = next(file.content for file in (context.file, *context.others) if file.path == path)

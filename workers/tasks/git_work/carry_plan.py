@@ -40,7 +40,9 @@ async def read_jobs(access: WorkspaceAccess, task: Task, workspace: str) -> Sequ
 
     async def look() -> bool | None:
         job = await jobs.job(task.job_id)
-        return True if job is not None and task.task_id in job.tasks else None
+        if job is not None and task.task_id in job.tasks:
+            return True
+        return None
 
     await wait_for(look, _PROJECTION_SECONDS)
     prefixes = set()
@@ -103,7 +105,9 @@ async def _wait_for_opener(access: WorkspaceAccess, task: Task, view: WorkspaceV
     async def look() -> bool | None:
         job = await jobs.job(opener)
         is_there = job is not None and job.spec is not None and job.spec.workspace == view.name
-        return True if job is None or job.ended or (is_there and job.imported is not None) else None
+        if job is None or job.ended or (is_there and job.imported is not None):
+            return True
+        return None
 
     await wait_for(look, _PROJECTION_SECONDS)
 

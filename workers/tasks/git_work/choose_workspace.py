@@ -252,7 +252,9 @@ def _last(known: Sequence[WorkspaceView], spelled: str) -> WorkspaceView | None:
     """Return the workspace that a job may continue. Earlier versions kept one for each spelling of a ref."""
     if not any(view.base.follows or view.base.owner is not None for view in known):
         known = [view for view in known if view.name == spelled] or known
-    return known[-1] if known else None
+    if known:
+        return known[-1]
+    return None
 
 
 def _unused_branch(source: Source, workspace: str, taken: Container[str]) -> str:

@@ -44,7 +44,9 @@ async def enter_for_pull_request(
 
 
 async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base) -> Entered:
-    access, source, start = remote.access, remote.newest_source, ""
+    access = remote.access
+    source = remote.newest_source
+    start = ""
     await access.workspaces.catch_up(task.workspace)
     if (known := await access.workspaces.view(task.workspace)) is not None and known.changes:
         if over := await remote.why_over(known):
@@ -65,7 +67,8 @@ async def _merge_base(
     remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base, view: WorkspaceView
 ) -> Entered:
     """Merge the remote's base branch. The job's ref may have commits that its user has not pushed."""
-    access, base = remote.access, replace(remote.source, commit=remote.base_tip)
+    access = remote.access
+    base = replace(remote.source, commit=remote.base_tip)
     await enter_workspace(access, task, work, replace(base, commit=view.base.commit), asked)
     await take_in_ref(access, await access.view(view.name), base, asked.ref, displaces=True)
     start = f"continues {view.base.branch}, up to date with the remote's {remote.target.base}"

@@ -82,7 +82,8 @@ async def enter_workspace(
         opened = await open_workspace(access, name, before.base if before else asked, source)
         await asyncio.to_thread(check_job, opened, work, source)
     view, tip = await read_branch(access, name, source)
-    lineage, branch = await access.lineage(view, source), view.base.branch
+    lineage = await access.lineage(view, source)
+    branch = view.base.branch
     await asyncio.to_thread(_check_unused, source, branch, tip, lineage)
     # The branch comes first: a person may have resolved a conflict with the ref there.
     conflict = await take_in_branch(access, task, view, source, tip)
@@ -125,7 +126,8 @@ async def take_in_ref(
     conflict = await access.take_in(source, await access.lineage(view, source), source.commit, ref)
     if displaces and conflict not in ("", STILL_MERGING):
         conflict = await merge_displacing(access, await access.view(view.name), source, ref)
-    at, branch = f"{ref} at {source.commit[:12]}", view.base.branch
+    at = f"{ref} at {source.commit[:12]}"
+    branch = view.base.branch
     if conflict == STILL_MERGING:
         raise Unavailable("git", f"{at} is still being merged", "Is `convoy worker merge` running?")
     if conflict:
@@ -162,7 +164,9 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
 
     async def look() -> WorkspaceView | None:
         view = await access.workspaces.view(name)
-        return view if view is not None and not view.base.missing else None
+        if view is not None and not view.base.missing:
+            return view
+        return None
 
     view = await wait_for(look, _OPEN_SECONDS)
     if view is None:
@@ -181,7 +185,8 @@ def listed_parts(files: Files) -> Iterator[tuple[Listed, ...]]:
         size += len(path.encode()) + _LISTED_BYTES
         if size > MAX_PROPOSAL_BYTES:
             yield tuple(part)
-            part, size = [], len(path.encode()) + _LISTED_BYTES
+            part = []
+            size = len(path.encode()) + _LISTED_BYTES
         part.append(Listed(path=path, entry=entry))
     yield tuple(part)
 

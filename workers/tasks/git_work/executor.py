@@ -37,7 +37,9 @@ class GitTasks(Executor):
         describe: Describe | None = None,
     ) -> None:
         """`environment` names forges and holds their tokens."""
-        self._access, self._jobs, self._environment = access, jobs, environment or {}
+        self._access = access
+        self._jobs = jobs
+        self._environment = environment or {}
         self._describe = describe
         self._forge_pause = ForgePause()
         self._snapshots = Snapshots(FileReader(access.workspaces, access.cache))
@@ -101,7 +103,9 @@ class GitTasks(Executor):
         return work.pull_request is not None and bool(task.terms.group) and await self._may_wait(task)
 
     async def _job_of(self, task: Task) -> JobState | None:
-        return await self._jobs.job(task.job_id) if task.job_id and self._jobs is not None else None
+        if task.job_id and self._jobs is not None:
+            return await self._jobs.job(task.job_id)
+        return None
 
     async def _may_wait(self, task: Task) -> bool:
         """Return whether a task may wait for its user.

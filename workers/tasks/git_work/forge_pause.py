@@ -14,7 +14,9 @@ from codeconvoy.workers.git.forge.api import SERVICE
 
 def rate_limit_seconds(error: Exception) -> float:
     """Return the wait that a forge has asked for; 0 if the error has another cause."""
-    return (error.retry_within or 0) if isinstance(error, Unavailable) and error.service == SERVICE else 0
+    if isinstance(error, Unavailable) and error.service == SERVICE:
+        return error.retry_within or 0
+    return 0
 
 
 class ForgePause:

@@ -54,7 +54,9 @@ def linked_globs(protect: Sequence[str], links: Mapping[str, str]) -> tuple[str,
 
     `links` maps each symbolic link of the repository to its target.
     """
-    targets, passed, latest = dict[str, None](), dict[str, None](), protect
+    targets = dict[str, None]()
+    passed = dict[str, None]()
+    latest = protect
     for _ in range(MAX_HOPS):
         reached = []
         for link, target in links.items():
@@ -186,7 +188,9 @@ async def _select(
 
     def read(path: str) -> bytes:
         content = seen[path].content
-        return read_checked(source.repo, now[path]) if content is None else content
+        if content is None:
+            return read_checked(source.repo, now[path])
+        return content
 
     def choose(attributes: Attributes) -> Selection:
         chosen = inspect({**files, **now}, wanted, read, attributes)
@@ -227,7 +231,8 @@ def _parts(files: Sequence[SourceFile], seen: Mapping[str, SeenFile]) -> Iterato
             continue
         if size + len(file.content) > MAX_PROPOSAL_BYTES:
             yield tuple(part)
-            part, size = [], 0
+            part = []
+            size = 0
         part.append(Carried(path=file.path, content=file.content))
         size += len(file.content)
     yield tuple(part)

@@ -185,7 +185,9 @@ def _paths_of_ref(repo: pygit2.Repository, view: WorkspaceView, tip: str) -> set
             own.add(commit.id)
         if len(commit.parent_ids) == 1:
             (own_paths if commit.id in own else other_paths).update(changed_paths(commit))
-    return other_paths - own_paths if own else set()
+    if own:
+        return other_paths - own_paths
+    return set()
 
 
 def _reverts(revert: Change, earlier: Change) -> bool:
@@ -194,11 +196,9 @@ def _reverts(revert: Change, earlier: Change) -> bool:
         return takes_back(revert, earlier)
     if earlier.commit or earlier.reverts or earlier.number > revert.number:
         return False
-    return (
-        earlier.task_id in revert.reverted_tasks
-        if revert.reverted_tasks
-        else earlier.job_id == revert.reverts
-    )
+    if revert.reverted_tasks:
+        return earlier.task_id in revert.reverted_tasks
+    return earlier.job_id == revert.reverts
 
 
 def _applied(source: Source, view: WorkspaceView, lineage: Lineage) -> set[int]:

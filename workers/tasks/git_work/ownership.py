@@ -56,7 +56,9 @@ async def why_red(access: WorkspaceAccess, name: str, work: ImportWork) -> str:
         if job is None or job.spec is None:
             continue
         if (check := last_check(job)) is not None:
-            return "" if check.passed else f"{branch} has work of job {job_id}, which has failed its check"
+            if check.passed:
+                return ""
+            return f"{branch} has work of job {job_id}, which has failed its check"
         if job.spec.check and number > (view.gate.green or 0):
             return f"{branch} has unchecked work of job {job_id}"
     return ""

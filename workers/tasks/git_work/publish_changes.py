@@ -156,7 +156,8 @@ async def _publish(
     ref: str | None,
 ) -> Published | None:
     """Write the changes that the branch may hold and doesn't yet. None if it has moved meanwhile."""
-    repo, gate = source.repo, view.gate
+    repo = source.repo
+    gate = view.gate
     lineage = await access.unpublished(view, source)
     if tip and view.published and lineage.since and not contains(repo, tip, view.published.commit):
         return None  # another worker has published since the tip was read
@@ -174,7 +175,8 @@ async def _publish(
             moved = await writer.advance(view.base.branch, tip, commit, changes, merged)
             if moved is None:
                 return None
-            commit, number = moved, until
+            commit = moved
+            number = until
     checked = commit
     if work.checked != until:
         checked = await _find_commit(access, view, source, commit, work.checked)
@@ -209,11 +211,16 @@ class _BranchWriter:
         self, branch: str, tip: str | None, start: str, changes: Sequence[Change], ref: str | None = None
     ) -> str | None:
         """Write changes on top of `start`, and move a branch there. None if it is no longer at `tip`."""
-        access, source, view, wanted = self.access, self.source, self.view, self.work.pull_request
+        access = self.access
+        source = self.source
+        view = self.view
+        wanted = self.work.pull_request
         changes = list(_unwritten(source, start, changes))
         is_deleted = tip is None and start != self.lineage.base
         if not changes and not is_deleted:
-            return tip if tip is not None and contains(source.repo, tip, start) else start
+            if tip is not None and contains(source.repo, tip, start):
+                return tip
+            return start
         check_not_checked_out(source, branch)
         paths = {path for change in changes for path, _, _ in change.files}
         sizes = {"convoy.publish.files": len(paths), "convoy.publish.commits": len(changes)}
@@ -226,7 +233,9 @@ class _BranchWriter:
                 base = ref_tip(source, view.base.ref) or view.base.commit
                 await asyncio.to_thread(check_outgoing, source.repo, commit, base, tip, wanted)
             has_moved = await asyncio.to_thread(move_branch, source, branch, tip, commit)
-            return commit if has_moved else None
+            if has_moved:
+                return commit
+            return None
 
 
 async def _find_commit(
@@ -245,20 +254,24 @@ async def _publish_red(
 
     A failure does not fail the task: the result branch is written, and the changes stay in the workspace.
     """
-    branch, lineage = f"{green.branch}-red", await access.lineage(view, source)
+    branch = f"{green.branch}-red"
+    lineage = await access.lineage(view, source)
     try:
         tip = await asyncio.to_thread(branch_tip, source, check_branch(branch))
         start, number = await asyncio.to_thread(_start, lineage, source, tip)
         if tip is not None and tip != start and not contains(source.repo, green.commit, tip):
             raise BadInput("branch", "it has commits of people", "Merge or delete it")
         if not contains(source.repo, start, green.commit):
-            start, number = green.commit, green.change
+            start = green.commit
+            number = green.change
         writer = _BranchWriter(access, view, work, source, lineage)
         moved = await writer.advance(branch, tip, start, lineage.after(number))
     except (BadInput, Unavailable) as error:
         logger.warning("branch %a was not written: %s", branch, error)
         return ""
-    return branch if moved else ""
+    if moved:
+        return branch
+    return ""
 
 
 def _unwritten(source: Source, start: str, changes: Sequence[Change]) -> Iterator[Change]:
@@ -266,7 +279,9 @@ def _unwritten(source: Source, start: str, changes: Sequence[Change]) -> Iterato
     written: dict[str, Entry | None] = {}
 
     def held(path: str) -> Entry | None:
-        return written[path] if path in written else entry_at(source.repo, start, path)
+        if path in written:
+            return written[path]
+        return entry_at(source.repo, start, path)
 
     for change in changes:
         is_there = change.taken_from and contains(source.repo, start, change.commit)

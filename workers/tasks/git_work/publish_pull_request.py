@@ -65,7 +65,8 @@ async def publish_pull_request(
     await access.workspaces.catch_up(task.workspace)
     view = await access.view(task.workspace)
     async with AsyncExitStack() as stack:
-        remote, failure = None, None
+        remote = None
+        failure = None
         try:
             source = await asyncio.to_thread(open_base, view.base, access.cache)
             remote = await stack.enter_async_context(
@@ -102,13 +103,18 @@ class _Update:
     def __init__(
         self, jobs: Jobs, describe: Describe, task: Task, view: WorkspaceView, published: Published
     ) -> None:
-        self._jobs, self._task, self._view, self._published = jobs, task, view, published
-        self._describe, known = describe, link_of(view)
+        self._jobs = jobs
+        self._task = task
+        self._view = view
+        self._published = published
+        self._describe = describe
+        known = link_of(view)
         job_ids = tuple(dict.fromkeys(filter(None, (*known.jobs, task.job_id))))
         self.link: PullRequestLink = replace(known, jobs=job_ids, note="", problem="")
 
     async def run(self, remote: PullRequestRemote) -> None:
-        repo, tip = remote.source.repo, self._published.commit
+        repo = remote.source.repo
+        tip = self._published.commit
         paths = await asyncio.to_thread(
             lambda: changed_files(repo, fork_point(repo, tip, remote.base_tip), tip)
         )
@@ -145,7 +151,9 @@ class _Update:
 
         async def look() -> JobState | None:
             job = await self._jobs.job(task.job_id)
-            return job if job is not None and task.task_id in job.tasks else None
+            if job is not None and task.task_id in job.tasks:
+                return job
+            return None
 
         own = [await wait_for(look, _PROJECTION_SECONDS)] if task.job_id else []
         others = [await self._jobs.job(job_id) for job_id in job_ids if job_id != task.job_id]
@@ -156,7 +164,8 @@ class _Update:
 
     async def _open(self, remote: PullRequestRemote, forge: Forge, report: Description) -> None:
         assert remote.head is not None, "a forge has the repository of the branch"
-        title, branch = remote.wanted.title or report.title(), self._published.branch
+        title = remote.wanted.title or report.title()
+        branch = self._published.branch
         body = f"{new_body(report.sections())}\n\n{await remote.signature(self._view)}"
         try:
             pull = await forge.create(
@@ -178,12 +187,14 @@ class _Update:
         pull = await forge.pull_request(pull.number)  # a person may have edited it during the push
         body, kept = updated_body(pull.body, report.sections())
         if not known.number and not has_sections(pull.body):  # a person has opened it
-            body, kept = f"{pull.body}\n\n{new_body(report.sections())}".lstrip(), []
+            body = f"{pull.body}\n\n{new_body(report.sections())}".lstrip()
+            kept = []
         if body != pull.body:
             await forge.set_body(pull, body)
-        notes = (
-            [f"a person has edited these parts, so they were not updated: {', '.join(kept)}"] if kept else []
-        )
+        if kept:
+            notes = [f"a person has edited these parts, so they were not updated: {', '.join(kept)}"]
+        else:
+            notes = []
         # A person's choice stays until the outcome of the work changes.
         is_new = report.is_draft != known.is_draft if known.number else has_sections(pull.body)
         if is_new and pull.is_draft != report.is_draft:

@@ -53,7 +53,9 @@ class PullRequestRemote:
     def newest_source(self) -> Source:
         """The source at the tip of the base branch, if the user's clone is only behind it."""
         is_behind = self.is_local and contains(self.source.repo, self.base_tip, self.source.commit)
-        return replace(self.source, commit=self.base_tip) if is_behind else self.source
+        if is_behind:
+            return replace(self.source, commit=self.base_tip)
+        return self.source
 
     async def check_rights(self, branch: str) -> None:
         """Check that the job could push a branch, and open a pull request for it.
@@ -86,7 +88,9 @@ class PullRequestRemote:
     @property
     def repository(self) -> str:
         """The URL of the repository that gets the pull request, as the log may hold it."""
-        return self.forge.url if self.forge else without_login(self.target.base_url)
+        if self.forge:
+            return self.forge.url
+        return without_login(self.target.base_url)
 
     async def pushed(self, view: WorkspaceView) -> str | None:
         """Return the tip of the workspace's branch on the server, fetched; None if it is not there."""
@@ -116,9 +120,13 @@ class PullRequestRemote:
     async def why_over(self, view: WorkspaceView) -> str:
         """Return why a workspace can take no more work; empty if it can."""
         if (pull := await self.find(view)) is not None:
-            return "" if pull.state is PullRequestState.OPEN else f"{pull.url} was {pull.state}"
+            if pull.state is PullRequestState.OPEN:
+                return ""
+            return f"{pull.url} was {pull.state}"
         is_deleted = link_of(view).commit and view.base.branch not in self.branches and self.forge is None
-        return f"{view.base.branch} was deleted on the remote" if is_deleted else ""
+        if is_deleted:
+            return f"{view.base.branch} was deleted on the remote"
+        return ""
 
     async def pull(self, view: WorkspaceView) -> None:
         """Bring what people have pushed to the pull request into the local branch, or into the workspace.
@@ -128,8 +136,11 @@ class PullRequestRemote:
         """
         if not self.is_local:
             return
-        source, branch, last = self.source, view.base.branch, link_of(view).commit
-        theirs, ours = await self.pushed(view), branch_tip(source, branch)
+        source = self.source
+        branch = view.base.branch
+        last = link_of(view).commit
+        theirs = await self.pushed(view)
+        ours = branch_tip(source, branch)
         if theirs is None or theirs == last or contains(source.repo, ours or view.base.commit, theirs):
             return
         if ours is not None and (ours == last or contains(source.repo, theirs, ours)):
@@ -152,7 +163,9 @@ class PullRequestRemote:
             BadInput: the remote refuses, or its branch has commits that would be lost.
             Unavailable: it can't be reached.
         """
-        repo, branch, current = self.source.repo, view.base.branch, await self.pushed(view)
+        repo = self.source.repo
+        branch = view.base.branch
+        current = await self.pushed(view)
         if not self.is_local or current == tip:
             return tip, ""
         if current is not None and not contains(repo, tip, current):

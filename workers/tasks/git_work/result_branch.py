@@ -34,7 +34,8 @@ async def read_branch(access: WorkspaceAccess, name: str, source: Source) -> tup
     view = await access.view(name)
     for _ in range(_TRIES):
         tip = await asyncio.to_thread(branch_tip, source, view.base.branch)
-        before, view = view, await access.view(name)
+        before = view
+        view = await access.view(name)
         if view.published == before.published:
             return view, tip
     raise Unavailable("git", f"branch {view.base.branch!a} keeps moving", "Try again")
@@ -50,7 +51,8 @@ async def take_in_branch(
     """
     if tip is None:
         return ""
-    known, lineage = view.published, await access.unpublished(view, source)
+    known = view.published
+    lineage = await access.unpublished(view, source)
     if known is None or not known.change or contains(source.repo, tip, known.commit):
         return await access.take_in(source, lineage, tip, view.base.branch)
     await asyncio.to_thread(_check_not_reset, source, view, known, tip)
@@ -64,7 +66,8 @@ async def take_in_branch(
 
 def _check_not_reset(source: Source, view: WorkspaceView, known: Published, tip: str) -> None:
     """Refuse to take a branch with nothing of its own for a new version of the work."""
-    repo, base = source.repo, view.base
+    repo = source.repo
+    base = view.base
     ref = ref_tip(source, base.ref) if base.ref != base.branch else None
     is_related = repo.merge_base(pygit2.Oid(hex=tip), pygit2.Oid(hex=base.commit)) is not None
     if is_related and not contains(repo, ref or base.commit, tip):
@@ -80,7 +83,8 @@ def _rewritten_files(repo: pygit2.Repository, lineage: Lineage, known: Published
     """Return the files that differ between the last publication and the commit that has replaced it."""
     if known.commit in repo:
         return changed_files(repo, known.commit, tip)
-    old, new = files_after(files_of(repo, lineage.base), lineage.changes[: known.change]), files_of(repo, tip)
+    old = files_after(files_of(repo, lineage.base), lineage.changes[: known.change])
+    new = files_of(repo, tip)
     sides = {path: (old.get(path), new.get(path)) for path in sorted({*old, *new})}
     return {path: (before, after) for path, (before, after) in sides.items() if before != after}
 

@@ -164,7 +164,8 @@ def own_steps(versions: Sequence[SeenFile], own: set[int], undone: Collection[in
         elif version.change not in undone:
             restored = (i for i, step in enumerate(steps) if step.before.entry == after.entry)
             del steps[next(restored, len(steps)) :]
-        before, was_own = after, is_own
+        before = after
+        was_own = is_own
     return steps
 
 

@@ -237,7 +237,9 @@ def parts_of(edits: Sequence[Edit], most: int = sys.maxsize) -> Sequence[Sequenc
 def _reason(answer: Answer | None) -> str:
     if answer is None:
         return STILL_MERGING
-    return "" if answer.kind is AnswerKind.LANDED else answer.reason or str(answer.kind)
+    if answer.kind is AnswerKind.LANDED:
+        return ""
+    return answer.reason or str(answer.kind)
 
 
 def files_after(base: Files, changes: Sequence[Change]) -> dict[str, Entry]:

@@ -33,7 +33,8 @@ async def write_changes(
     defuses: bool = False,
 ) -> str:
     """Write a commit for each change. The last one contains the branch's present tip."""
-    repo, paths = source.repo, {path for change in changes for path, _, _ in change.files}
+    repo = source.repo
+    paths = {path for change in changes for path, _, _ in change.files}
     with await access.attributes(source, lineage.workspace, paths) as attributes:
         is_filtered = any(map(attributes.filter_of, paths))
         committed = await _committed_blobs(access, source, lineage) if is_filtered else ()
@@ -90,7 +91,8 @@ async def _write_batch(
             contents[file.change][file.path] = file.content
 
     def write() -> str:
-        landed, heads = [], [parent]
+        landed = []
+        heads = [parent]
         for change in changes:
             if change.commit and change.commit not in source.repo:
                 reason = f"commit {change.commit[:12]}, which change {change.number} has taken in, is gone"

@@ -48,7 +48,9 @@ class MergeTasks(Executor):
 
     def __init__(self, files: FileReader, records: Records, agent: Agent | None = None) -> None:
         """`agent` merges regions; without one only git merges."""
-        self._files, self._records, self._agent = files, records, agent
+        self._files = files
+        self._records = records
+        self._agent = agent
 
     @override
     async def close(self) -> None:
@@ -116,7 +118,8 @@ class MergeTasks(Executor):
         merged: MergedTree,
     ) -> tuple[MergedTree, Usage | None]:
         """Have an agent merge the files that git could not, one after the other."""
-        files, done = dict(merged.files), list(merged.merged)
+        files = dict(merged.files)
+        done = list(merged.merged)
         usages = [proposed.usage]
         changes = await self._files.workspaces.changes(task.workspace, proposed.snapshot, sides.now.number)
         author = (Intent(proposed.role, proposed.summary, proposed.terms.goal),)

@@ -31,12 +31,14 @@ async def read_sides(files: FileReader, workspace: str, proposed: Proposed, afte
     paths = [edit.path for edit in proposed.edits]
     base = {edit.path: edit.base for edit in proposed.edits if edit.base is not None}
     theirs = {edit.path: edit.result for edit in proposed.edits if edit.result is not None}
-    now, deleted = await files.workspaces.snapshot(workspace, paths, after), dict[str, Entry]()
+    now = await files.workspaces.snapshot(workspace, paths, after)
+    deleted = dict[str, Entry]()
     if any(file.entry is None and file.change > proposed.snapshot for file in now.files.values()):
         changes = await files.workspaces.changes(workspace, proposed.snapshot, now.number)
         added, deleted = possible_renames(paths, base, changes)
         now = await files.workspaces.snapshot(workspace, (*paths, *added), now.number)
-    base, theirs = base | deleted, theirs | deleted
+    base = base | deleted
+    theirs = theirs | deleted
     ours = {path: file.entry for path, file in now.files.items() if file.entry is not None}
     blobs = needed_contents(base, ours, theirs)
     versions = [
@@ -82,7 +84,8 @@ def possible_renames(
     git has to see both: else it takes a file for the new name of one that is merely similar. Only files that
     were moved as they are can be left out, as git would pair them first.
     """
-    before, after = dict[str, Entry | None](), dict[str, Entry | None]()
+    before = dict[str, Entry | None]()
+    after = dict[str, Entry | None]()
     for change in changes:
         for path, old, new in change.files:
             if path not in paths:

@@ -13,7 +13,9 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 async def show(visit: Visit) -> PageView:
-    fleet, workspace, number = visit.fleet, visit.given["workspace"], visit.number("change")
+    fleet = visit.fleet
+    workspace = visit.given["workspace"]
+    number = visit.number("change")
     changes = await fleet.workspaces().changes(workspace, max(0, number - 1), number)
     if not changes:
         raise NotFound("change", f"workspace {workspace!r} has no change {number}", "A job's page lists them")
@@ -21,7 +23,9 @@ async def show(visit: Visit) -> PageView:
 
     async def read_usage() -> Usage | None:
         record = await fleet.records().proposal(workspace, change.offset)
-        return record.payload.usage if record is not None and isinstance(record.payload, Proposed) else None
+        if record is not None and isinstance(record.payload, Proposed):
+            return record.payload.usage
+        return None
 
     job = await fleet.jobs().job(change.job_id) if change.job_id else None
     state = job.tasks.get(change.task_id) if job else None

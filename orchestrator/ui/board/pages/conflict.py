@@ -44,7 +44,8 @@ class ShownClash:
 
 async def show(visit: Visit) -> PageView:
     opened = await find_conflict(visit)
-    conflict, paths = opened.conflict, {clash.path for clash in opened.merged.clashes}
+    conflict = opened.conflict
+    paths = {clash.path for clash in opened.merged.clashes}
     since = await visit.fleet.workspaces().changes(
         conflict.workspace, opened.proposed.snapshot, opened.sides.now.number
     )
@@ -71,7 +72,9 @@ async def find_conflict(visit: Visit) -> LoadedConflict:
     Raises:
         NotFound: no such conflict waits for a person.
     """
-    fleet, workspace, task_id = visit.fleet, visit.given["workspace"], visit.given["task"]
+    fleet = visit.fleet
+    workspace = visit.given["workspace"]
+    task_id = visit.given["task"]
     states = ((job, job.tasks.get(task_id)) for job in await visit.jobs())
     waiting = [
         conflict_of(job, state) for job, state in states if state is not None and awaits_resolution(state)
@@ -118,12 +121,16 @@ def _shown(visit: Visit, opened: LoadedConflict, clash: Clash) -> ShownClash:
 
 def _marked(clash: Clash) -> bytes:
     sides = clash.sides
-    return mark_conflicts(sides.base, sides.ours or b"", sides.theirs or b"") if sides else b""
+    if sides:
+        return mark_conflicts(sides.base, sides.ours or b"", sides.theirs or b"")
+    return b""
 
 
 def _both_sides(clash: Clash) -> bytes:
     """Return both versions, to inspect their line ends: git's markers may have others."""
-    return (clash.sides.ours or b"") + (clash.sides.theirs or b"") if clash.sides else b""
+    if clash.sides:
+        return (clash.sides.ours or b"") + (clash.sides.theirs or b"")
+    return b""
 
 
 def _why_not_editable(clash: Clash, redact: Redact) -> str:

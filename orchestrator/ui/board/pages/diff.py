@@ -58,11 +58,14 @@ def recipient_of(job: JobState, state: TaskState) -> Recipient | None:
     """Return who gets comments on the edits that a task has made or judges; None if nobody takes them."""
     author = judged_author(job, state)
     is_over = not author.is_stopped and author.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED)
-    return Recipient(job, author) if kind_of(author.task.work).takes_messages and not is_over else None
+    if kind_of(author.task.work).takes_messages and not is_over:
+        return Recipient(job, author)
+    return None
 
 
 def diff_section(visit: Visit, name: str, files: Sequence[FileDiff]) -> DiffSection:
     paged = Paged.of(len(files), FILES_PER_PAGE, visit.number("files", 1))
-    opened, part = visit.given.get("file", ""), visit.number("part", 1)
+    opened = visit.given.get("file", "")
+    part = visit.number("part", 1)
     shown = fold_diffs(files[paged.first : paged.end], visit.fleet.redact, opened, part)
     return DiffSection(name, files, shown, paged, visit.query)

@@ -27,7 +27,8 @@ _BINARY_PROBE = 8_000
 
 
 async def show(visit: Visit) -> PageView:
-    fleet, workspaces = visit.fleet, visit.fleet.workspaces()
+    fleet = visit.fleet
+    workspaces = visit.fleet.workspaces()
     try:
         workspace, path = await locate(workspaces, visit.given["workspace"], visit.given["path"])
         versions = await versions_of(
@@ -35,7 +36,8 @@ async def show(visit: Visit) -> PageView:
         )
     except BadInput as error:
         raise NotFound("file", error.reason, "The page of a change lists its files") from error
-    last, chosen = versions[-1].change, visit.number("line")
+    last = versions[-1].change
+    chosen = visit.number("line")
     lines = await visit.from_log(
         ("file", workspace, path), last, partial(_read_lines, visit, workspace, versions)
     )

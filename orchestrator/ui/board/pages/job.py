@@ -23,7 +23,10 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.runtime.projection.protocol import Change
 
-LANES_PER_PAGE, CHANGES_PER_PAGE, MAX_SHARED_FILES, MAX_PROBLEMS = 100, 25, 25, 50
+LANES_PER_PAGE = 100
+CHANGES_PER_PAGE = 25
+MAX_SHARED_FILES = 25
+MAX_PROBLEMS = 50
 FILTERS: Mapping[str, Callable[[TimelineLane], bool]] = {
     "all": lambda lane: True,
     "open": lambda lane: lane.is_open,
@@ -32,11 +35,13 @@ FILTERS: Mapping[str, Callable[[TimelineLane], bool]] = {
 
 
 async def show(visit: Visit) -> PageView:
-    job, fleet = await visit.job(), visit.fleet
+    job = await visit.job()
+    fleet = visit.fleet
     assert job.spec is not None, "checked by the visit"
     if (chosen := visit.given.get("tasks", "all")) not in FILTERS:
         raise BadInput("tasks", f"it can't be {chosen!r}", f"Give one of: {', '.join(FILTERS)}")
-    view, changes = await read_view(visit, job), await _read_changes(visit, job)
+    view = await read_view(visit, job)
+    changes = await _read_changes(visit, job)
     gate = view.observed.gate
     jobs = await visit.jobs()
     if all(other.job_id != job.job_id for other in jobs):
@@ -48,11 +53,13 @@ async def show(visit: Visit) -> PageView:
     listed = list(filter(FILTERS[chosen], folded))
     paged = Paged.of(len(listed), LANES_PER_PAGE, visit.number("page", 1))
     change_page = Paged.of(len(changes), CHANGES_PER_PAGE, visit.number("changes", 1))
-    green, landed_at = _last_green(job, gate), _landing_times(view, changes)
+    green = _last_green(job, gate)
+    landed_at = _landing_times(view, changes)
     lanes = await read_lanes(visit, view, listed[paged.first : paged.end])
     axis_end = job.updated_at if job.ended else max(job.updated_at, fleet.now())
     axis = TimeAxis(job.submitted_at, axis_end)
-    needs, campaign = await read_attention(fleet, job, continued), view.campaign
+    needs = await read_attention(fleet, job, continued)
+    campaign = view.campaign
     result = await read_result(visit, job) if job.ended or needs.has_pilot else None
     values = {
         "job": job,
@@ -120,7 +127,9 @@ def _last_green(job: JobState, gate: GateState | None) -> int:
     if gate is not None:
         if gate.green is None:
             return -1
-        return gate.green if gate.is_green_at(gate.green) else gate.green - 1
+        if gate.is_green_at(gate.green):
+            return gate.green
+        return gate.green - 1
     results = (state.result for state in job.tasks.values())
     return max(
         (result.snapshot for result in results if isinstance(result, Checked) and result.passed), default=-1

@@ -42,15 +42,21 @@ class TimelineLane:
     def status(self) -> str:
         if self.goal is None:
             return self.task.status
-        return self.goal.label if self.goal.standing else self.goal.state
+        if self.goal.standing:
+            return self.goal.label
+        return self.goal.state
 
     @property
     def detail(self) -> str:
-        return self.goal.detail if self.goal else self.task.detail
+        if self.goal:
+            return self.goal.detail
+        return self.task.detail
 
     @property
     def is_open(self) -> bool:
-        return self.goal.state.is_open if self.goal else self.task.state.status.is_open
+        if self.goal:
+            return self.goal.state.is_open
+        return self.task.state.status.is_open
 
 
 def lanes_of(view: JobView, page_size: int, current: Sequence[GoalView] = ()) -> list[TimelineLane]:
@@ -90,7 +96,8 @@ async def read_lanes(visit: Visit, view: JobView, folded: Sequence[TimelineLane]
         is_unfolded = visit.given.get("open") == state.task.task_id
         lanes.append(replace(lane, task=await read_lane(visit, view, state), is_unfolded=is_unfolded))
         for helper in lane.helpers if is_unfolded else ():
-            task, version = await read_lane(visit, view, helper.state), version_seen(view, helper.state)
+            task = await read_lane(visit, view, helper.state)
+            version = version_seen(view, helper.state)
             lanes.append(TimelineLane(task, is_helper=True, version=version))
     return lanes
 
@@ -105,7 +112,8 @@ async def read_view(visit: Visit, job: JobState) -> JobView:
 
 async def read_lane(visit: Visit, view: JobView, state: TaskState) -> TaskView:
     """Return a task's view. Until a round has ended, only its transcript has the time of its start."""
-    task, activity = state.task, view.observed.activities.get(state.task.task_id)
+    task = state.task
+    activity = view.observed.activities.get(state.task.task_id)
     if activity is None:
         return view.task(state)
     version = task.round, bool(activity.step)

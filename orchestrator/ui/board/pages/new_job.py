@@ -25,7 +25,8 @@ _SEPARATOR = re.compile(r"^---[ \t]*$", re.MULTILINE)
 
 
 async def show(visit: Visit) -> PageView:
-    fleet, warnings = visit.fleet, list[str]()
+    fleet = visit.fleet
+    warnings = list[str]()
     values: Mapping[str, Any]
     try:
         file, start, defaults = await asyncio.to_thread(
@@ -73,7 +74,9 @@ def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
     def edited(name: str) -> str | None:
         # The form shows a command without its secrets, so an unchanged one is taken from the file.
         shown = displayed(shell_line(getattr(defaults, name)), fleet.redact)
-        return form.text(name) if form.has(name) and form.text(name) != shown else None
+        if form.has(name) and form.text(name) != shown:
+            return form.text(name)
+        return None
 
     reviewers = tuple(form.fields.get("reviewer", ()))
     options = JobOptions(

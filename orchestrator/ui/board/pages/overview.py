@@ -25,8 +25,10 @@ CLOCK_SECONDS = 1.0
 
 
 async def show(visit: Visit) -> PageView:
-    jobs, fleet = await visit.jobs(), visit.fleet
-    continued, since = continuations(jobs), fleet.now() - RECENT_MS
+    jobs = await visit.jobs()
+    fleet = visit.fleet
+    continued = continuations(jobs)
+    since = fleet.now() - RECENT_MS
     recent = [job for job in jobs if job.spec and (not job.ended or job.updated_at > since)]
     needs = [attention for job in recent if (attention := await read_attention(fleet, job, continued))]
     conflicts = await visit.session.cached(

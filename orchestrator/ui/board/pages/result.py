@@ -64,7 +64,9 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     changes = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
     if changes.workspace is None or not changes.own:
         return None
-    unread, loaded, own = "", None, changes.own
+    unread = ""
+    loaded = None
+    own = changes.own
     wait_seconds = WAIT_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
     may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
     target = await _read_target(visit, job, changes) if may_apply else None
@@ -77,7 +79,8 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     except ConvoyError as error:  # the rest of the page needs only Redis
         unread = str(error)
     files, notes, extras = loaded or ([], changes.notes, ())
-    diff, published = diff_section(visit, "result", files), changes.workspace.published
+    diff = diff_section(visit, "result", files)
+    published = changes.workspace.published
     undone = {
         member.job_id: undo for member in changes.jobs if (undo := undone_files(member, changes.changes))
     }
@@ -124,4 +127,6 @@ async def _read_recipient(visit: Visit, changes: JobChanges, diff: DiffSection) 
         return None
     file, row = diff.commented
     writer = await writer_of(visit.fleet, changes, file.path, row.new or 0)
-    return recipient_of(*writer) if writer else None
+    if writer:
+        return recipient_of(*writer)
+    return None

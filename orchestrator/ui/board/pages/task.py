@@ -52,11 +52,9 @@ async def show(visit: Visit) -> PageView:
     )
     lane = await read_lane(visit, view, state)
     decision = next((candidate for candidate in view.decisions if _is_about(job, candidate, state)), None)
-    unread, diffs, outputs = (
-        "",
-        list[tuple[str, int, Sequence[FileDiff]]](),
-        list[tuple[int, LoggedRun, bool]](),
-    )
+    unread = ""
+    diffs = list[tuple[str, int, Sequence[FileDiff]]]()
+    outputs = list[tuple[int, LoggedRun, bool]]()
     try:
         diffs = await _read_diffs(visit, job, state, decision, version)
         outputs = await visit.from_log(
@@ -68,7 +66,8 @@ async def show(visit: Visit) -> PageView:
         *((mark.at, mark.kind, mark.text) for mark in lane.marks),
         *((span.start, span.phase, span.why) for span in lane.spans),
     ]
-    is_author, rescued = kind_of(task.work).takes_messages, await is_rescued(fleet, state)
+    is_author = kind_of(task.work).takes_messages
+    rescued = await is_rescued(fleet, state)
     recipient = recipient_of(job, state)
     values = {
         "job": job,
@@ -106,7 +105,8 @@ def conversation_of(
     task: Task, transcript: Sequence[TranscriptEntry], redact: Redact
 ) -> list[tuple[str, str, str]]:
     """Return the kind, speaker and text of each entry. A message follows the prompt that delivered it."""
-    entries, pending = [("goal", "goal", task.goal)] if task.goal else [], list(task.messages)
+    entries = [("goal", "goal", task.goal)] if task.goal else []
+    pending = list(task.messages)
     for entry in transcript:
         entries.append((entry.kind, entry.kind, entry.text))
         while (
@@ -128,7 +128,8 @@ async def _read_diffs(
     visit: Visit, job: JobState, state: TaskState, decision: OpenDecision | None, version: object
 ) -> list[tuple[str, int, Sequence[FileDiff]]]:
     """Return the diffs of a task's draft and changes: a title, the change's number or 0, and the files."""
-    task, diffs = state.task, list[tuple[str, int, Sequence[FileDiff]]]()
+    task = state.task
+    diffs = list[tuple[str, int, Sequence[FileDiff]]]()
     # A person decides on what the reviewers saw, which may hold more than the author's draft.
     source = job.tasks[decision.task_id] if decision else state
     is_review = source.task.review is not None
@@ -138,11 +139,10 @@ async def _read_diffs(
         )
         if files:
             diffs.append(("The change under review" if is_review else "Draft", 0, files))
-    changes = (
-        await visit.fleet.workspaces().changes(task.workspace, job.since, state.change)
-        if state.changed
-        else ()
-    )
+    if state.changed:
+        changes = await visit.fleet.workspaces().changes(task.workspace, job.since, state.change)
+    else:
+        changes = ()
     for change in reversed(changes):
         if change.task_id == task.task_id:
             diffs.append(
@@ -162,7 +162,8 @@ async def _read_draft(visit: Visit, state: TaskState) -> Sequence[FileDiff]:
 
 async def _read_outputs(visit: Visit, task: Task) -> list[tuple[int, LoggedRun, bool]]:
     """Return each run, the latest first: its round, the run with the end of its output, whether it is cut."""
-    records, outputs = visit.fleet.records(), []
+    records = visit.fleet.records()
+    outputs = []
     for round_ in range(task.round, 0, -1):
         logs = [await read_log(records, task.task_id, round_, is_gate=is_gate) for is_gate in (False, True)]
         for run in runs_in(*logs):

@@ -54,7 +54,8 @@ def board(
     convoy board --host 0.0.0.0 --port 8080 --allowed-host convoy.example.com --read-only
     ```
     """
-    settings, names = load_settings(), tuple(allowed_host or ())
+    settings = load_settings()
+    names = tuple(allowed_host or ())
     for name in names:
         if not _HOST_NAME.fullmatch(name):
             raise BadInput(

@@ -93,7 +93,8 @@ def clean(
 
 
 def _remove(settings: Settings, *, history: bool, is_confirmed: bool) -> None:
-    data, cache = settings.data, settings.cache
+    data = settings.data
+    cache = settings.cache
     stop_lingering(settings, print_note)
     if history:
         _check_history(settings)

@@ -115,7 +115,8 @@ def show(
         ]
         print_json(conflict_json(opened.conflict) | {"summary": opened.proposed.summary, "files": files})
         return
-    console, proposed = stdout(), opened.proposed
+    console = stdout()
+    proposed = opened.proposed
     console.print(plain(f"task {opened.conflict.task_id} in {opened.conflict.workspace}"))
     console.print(plain(f"theirs: {proposed.role} ({proposed.agent_id}): {purpose_of(opened)}"))
     console.print(f"ours: the workspace after change {opened.sides.now.number}")
@@ -172,7 +173,8 @@ def resolve_conflict(
         return await resolve(fleet, opened, resolution, force=force)
 
     resolved = _with_conflict(conflict, workspace, work)
-    answer, published = resolved.answer, resolved.published
+    answer = resolved.answer
+    published = resolved.published
     if output is Output.JSON:
         values = {"answer": answer.kind, "change": answer.change, "reason": answer.reason}
         print_json(values | {"published": published})
@@ -228,7 +230,8 @@ def run_merge_tool(path: str, sides: Sides, command: str) -> bytes:
     Raises:
         BadInput: the tool failed.
     """
-    local, remote = sides.ours or b"", sides.theirs or b""
+    local = sides.ours or b""
+    remote = sides.theirs or b""
     contents = {
         "BASE": sides.base or b"",
         "LOCAL": local,

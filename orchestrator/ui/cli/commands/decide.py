@@ -52,7 +52,8 @@ def reject(task: TaskId = None, comment: Comment = "", output: OutputOption = Ou
 
 def _decide(task: str | None, approved: bool, comment: str, output: Output) -> None:
     if task is not None and not comment and len(task.split()) > 1:  # no id has a space
-        comment, task = task, None
+        comment = task
+        task = None
 
     async def work(fleet: Fleet) -> OpenDecision | str:
         if approved and (job_id := await _campaign_with_pilot(fleet, task)):
@@ -83,7 +84,10 @@ async def _campaign_with_pilot(fleet: Fleet, wanted: str | None) -> str:
         job, state = await find_job_or_task(fleet.jobs(), wanted, prefers_task=True)
     except BadInput:  # the search for a task reports it
         return ""
-    is_meant = (
-        job.campaign.pilot is Pilot.WAITING if wanted is None else job.spec is not None and job.spec.pilot > 0
-    )
-    return job.job_id if is_meant and state is None else ""
+    if wanted is None:
+        is_meant = job.campaign.pilot is Pilot.WAITING
+    else:
+        is_meant = job.spec is not None and job.spec.pilot > 0
+    if is_meant and state is None:
+        return job.job_id
+    return ""

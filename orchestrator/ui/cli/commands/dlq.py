@@ -74,7 +74,8 @@ def show_letter(
     if output is Output.JSON:
         print_json(as_json(chosen) | {"value": chosen.value})
         return
-    dead_letter, console = chosen.header, stdout()
+    dead_letter = chosen.header
+    console = stdout()
     for name, value in (
         ("from", f"{dead_letter.topic}/{dead_letter.partition}, offset {dead_letter.offset}"),
         ("key", chosen.key),

@@ -132,7 +132,8 @@ def _wait_for_deletion(data: Path, topics: Sequence[str]) -> None:
 
 def _erase_files(settings: Settings) -> Iterator[str]:
     """Erase this machine's files that may hold contents of the workspace. Yield what has to stay."""
-    data, cache = settings.data, settings.cache
+    data = settings.data
+    cache = settings.cache
     clean_cache(cache, needs_of((), data, cache))
     if kept := cached_entries(cache):
         folders = counted(len(kept), "folder")

@@ -166,7 +166,8 @@ def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> list[Proj
 
 def _write(path: Path, text: str) -> None:
     """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
-    name, new = os.path.relpath(path), path.with_name(f".{path.name}.{os.getpid()}")
+    name = os.path.relpath(path)
+    new = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         with new.open("x", encoding="utf-8") as file:
             file.write(text)

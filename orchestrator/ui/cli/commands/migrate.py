@@ -87,7 +87,8 @@ def _report(line: str) -> None:
 
 
 def _lines(summary: MigrationSummary) -> Iterator[str]:
-    jobs, changes = counted(summary.jobs, "job"), counted(summary.changes, "change")
+    jobs = counted(summary.jobs, "job")
+    changes = counted(summary.changes, "change")
     yield f"Migrated {jobs} and {changes} in {counted(summary.workspaces, 'workspace')}."
     for task_id, path in summary.drafts.items():
         yield f"An edit of {path} was in conflict, and is a draft now: convoy task show {task_id[:8]} --diff"

@@ -49,7 +49,8 @@ def show_output(
     """
 
     async def work(fleet: Fleet) -> None:
-        records, is_empty = fleet.records(), True
+        records = fleet.records()
+        is_empty = True
         for state in await _select(fleet, job, task):
             for round_ in range(1, state.task.round + 1):
                 if text := await read_output(records, state.task.task_id, round_):

@@ -182,7 +182,8 @@ class _Fixer:
 
     def fix_all(self) -> None:
         pull, items = self._ask(self._read)
-        refused, self._unsent = self._unsent, {}
+        refused = self._unsent
+        self._unsent = {}
         for item in items:
             if item.key in refused:
                 self._send(pull, item, refused[item.key])
@@ -314,7 +315,8 @@ class _Fixer:
         self.work = with_fleet(lambda fleet: read_work(fleet, self.work.view.name))
 
     def _push(self) -> bool:
-        view, wanted = self.work.view, self._allowing(self.work.link.settings)
+        view = self.work.view
+        wanted = self._allowing(self.work.link.settings)
         outcome = with_fleet(lambda fleet: publish(fleet, view.name, 0, wanted), writes=True)
         self._reload()
         self.stopped = outcome if outcome.startswith(NOT_PUBLISHED) else ""
@@ -344,7 +346,9 @@ class _Fixer:
             limit = "--rounds" if self.rounds >= self.max_rounds else "--budget"
             self.stopped = f"{limit} is used up. Left: {work}"
             return None
-        return left if self.usd else 0.0
+        if self.usd:
+            return left
+        return 0.0
 
     def _run(self, spec: JobSpec) -> list[JobState]:
         """Run one round's job, and return it if it has entered the workspace."""

@@ -160,7 +160,8 @@ def run_process(
     name = instance or f"{socket.gethostname()}-{os.getpid()}"
 
     async def run() -> None:
-        stop, skip_grace = asyncio.Event(), asyncio.Event()
+        stop = asyncio.Event()
+        skip_grace = asyncio.Event()
         drain = partial(begin_graceful_drain, stop, settings.grace_seconds)
 
         def drain_quickly() -> None:

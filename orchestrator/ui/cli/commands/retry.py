@@ -55,7 +55,8 @@ def retry_job(
         return
     with terminal_control().steer_attended(lambda steering: steering.retry(job, budget, rules)) as outcome:
         continuation, needs_workers = outcome
-        job_id, state = continuation.job_id, continuation.state
+        job_id = continuation.job_id
+        state = continuation.state
         if continuation.job.ended and not needs_workers:
             print_note(f"Job {job_id} has succeeded: nothing is left to do")
             watch_job(job_id, output, is_verbose=is_verbose)

@@ -129,11 +129,10 @@ def _show_preview(job_preview: Preview, output: Output) -> None:
     later = "" if job_preview.names_workspace else ", or a later one of this ref"
     console.print(f"workspace   {job_preview.spec.workspace}{later}")
     roles = sorted({task.role for task in job_preview.tasks})
-    planned = (
-        f"{len(job_preview.tasks)}, by {', '.join(roles)}"
-        if job_preview.tasks
-        else f"from {job_preview.spec.planner}"
-    )
+    if job_preview.tasks:
+        planned = f"{len(job_preview.tasks)}, by {', '.join(roles)}"
+    else:
+        planned = f"from {job_preview.spec.planner}"
     console.print(f"files       {len(job_preview.files)}")
     console.print(f"tasks       {planned}")
     _show_some(console, [spec_line(task, job_preview.spec.goal) for task in job_preview.tasks])
@@ -160,7 +159,8 @@ def _show_survey(job_preview: Preview, output: Output) -> None:
         counts = {"problems": surveyed.problems, "accepted": surveyed.accepted}
         print_json({**values, **counts, **doubts, "tasks": tasks})
         return
-    console, files = stdout(), {problem.path for problem in surveyed.problems}
+    console = stdout()
+    files = {problem.path for problem in surveyed.problems}
     console.print(plain(f"repository  {spec.repository} at {job_preview.commit[:12]}"))
     hidden = "; the finder has stopped early, and may hide more" if surveyed.is_partial else ""
     if surveyed.own_total is not None:

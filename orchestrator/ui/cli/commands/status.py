@@ -237,7 +237,9 @@ def _kind_of(settings: Settings) -> str:
         return "on_demand"
     if is_up(settings.data):
         return "standing"
-    return "external" if has_fleet(settings) else "stopped"
+    if has_fleet(settings):
+        return "external"
+    return "stopped"
 
 
 def _print_row(name: str, value: str) -> None:

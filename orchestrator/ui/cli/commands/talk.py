@@ -103,7 +103,8 @@ def _send(
         return
     tell = partial(Steering.tell, wanted=wanted, text=text, budget=budget, is_answer=is_answer)
     with terminal_control().steer_attended(tell) as (continuation, needs_workers):
-        job_id, state = continuation.job_id, continuation.state
+        job_id = continuation.job_id
+        state = continuation.state
         if needs_workers:
             run_continuation(continuation, output, is_verbose=is_verbose)
         elif output is Output.JSON:

@@ -92,7 +92,8 @@ def tasks(
 
 
 def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
-    state, task = view.state, view.state.task
+    state = view.state
+    task = view.state.task
     why = plain(view.waiting or view.trouble).partition("\n")[0]
     return (
         task.goal_id[:id_length],
@@ -219,7 +220,8 @@ def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> Non
         return state.task.goal_id[:SHORT_ID], await rescue(fleet, state)
 
     short, done = with_fleet(work, writes=True)
-    answer, has_landed = done.answer, done.answer.kind is AnswerKind.LANDED
+    answer = done.answer
+    has_landed = done.answer.kind is AnswerKind.LANDED
     if output is Output.JSON:
         values = {"answer": answer.kind, "change": answer.change, "reason": answer.reason}
         print_json(

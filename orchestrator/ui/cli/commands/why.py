@@ -78,11 +78,9 @@ def why(
 
 def why_lines(causes: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
     """Format the causes of a line. `turns` are the kept model calls of the change's round."""
-    change, proposed, usage = (
-        causes.change,
-        causes.proposed,
-        causes.proposed.usage if causes.proposed else None,
-    )
+    change = causes.change
+    proposed = causes.proposed
+    usage = causes.proposed.usage if causes.proposed else None
     goal = f": {first_line(causes.task.task.goal)}" if causes.task else ""
     rows: list[tuple[str, str]] = [
         ("change", f"{change.number}, {when(change.timestamp)}: {first_line(change.summary)}"),

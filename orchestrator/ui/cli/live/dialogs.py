@@ -89,4 +89,6 @@ class FullScreenView(ABC):
         self.go_back()
         for action in self._actions:
             action.cancel()
-        return [f"Not sent: {self.draft}"] if self.draft.strip() else []
+        if self.draft.strip():
+            return [f"Not sent: {self.draft}"]
+        return []

@@ -10,11 +10,14 @@ class Page:
     """Texts under a title. A page that is scrolled to its end follows the texts that are added."""
 
     def __init__(self, title: str, texts: Iterable[Text] = (), *, follows: bool = True) -> None:
-        self.title, self.texts = title, list(texts)
+        self.title = title
+        self.texts = list(texts)
         self._top: int | None = None if follows else 0
         """The first row that is shown; None: the page shows its end."""
         self._rows: list[Text] = []
-        self._wrapped = self._width = self._height = 0
+        self._wrapped = 0
+        self._width = 0
+        self._height = 0
 
     def scroll(self, rows: int = 0, pages: int = 0) -> None:
         last = max(0, len(self._rows) - self._height)
@@ -23,7 +26,9 @@ class Page:
 
     def lines(self, console: Console, width: int, height: int) -> list[Text]:
         if width != self._width:
-            self._rows, self._wrapped, self._width = [], 0, width
+            self._rows = []
+            self._wrapped = 0
+            self._width = width
         for text in self.texts[self._wrapped :]:
             self._rows += text.wrap(console, width, overflow="fold")
         self._wrapped = len(self.texts)

@@ -158,7 +158,9 @@ class Review(FullScreenView):
 
     @property
     def _result(self) -> Sequence[str]:
-        return () if self.inbox.is_current else (self.inbox.result_job.job_id[:SHORT_ID],)
+        if self.inbox.is_current:
+            return ()
+        return (self.inbox.result_job.job_id[:SHORT_ID],)
 
     def _confirm(self, question: str, *command: str) -> None:
         async def send(_: str) -> str:

@@ -71,7 +71,9 @@ class LiveView(FullScreenView):
 
     @property
     def timeline(self) -> Timeline | None:
-        return self._job.timeline if self._job else None
+        if self._job:
+            return self._job.timeline
+        return None
 
     def last_lines(self) -> list[Text]:
         """Return the screen that stays in the scrollback; none if the job goes on, since it would get old."""
@@ -98,7 +100,9 @@ class LiveView(FullScreenView):
 
     @property
     def choices(self) -> list[GoalView]:
-        return [goal for goal in self.goals if goal.task_id] if self.steering else []
+        if self.steering:
+            return [goal for goal in self.goals if goal.task_id]
+        return []
 
     @property
     def chosen(self) -> GoalView | None:
@@ -170,7 +174,8 @@ class LiveView(FullScreenView):
     def ask_for_answer(self) -> None:
         if (state := self.asking) is None or (question := state.open_question) is None:
             return
-        task_id, steering = state.task.task_id, self.steering
+        task_id = state.task.task_id
+        steering = self.steering
 
         async def send(text: str) -> str:
             assert steering is not None, "goals are chosen only with it"
@@ -194,7 +199,9 @@ class LiveView(FullScreenView):
             stopped = await steering.cancel(task_id, waits=False)
             assert isinstance(stopped, Stopped), "the id is a task's"
             resume = f"Its edits are kept. To continue it: convoy retry {state.task.goal_id[:SHORT_ID]}"
-            return resume if stopped.is_stopped else stopped.summary
+            if stopped.is_stopped:
+                return resume
+            return stopped.summary
 
         title = fitted(one_line(subject_of(state.task)), self.console.width // 2).rstrip()
         self.prompt = InputRequest(f"Stop the agent of “{title}”?", send, is_confirmation=True)
@@ -211,10 +218,13 @@ class LiveView(FullScreenView):
 
     async def until_detached(self, following: Coroutine[None, None, JobState]) -> JobState | None:
         """Return the job at its end; None if the user detaches before."""
-        watch, detach = asyncio.create_task(following), asyncio.create_task(self.detached.wait())
+        watch = asyncio.create_task(following)
+        detach = asyncio.create_task(self.detached.wait())
         try:
             await asyncio.wait((watch, detach), return_when=asyncio.FIRST_COMPLETED)
-            return watch.result() if watch.done() else None
+            if watch.done():
+                return watch.result()
+            return None
         finally:
             watch.cancel()
             detach.cancel()

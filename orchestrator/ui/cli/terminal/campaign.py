@@ -16,7 +16,9 @@ SHOWN = 10
 
 
 def count_line(campaign: CampaignView) -> str:
-    return campaign.progress if campaign.is_counted else "listing the problems"
+    if campaign.is_counted:
+        return campaign.progress
+    return "listing the problems"
 
 
 def outlook(campaign: CampaignView) -> list[str]:

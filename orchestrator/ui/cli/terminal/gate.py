@@ -46,7 +46,8 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
 
 
 def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
-    job, gate = view.job, view.observed.gate
+    job = view.job
+    gate = view.observed.gate
     if job.tally.failed_checks:
         yield "sent back", f"{counted(job.tally.failed_checks, 'change')} that broke the check"
     yield from _check_rows(job, gate)

@@ -66,7 +66,9 @@ def goal_lines(
 
 
 def _shown_state(goal: GoalView) -> GoalState:
-    return _NEAREST[goal.result] if goal.standing else goal.state
+    if goal.standing:
+        return _NEAREST[goal.result]
+    return goal.state
 
 
 def _table(goals: Sequence[GoalView], width: int, chosen: str, is_live: bool) -> list[Text]:

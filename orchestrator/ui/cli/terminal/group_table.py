@@ -28,7 +28,9 @@ def group_lines(view: GroupView) -> Iterator[str]:
 
 
 def count_cell(problems: int | None) -> str:
-    return "-" if problems is None else f"{problems:,}"
+    if problems is None:
+        return "-"
+    return f"{problems:,}"
 
 
 def result_cell(row: TargetRow) -> str:

@@ -34,7 +34,8 @@ _RESOLVING = {
 
 
 def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
-    before, after = earlier.job if earlier else None, view.job
+    before = earlier.job if earlier else None
+    after = view.job
     if after.imported is not None and (before is None or before.imported is None):
         files = f", {counted(len(after.imported.files), 'file')}" if after.imported.files else ""
         if after.imported.start:
@@ -59,7 +60,8 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
 
 def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     """Yield the notices that are printed above the screen. It shows the others itself, while they apply."""
-    before, after = earlier.job if earlier else None, view.job
+    before = earlier.job if earlier else None
+    after = view.job
     for task_id, state in after.tasks.items():
         yield from _preflight_warnings(before.tasks.get(task_id) if before else None, state)
     yield from _move(before, after)
@@ -109,10 +111,14 @@ def _milestone(goal: GoalView) -> str:
     """Return a text that changes if a goal's line is worth printing again. Empty: it is not worth a line."""
     if goal.state is GoalState.WAITING:
         wait = goal.authors[0].wait if goal.authors else None
-        return goal.reason if wait and wait.cause in (WaitCause.NEEDS, WaitCause.MONEY) else ""
+        if wait and wait.cause in (WaitCause.NEEDS, WaitCause.MONEY):
+            return goal.reason
+        return ""
     if goal.state is GoalState.WORKING and not any(task.wait for task in goal.authors):
         is_looping = any(task.activity and task.activity.repeats for task in goal.authors)
-        return "looping" if is_looping else f"{_files_edited(goal)} edited"
+        if is_looping:
+            return "looping"
+        return f"{_files_edited(goal)} edited"
     if any(task.state.task.task_id in task.observed.checks for task in goal.authors):
         return "being checked"  # not again for each command and second
     return cause_of(goal.reason)
@@ -145,7 +151,8 @@ def verbose_events(before: JobView | None, view: JobView) -> Iterator[str]:
 
 
 def _task_events(earlier: JobView | None, view: JobView) -> Iterator[str]:
-    before, after = earlier.job if earlier else None, view.job
+    before = earlier.job if earlier else None
+    after = view.job
     # Votes come before their effect on the author's task.
     for task_id, state in sorted(after.tasks.items(), key=lambda item: not item[1].author):
         old = before.tasks.get(task_id) if before else None
@@ -236,7 +243,8 @@ def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
     reason = after.pause_reason(after.updated_at)
     if reason and (before is None or before.pause_reason(after.updated_at) != reason):
         yield f"paused: {plain(reason)}"
-    old, new = (before or after).pauses, after.pauses
+    old = (before or after).pauses
+    new = after.pauses
     if old.reported == new.reported and new.total_ms > old.total_ms:
         length = duration((new.total_ms - old.total_ms) / 1000)
         yield f"the fleet was interrupted; all deadlines are {length} later"
@@ -245,7 +253,8 @@ def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
 def _gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
     earlier_gate = before.observed.gate if before else None
     yield from gate_changes(view.job, earlier_gate, view.observed.gate)
-    old, new = before.job.published if before else None, view.job.published
+    old = before.job.published if before else None
+    new = view.job.published
     held = old.commits if old else view.job.since  # what earlier jobs have published is not reported again
     if new is not None and not view.job.ended and new.commits > held:
         yield f"published {plain(new.branch)}: {counted(new.commits, 'commit')}"

@@ -20,7 +20,8 @@ def turn_lines(turns: Sequence[ModelCall], *, texts: bool) -> Iterator[str]:
 
 
 def _call_line(turn: ModelCall) -> str:
-    call, usage = turn.call, turn.call.usage
+    call = turn.call
+    usage = turn.call.usage
     parts = [
         f"round {call.round}",
         datetime.fromtimestamp(call.at / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC"),

@@ -41,7 +41,8 @@ class Request:
 def requests_of(view: JobView) -> list[Request]:
     requests = list(map(request_of_decision, view.decisions))
     if (campaign := view.campaign) is not None and campaign.pilot is Pilot.WAITING:
-        job, status = view.job.job_id[:SHORT_ID], ", ".join((count_line(campaign), *outlook(campaign)))
+        job = view.job.job_id[:SHORT_ID]
+        status = ", ".join((count_line(campaign), *outlook(campaign)))
         diff = f"convoy diff {job}"
         commands = (f'{diff}, and convoy tell {job} "RULE"', f"convoy approve {job}, or convoy cancel {job}")
         requests.append(Request("The pilot is done, and the campaign waits for you", (status,), commands))
@@ -63,13 +64,15 @@ def request_of_question(state: TaskState) -> Request:
 
 
 def request_of_decision(decision: OpenDecision) -> Request:
-    task, subject = decision.task_id[:SHORT_ID], decision.path or short_goal(decision.goal)
+    task = decision.task_id[:SHORT_ID]
+    subject = decision.path or short_goal(decision.goal)
     earlier = [f"earlier, {decision.rejection}"] if decision.rejection else []
     reply = [f"the author replied: {decision.reply}"] if decision.reply else []
     show = f"convoy task show {task}"
-    headline = (
-        f"A new version of “{subject}” waits for you" if earlier else f"The reviewers disagree on “{subject}”"
-    )
+    if earlier:
+        headline = f"A new version of “{subject}” waits for you"
+    else:
+        headline = f"The reviewers disagree on “{subject}”"
     return Request(
         headline,
         (*earlier, *reply, *map(str, decision.ballots)),
@@ -81,7 +84,8 @@ def request_lines(requests: Sequence[Request], width: int, height: int) -> list[
     """Return as much of the requests as fits into `height` lines. The first one gets the most room."""
     lines: list[Text] = []
     for number, request in enumerate(requests):
-        left, later = height - len(lines), len(requests) - number - 1
+        left = height - len(lines)
+        later = len(requests) - number - 1
         lines_for_later = 1 if later else 0
         if number and left < _LEAST_LINES + len(request.commands) - 1 + lines_for_later:
             more = f"… {counted(later + 1, 'other request')} for you: convoy status"
@@ -91,7 +95,8 @@ def request_lines(requests: Sequence[Request], width: int, height: int) -> list[
 
 
 def _lines(request: Request, width: int, height: int) -> Iterator[Text]:
-    room, inner = max(1, height - 1 - len(request.commands)), max(1, width - len(_INDENT))
+    room = max(1, height - 1 - len(request.commands))
+    inner = max(1, width - len(_INDENT))
     text = [line for paragraph in request.paragraphs for line in _wrapped(paragraph, inner)]
     commands = ["Press a to answer"] if request.is_question else list(request.commands)
     if len(text) > room and request.is_question:

@@ -12,7 +12,8 @@ def escaped(content: bytes) -> Text:
 
 
 def coloured(patch: bytes) -> Text:
-    text, is_header = Text(), True
+    text = Text()
+    is_header = True
     for line in escaped(patch).plain.splitlines(keepends=True):
         is_header = line.startswith("diff --git ") or (is_header and not line.startswith("@@"))
         text.append(line, "bold" if is_header else _HUNK_STYLES.get(line[0], ""))

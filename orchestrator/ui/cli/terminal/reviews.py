@@ -20,10 +20,16 @@ def review_progress(old: TaskState | None, new: TaskState) -> str:
         return "held until it is accepted"
     was_held = old is not None and old.status is TaskStatus.HELD
     if new.status.is_open and new.acceptance is not None:
-        return "accepted" if was_held or is_new_round else ""
+        if was_held or is_new_round:
+            return "accepted"
+        return ""
     if new.status.is_open:
-        return f"round {new.task.round}: {new.reason}" if was_held else ""
-    return _outcome(new) if new.author else ""
+        if was_held:
+            return f"round {new.task.round}: {new.reason}"
+        return ""
+    if new.author:
+        return _outcome(new)
+    return ""
 
 
 def _outcome(state: TaskState) -> str:

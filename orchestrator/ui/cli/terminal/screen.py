@@ -69,11 +69,9 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
     rest = Text(" · ").join(parts)
     branch = one_line(view.branch)
     room = min(cell_len(branch), width - rest.cell_len - 3)
-    return (
-        Text.assemble((fitted(branch, room), "bold"), " · ", rest)
-        if branch and room >= min(len(branch), _LEAST_BRANCH_WIDTH)
-        else rest
-    )
+    if branch and room >= min(len(branch), _LEAST_BRANCH_WIDTH):
+        return Text.assemble((fitted(branch, room), "bold"), " · ", rest)
+    return rest
 
 
 def _job_lines(view: JobView) -> Iterator[Text]:
@@ -84,7 +82,8 @@ def _job_lines(view: JobView) -> Iterator[Text]:
     for state in view.job.tasks.values():
         if state.unit or not state.status.is_open:
             continue
-        step, trouble = _JOB_STEPS.get(kind_of(state.task.work).label), view.task(state).trouble
+        step = _JOB_STEPS.get(kind_of(state.task.work).label)
+        trouble = view.task(state).trouble
         # The branch is written after each landing, and a line that comes and goes would move all others.
         if step and (trouble or state.task.task_id != view.job.gate.publishing):
             delay = f"; delayed: {one_line(short_form(trouble))}" if trouble else ""

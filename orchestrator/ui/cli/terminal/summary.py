@@ -74,7 +74,8 @@ def summary(
         yield "tasks", f"`convoy tasks {job.job_id[:SHORT_ID]}` lists what is not done, and why"
     yield from view.next_commands.items()
     if job.imported and job.imported.skipped:
-        first, files = job.imported.skipped[0], counted(len(job.imported.skipped), "file")
+        first = job.imported.skipped[0]
+        files = counted(len(job.imported.skipped), "file")
         yield "skipped", f"{files}, such as {plain(first.path)}: {plain(first.reason)}"
     yield "elapsed", duration(view.elapsed_seconds(now))
     if line := cost_line(view):
@@ -87,7 +88,8 @@ def summary(
 
 def _whereabouts(view: JobView) -> Iterator[tuple[str, str]]:
     """Yield where the work is, and last the commands that show it and take it."""
-    job, short = view.job, view.job.job_id[:SHORT_ID]
+    job = view.job
+    short = view.job.job_id[:SHORT_ID]
     published = job.published if job.published is not None and job.published.commits else None
     if published is not None:
         yield "branch", f"{published.branch}, {counted(published.commits, 'commit')}"
@@ -103,7 +105,8 @@ def _whereabouts(view: JobView) -> Iterator[tuple[str, str]]:
 
 
 def _commands(job: JobState) -> Iterator[tuple[str, str]]:
-    preflight, has_failed = preflight_of(job), job.status in (JobStatus.FAILED, JobStatus.PARTIAL)
+    preflight = preflight_of(job)
+    has_failed = job.status in (JobStatus.FAILED, JobStatus.PARTIAL)
     for last in job.prepare_runs[-1:]:
         yield "prepare", f"{counted(last.number, 'run')}; last reason: {short_line(last.reason)}"
     if preflight is not None and not preflight.executed:
@@ -151,7 +154,8 @@ def _files(view: JobView) -> Iterator[tuple[str, str]]:
 
 
 def _results(view: JobView) -> Iterator[tuple[str, str]]:
-    job, changed = view.job, view.files_changed
+    job = view.job
+    changed = view.files_changed
     roles = ", ".join(f"{role} {len(paths)}" for role, paths in changed.items())
     total = len(set().union(*changed.values()))
     yield "changed", f"{total} file{'' if total == 1 else 's'}" + (f": {roles}" if roles else "")

@@ -30,7 +30,9 @@ def question_lines(state: TaskState) -> Iterator[str]:
 
 
 def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
-    job, state, task = view.job, view.state, view.state.task
+    job = view.job
+    state = view.state
+    task = view.state.task
     reason = state.reason or view.trouble or view.waiting
     goal = task.goal.partition("\n")[0]
     calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they have expired"

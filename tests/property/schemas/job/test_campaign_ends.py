@@ -18,7 +18,8 @@ def test_each_advance_makes_a_triple_of_natural_numbers_smaller(start, counts):
         campaign = campaign.updated(seen_changes=campaign.seen_changes + changes)
         trend, has_advanced = follow_trend(campaign, left)
         before, after = ((state.lowest, state.rises_left, state.mark) for state in (campaign.trend, trend))
-        assert min(after) >= 0 and (after < before if has_advanced else after == before)
+        assert min(after) >= 0
+        assert after < before if has_advanced else after == before
         assert left <= start + trend.risen
         campaign = campaign.updated(trend=trend, curve=(CountPoint(0, left),))
 
@@ -28,7 +29,9 @@ def test_each_advance_makes_a_triple_of_natural_numbers_smaller(start, counts):
 @example(3, [2, 0])  # up and down for ever
 @example(1, [3])  # each fix reveals more
 def test_whatever_fixes_reveal_the_campaign_ends_and_succeeds_only_at_zero(start, reveals):
-    world, pattern, numbers = CampaignWorld(problems_in(1, start), parallel=2), cycle(reveals), count()
+    world = CampaignWorld(problems_in(1, start), parallel=2)
+    pattern = cycle(reveals)
+    numbers = count()
 
     def agent(task):
         assert world.state.campaign.started < 400

@@ -151,7 +151,8 @@ class RandomJobWorld(JobWorld):
         elif kind is AnswerKind.SENT_BACK:
             self.send_back(task, "no")
         elif kind is not AnswerKind.LANDED:
-            retryable, over = self.random.random() < 0.7, self.random.random() < 0.05
+            retryable = self.random.random() < 0.7
+            over = self.random.random() < 0.05
             self.answer(task, kind, reason="no", is_retryable=retryable, is_over_budget=over)
         else:
             result = self.result(task) if self.random.random() < 0.98 else None
@@ -325,7 +326,9 @@ class SteeredJobWorld(RandomJobWorld):
             case "rule":
                 cast(self, RuleAdded(text=f"rule {len(self.log)}.", by="me"))
             case "call" if agents := [task for task in self.waiting() if starts_agent(task)]:
-                task, cost, call = self.random.choice(agents), Amounts(nano_usd=NANO), str(len(self.log))
+                task = self.random.choice(agents)
+                cost = Amounts(nano_usd=NANO)
+                call = str(len(self.log))
                 self.say(CallBegun(call_id=call, task_id=task.task_id, round=task.round, worst=cost))
                 self.say(CallEnded(call_id=call, spent=cost))
             case _:
@@ -334,7 +337,8 @@ class SteeredJobWorld(RandomJobWorld):
     def carry_out(self, command: Command) -> None:
         if isinstance(command, Dispatch) and starts_agent(task := command.task):
             state = self.state.tasks[task.task_id]
-            assert not state.is_stopped and state.control.nano_usd < 2 * NANO
+            assert not state.is_stopped
+            assert state.control.nano_usd < 2 * NANO
             assert all(task.amended_goal.count(rule.text) == 1 for rule in self.state.rules)
             assert state.control.escalated_from != "strong"
             self.seen |= {"escalated"} if task.role == "strong" else set()

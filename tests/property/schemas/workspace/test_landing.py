@@ -176,7 +176,8 @@ class RacingTasks:
 
     def _decide(self, added: ProposalRecord) -> None:
         verdict = self.log.add(added)
-        task, job = added.task_id, added.job_id
+        task = added.task_id
+        job = added.job_id
         if verdict.changed:
             self.landed[task] += 1
             if self.landed[task] > 1:

@@ -96,7 +96,8 @@ def task_of(job: JobState, path: str):
 
 @BOTH_WAYS
 def test_a_job_is_applied_once_from_a_subdirectory_beside_uncommitted_work(jobs, squash):
-    repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
+    repo = jobs.repo
+    job = run(jobs, "a.txt", "1\n")
     subprocess.run(["git", "apply", "--check"], input=diff(jobs, job).patch, cwd=repo, check=True)
     own = commit(repo, {"mine.txt": b"mine\n"})
     (repo / "src/b.txt").write_text("unsaved\n")
@@ -124,7 +125,8 @@ def test_a_job_is_applied_once_from_a_subdirectory_beside_uncommitted_work(jobs,
     ],
 )
 def test_uncommitted_work_is_never_touched(jobs, squash, written, mine, is_staged):
-    repo, job = jobs.repo, run(jobs, written, "agent\n")
+    repo = jobs.repo
+    job = run(jobs, written, "agent\n")
     head = commit(repo, {"other.txt": b"so that it is no fast-forward\n"})
     (repo / mine).parent.mkdir(parents=True, exist_ok=True)
     (repo / mine).write_text("precious\n")
@@ -140,7 +142,8 @@ def test_uncommitted_work_is_never_touched(jobs, squash, written, mine, is_stage
 @BOTH_WAYS
 @pytest.mark.parametrize("flag", ["--assume-unchanged", "--skip-worktree"])
 def test_an_edit_that_git_status_hides_is_not_touched(jobs, squash, flag):
-    repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
+    repo = jobs.repo
+    job = run(jobs, "a.txt", "1\n")
     commit(repo, {"other.txt": b"so that it is no fast-forward\n"})
     git(repo, "update-index", flag, "a.txt")
     (repo / "a.txt").write_text("precious\n")
@@ -151,7 +154,8 @@ def test_an_edit_that_git_status_hides_is_not_touched(jobs, squash, flag):
 
 @BOTH_WAYS
 def test_a_commit_that_cannot_be_signed_is_left_to_the_user(jobs, squash):
-    repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
+    repo = jobs.repo
+    job = run(jobs, "a.txt", "1\n")
     commit(repo, {"other.txt": b"so that it is no fast-forward\n"})
     git(repo, "config", "commit.gpgSign", "true")
     git(repo, "config", "gpg.program", "false")
@@ -171,7 +175,8 @@ def test_a_partial_clone_that_lacks_the_base_is_refused(jobs, tmp_path):
 
 
 def test_an_ignored_file_in_a_renamed_folder_is_not_touched(jobs):
-    repo, job = jobs.repo, run(jobs, "src/new.log", "agent\n")
+    repo = jobs.repo
+    job = run(jobs, "src/new.log", "agent\n")
     git(repo, "mv", "src", "lib")
     commit(repo, {})
     (repo / "lib/new.log").write_text("precious\n")
@@ -181,11 +186,13 @@ def test_an_ignored_file_in_a_renamed_folder_is_not_touched(jobs):
 
 @BOTH_WAYS
 def test_conflicts_are_left_as_git_leaves_them(jobs, squash):
-    repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
+    repo = jobs.repo
+    job = run(jobs, "a.txt", "1\n")
     head = commit(repo, {"a.txt": b"uno\n"})
     done = applied(jobs, job, squash=squash)
     assert (done.outcome, done.conflicts, done.commit) == (ApplyOutcome.CONFLICTS, ("a.txt",), head)
-    assert git(repo, "status", "--porcelain") == "UU a.txt" and "<<<<<<<" in (repo / "a.txt").read_text()
+    assert git(repo, "status", "--porcelain") == "UU a.txt"
+    assert "<<<<<<<" in (repo / "a.txt").read_text()
     with pytest.raises(BadInput, match=r"unresolved conflicts|a merge is in progress"):
         applied(jobs, job)
     (repo / "a.txt").write_text("both\n")
@@ -196,20 +203,27 @@ def test_conflicts_are_left_as_git_leaves_them(jobs, squash):
 @pytest.mark.extended
 @BOTH_WAYS
 def test_jobs_that_share_a_workspace_are_shown_and_applied_apart(jobs, squash):
-    repo, first, second = jobs.repo, run(jobs, "a.txt", "1\n"), run(jobs, "a.txt", "2\n")
-    third, fourth = run(jobs, "c.txt", "3\n"), run(jobs, "d.txt", "4\n")
-    assert diff(jobs, first).patch.endswith(b"-one\n+1\n") and diff(jobs, second).patch.endswith(b"-1\n+2\n")
+    repo = jobs.repo
+    first = run(jobs, "a.txt", "1\n")
+    second = run(jobs, "a.txt", "2\n")
+    third = run(jobs, "c.txt", "3\n")
+    fourth = run(jobs, "d.txt", "4\n")
+    assert diff(jobs, first).patch.endswith(b"-one\n+1\n")
+    assert diff(jobs, second).patch.endswith(b"-1\n+2\n")
     assert diff(jobs, third).files == ("c.txt",)
     assert applied(jobs, first, squash=squash).notes == ()
     assert texts_of(repo, "main") == {**FILES, "a.txt": "1\n"}
     (note,) = applied(jobs, third, squash=squash).notes
-    assert second.job_id[:8] in note and first.job_id[:8] not in note and fourth.job_id[:8] not in note
+    assert second.job_id[:8] in note
+    assert first.job_id[:8] not in note
+    assert fourth.job_id[:8] not in note
     assert texts_of(repo, "main") == {**FILES, "a.txt": "2\n", "c.txt": "3\n"}
     assert applied(jobs, second, squash=squash).outcome is ApplyOutcome.ALREADY_APPLIED
 
 
 def test_undone_work_is_neither_shown_nor_applied(jobs):
-    first, second = run(jobs, "a.txt", "1\n"), run(jobs, "c.txt", "3\n")
+    first = run(jobs, "a.txt", "1\n")
+    second = run(jobs, "c.txt", "3\n")
     jobs.wait(undo(jobs.fleet, first, ()))
     assert (diff(jobs, first).patch, diff(jobs, first).is_undone) == (b"", True)
     with pytest.raises(BadInput, match="was undone"):
@@ -243,8 +257,10 @@ def test_a_partial_job_is_applied_with_a_note_and_its_retry_belongs_to_it(jobs):
 @pytest.mark.extended
 @pytest.mark.parametrize("what", ["deleted", "reset", "extended", "reworded"])
 def test_a_branch_that_a_person_has_changed(jobs, what):
-    repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
-    branch, mine = job.published.branch, {}
+    repo = jobs.repo
+    job = run(jobs, "a.txt", "1\n")
+    branch = job.published.branch
+    mine = {}
     if what in ("deleted", "reset"):
         git(repo, "branch", *(("-D", branch) if what == "deleted" else ("-f", branch, "main")))
     else:
@@ -271,7 +287,8 @@ def test_pruned_commits_and_other_repositories_are_refused(jobs, tmp_path):
 
 def test_a_clone_with_a_detached_head_gets_the_result_and_runs_no_hook(jobs, tmp_path):
     git(tmp_path, "clone", "--no-local", str(jobs.repo), "clone")
-    clone, job = tmp_path / "clone", run(jobs, "a.txt", "1\n")
+    clone = tmp_path / "clone"
+    job = run(jobs, "a.txt", "1\n")
     git(clone, "switch", "--detach")
     hook = clone / ".git/hooks/post-merge"
     hook.parent.mkdir(exist_ok=True)
@@ -279,7 +296,8 @@ def test_a_clone_with_a_detached_head_gets_the_result_and_runs_no_hook(jobs, tmp
     hook.chmod(0o755)
     done = applied(jobs, job, clone)
     assert (done.branch, done.notes) == ("", ("No branch holds the result yet: git switch -c NAME",))
-    assert (clone / "a.txt").read_text() == "1\n" and not (clone / "ran").exists()
+    assert (clone / "a.txt").read_text() == "1\n"
+    assert not (clone / "ran").exists()
     assert texts_of(clone, "main") == texts_of(jobs.repo, "main") == FILES
 
 
@@ -316,7 +334,8 @@ def test_a_job_counts_as_undone_only_if_none_of_its_files_is_left(jobs):
 def test_diff_names_every_file_that_apply_then_changes(jobs, tmp_path, where):
     repo = jobs.repo
     git(tmp_path, "clone", "--no-local", str(repo), "clone")
-    rejected, undone = run(jobs, "a.txt", "bad\n"), run(jobs, "c.txt", "gone\n")
+    rejected = run(jobs, "a.txt", "bad\n")
+    undone = run(jobs, "c.txt", "gone\n")
     jobs.wait(undo(jobs.fleet, undone, ()))
     job = run(jobs, "c.txt", "3\n")
     git(repo, "switch", job.published.branch)
@@ -325,7 +344,8 @@ def test_diff_names_every_file_that_apply_then_changes(jobs, tmp_path, where):
     git(repo, "commit", "--amend", "--no-edit")
     git(repo, "switch", "main")
     tree = tmp_path / "clone" if where == "clone" else repo
-    shown, head = diff(jobs, job, tmp_path if where == "elsewhere" else tree), git(tree, "rev-parse", "HEAD")
+    shown = diff(jobs, job, tmp_path if where == "elsewhere" else tree)
+    head = git(tree, "rev-parse", "HEAD")
     assert (shown.files, shown.other_jobs) == (("c.txt",), (rejected.job_id,))
     assert [extra.rpartition(", in ")[2] for extra in shown.extras] == ["a.txt", "slipped.txt"]
     assert applied(jobs, job, tree).other_jobs == shown.other_jobs
@@ -334,8 +354,11 @@ def test_diff_names_every_file_that_apply_then_changes(jobs, tmp_path, where):
 
 
 def test_a_job_alone_is_checked_as_it_is_committed_and_the_other_job_is_kept(jobs):
-    repo, other, job = jobs.repo, run(jobs, "a.txt", "1\n"), run(jobs, "c.txt", "3\n")
-    head, checked = commit(repo, {"mine.txt": b"mine\n"}), []
+    repo = jobs.repo
+    other = run(jobs, "a.txt", "1\n")
+    job = run(jobs, "c.txt", "3\n")
+    head = commit(repo, {"mine.txt": b"mine\n"})
+    checked = []
     pending = jobs.wait(prepare_apply(jobs.fleet, job))
     with_check = msgspec.structs.replace(job, spec=msgspec.structs.replace(job.spec, check="make test"))
     pending = replace(pending, changes=replace(pending.changes, jobs=[with_check]))
@@ -428,7 +451,8 @@ def test_one_goal_is_read_and_dropped_and_the_rest_is_applied(jobs, squash):
     short = dropped.task.task_id[:6]
     assert diff(jobs, short).files == ("a.txt",)
     jobs.wait(undo(jobs.fleet, job, (), dropped))
-    assert diff(jobs, short).is_undone and not diff(jobs, task_of(job, "c.txt").task.task_id).is_undone
+    assert diff(jobs, short).is_undone
+    assert not diff(jobs, task_of(job, "c.txt").task.task_id).is_undone
     assert (diff(jobs, None).files, diff(jobs, None).extras) == (("c.txt",), ())
     applied(jobs, job, squash=squash)
     assert texts_of(jobs.repo, "main") == {**FILES, "c.txt": "3\n"}
@@ -486,21 +510,26 @@ def test_a_whole_job_is_undone_with_its_rescued_draft(jobs, monkeypatch):
     monkeypatch.setattr(rescue, "read_draft", read_draft)
     jobs.wait(rescue.rescue(jobs.fleet, failed))
     jobs.wait(undo(jobs.fleet, job, ("a.txt", "c.txt")))
-    assert status() == "partly undone" and "d.txt" in texts_of(jobs.repo, job.published.branch)
+    assert status() == "partly undone"
+    assert "d.txt" in texts_of(jobs.repo, job.published.branch)
     jobs.wait(undo(jobs.fleet, job, ()))
-    assert status() == "undone" and texts_of(jobs.repo, job.published.branch) == FILES
+    assert status() == "undone"
+    assert texts_of(jobs.repo, job.published.branch) == FILES
 
 
 def test_in_an_opened_worktree_the_users_own_branch_is_meant(jobs, tmp_path):
     run(jobs, "b.txt", "2\n")
-    job, notes = run(jobs, "c.txt", "3\n"), []
+    job = run(jobs, "c.txt", "3\n")
+    notes = []
     steering = Steering(jobs.fleet, SimpleNamespace(data=tmp_path / "data"), notes.append)
     worktree = jobs.wait(open_job(jobs.fleet, job, steering.settings.data, jobs.repo)).path
     assert diff(jobs, job, worktree).other_jobs
-    assert applied(jobs, job, worktree).branch == "main" and "c.txt" in texts_of(jobs.repo, "main")
+    assert applied(jobs, job, worktree).branch == "main"
+    assert "c.txt" in texts_of(jobs.repo, "main")
     (worktree / "c.txt").write_text("mine\n")
     jobs.wait(steering._note_edits_left(job))
-    assert len(notes) == 1 and str(worktree) in notes[0]
+    assert len(notes) == 1
+    assert str(worktree) in notes[0]
     git(worktree, "switch", "-c", "mine")
     assert applied(jobs, job, worktree).branch == "mine"
 
@@ -510,7 +539,8 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
 
     def shown():
         (view,) = jobs.wait(read_job_views(jobs.fleet, [job]))
-        values, report = job_json(view, 0), report_of(view, 0)
+        values = job_json(view, 0)
+        report = report_of(view, 0)
         assert values["status"] == report.status == "succeeded"  # programs rely on it
         assert report.undone == (values["undone"]["status"] if values["undone"] else "")
         return view.status, [goal.state for goal in goals_of(view)], report.files

@@ -53,7 +53,9 @@ def test_a_draft_that_was_made_on_a_base_branch_is_not_rescued(tmp_path, monkeyp
 
 
 def test_the_draft_of_a_cancelled_task_is_read_after_its_agent_has_stopped(tmp_path):
-    agent, stored, looks = Agent(tmp_path), [], iter([True, True, False])
+    agent = Agent(tmp_path)
+    stored = []
+    looks = iter([True, True, False])
     agent.task = replace(agent.task, path="", work=EditWork())
     agent.interrupt_round(lambda root: (root / "new").write_text("mine\n"))
 
@@ -64,9 +66,12 @@ def test_the_draft_of_a_cancelled_task_is_read_after_its_agent_has_stopped(tmp_p
         return [None]
 
     async def draft(task_id):
-        return stored[0] if stored else None
+        if stored:
+            return stored[0]
+        return None
 
-    redis, records = SimpleNamespace(mget=mget), SimpleNamespace(draft=draft)
+    redis = SimpleNamespace(mget=mget)
+    records = SimpleNamespace(draft=draft)
     fleet = SimpleNamespace(redis=redis, redis_prefix="", records=lambda: records)
     state = SimpleNamespace(task=agent.task, status=TaskStatus.CANCELLED)
     assert [edit.path for edit in asyncio.run(drafts.read_draft(fleet, state))[0].edits] == ["new"]

@@ -63,7 +63,8 @@ async def opened(fleet: Fleet, wanted: str) -> LoadedConflict:
 def in_conflict(tmp_path: Path, then: Callable[[Fleet, LoadedConflict], Awaitable[None]]) -> dict[str, bytes]:
     """Two agents change the same line, the slow one after the other has landed. Gives the branch."""
     repo = repository(tmp_path / "repo", FILES)
-    begun, landed = asyncio.Event(), asyncio.Event()
+    begun = asyncio.Event()
+    landed = asyncio.Event()
 
     async def fast(context: Context) -> Answer:
         await begun.wait()
@@ -102,7 +103,8 @@ def test_a_side_is_taken_where_both_clash_and_git_merges_the_rest(
 ) -> None:
     async def then(fleet: Fleet, found: LoadedConflict) -> None:
         [clash] = found.merged.clashes
-        assert clash.path == "a.py" and clash.sides is not None
+        assert clash.path == "a.py"
+        assert clash.sides is not None
         proposal = take(found, ours=ours)
         answer = await resolve.propose(fleet, fleet.writer("client/me"), found.conflict, proposal)
         assert answer.kind is AnswerKind.LANDED
@@ -133,9 +135,11 @@ def test_a_commit_that_conflicts_is_taken_in_by_a_person(tmp_path: Path) -> None
             assert (await memory.do("j", spec_of(repo, "fast"))).status is JobStatus.SUCCEEDED
             commit(repo, {"a.py": b"x = 9\n\n\n\ny = 1\n", "b.py": b"z = 9\n"}, "nines")
             unseen = await memory.do("k", spec_of(repo, "fast"))
-            assert unseen.status is JobStatus.FAILED and "`convoy conflicts`" in unseen.reason
+            assert unseen.status is JobStatus.FAILED
+            assert "`convoy conflicts`" in unseen.reason
             [waiting] = await open_conflicts(fleet)
-            assert waiting.job_id == "" and "a.py" in waiting.reason
+            assert waiting.job_id == ""
+            assert "a.py" in waiting.reason
             found = await opened(fleet, waiting.task_id[:8])
             proposal = take(found, ours=False)
             answer = await resolve.propose(fleet, fleet.writer("client/me"), found.conflict, proposal)
@@ -169,7 +173,8 @@ def test_a_conflict_is_named_by_its_file_or_task() -> None:
         return OpenConflict("w", "j", task_id, 2, "", path)
 
     found = [waiting("abc", "a.py"), waiting("abd", "b.py"), waiting("xyz", "b.py")]
-    assert find_conflict(found, "a.py").task_id == "abc" and find_conflict(found, "x").task_id == "xyz"
+    assert find_conflict(found, "a.py").task_id == "abc"
+    assert find_conflict(found, "x").task_id == "xyz"
     for wanted, reason in (("b.py", "has 2 conflicts: abd, xyz"), ("c.py", "there is no open conflict for")):
         with pytest.raises(BadInput, match=reason):
             find_conflict(found, wanted)
@@ -207,7 +212,8 @@ def landed(found: LoadedConflict, proposed: Proposed) -> Files:
 
 def test_a_clean_merge_that_was_refused_is_a_clash() -> None:
     base = b"x = 1\n\n\n\n\n\ny = 1\n"
-    ours, theirs = b"def total():\n    return 1\n\n\n" + base, base + b"\n\ndef total():\n    return 2\n"
+    ours = b"def total():\n    return 1\n\n\n" + base
+    theirs = base + b"\n\ndef total():\n    return 2\n"
     found = opened_trees({"a.py": base}, {"a.py": ours}, {"a.py": theirs})
     assert [(clash.path, clash.reason) for clash in found.merged.clashes] == [
         ("a.py", "both sides add total")
@@ -242,7 +248,8 @@ def test_an_author_who_reports_nothing_is_known_by_its_goal() -> None:
 @pytest.mark.parametrize("is_moved_by_us", [True, False])
 def test_a_binary_file_that_one_side_has_moved_is_taken_whole(is_moved_by_us: bool) -> None:
     logo = b"\0" + bytes(range(256)) * 8
-    moved, edited = {"img/logo.png": logo + b"moved"}, {"logo.png": logo + b"edited"}
+    moved = {"img/logo.png": logo + b"moved"}
+    edited = {"logo.png": logo + b"edited"}
     sides = (moved, edited) if is_moved_by_us else (edited, moved)
     found = opened_trees({"logo.png": logo}, *sides)
     for ours, side in zip((True, False), sides, strict=True):

@@ -33,7 +33,10 @@ class Project:
     def __init__(self, root):
         self.repo = repository(root / "repo", dict.fromkeys(("done", "edit", "review"), b"one\n"))
         self.fleet = MemoryFleet({"author": self.edit, "critic": self.review}, root / "cache")
-        self.edited, self.reviewed, self.feedback, self.approves = Counter(), {}, {}, True
+        self.edited = Counter()
+        self.reviewed = {}
+        self.feedback = {}
+        self.approves = True
 
     async def edit(self, context):
         task = context.task
@@ -86,9 +89,11 @@ def test_each_file_continues_at_the_stage_that_it_had_reached(tmp_path):
             assert project.reviewed["review"] == (b"one\n", b"1\n")
             project.reviewed.clear()
             only_published = await project.retry(replace(job, status=JobStatus.FAILED))
-        assert only_published.status is JobStatus.SUCCEEDED and only_published.published.commits == 3
+        assert only_published.status is JobStatus.SUCCEEDED
+        assert only_published.published.commits == 3
         assert not project.reviewed
-        assert project.edited == dict.fromkeys(project.changed(), 1) and len(project.edited) == 3
+        assert project.edited == dict.fromkeys(project.changed(), 1)
+        assert len(project.edited) == 3
 
     asyncio.run(run())
 

@@ -36,11 +36,13 @@ from tests.support.worlds.memory_fleet import MemoryFleet
 class Steered(MemoryFleet):
     """Its agents write their goals into their files. `slow` waits for `released`, and `weak` fails."""
 
-    redis = redis_prefix = None
+    redis = None
+    redis_prefix = None
 
     def __init__(self, root: Path) -> None:
         super().__init__({"slow": self._slow, "weak": self._weak, "strong": self._write}, root / "cache")
-        self.repo, self.released = repository(root / "repo", {"readme": b""}), asyncio.Event()
+        self.repo = repository(root / "repo", {"readme": b""})
+        self.released = asyncio.Event()
         self.runs: Counter[str] = Counter()
 
     def _write(self, context):
@@ -70,7 +72,9 @@ class Steered(MemoryFleet):
 
     async def _with_tasks(self):
         job = await self.jobs().job("job")
-        return job if job and job.units else None
+        if job and job.units:
+            return job
+        return None
 
 
 @pytest.fixture
@@ -102,7 +106,8 @@ def test_tasks_are_stopped_and_continued_in_their_job_and_after_it(play):
         assert (await retry_task(fleet, "one")).successor is None
         fleet.released.set()
         job = await fleet.end_of("job")
-        assert job.status is JobStatus.PARTIAL and set(texts_of(fleet.repo, "out")) == {
+        assert job.status is JobStatus.PARTIAL
+        assert set(texts_of(fleet.repo, "out")) == {
             "readme",
             "one",
             "rest",
@@ -132,7 +137,8 @@ def test_a_rule_repeats_only_the_work_that_had_begun_and_reaches_the_stronger_ro
         await fleet.settle()
         fleet.released.set()
         job = await fleet.end_of("job")
-        assert job.status is JobStatus.SUCCEEDED and fleet.runs["first"] == 3
+        assert job.status is JobStatus.SUCCEEDED
+        assert fleet.runs["first"] == 3
         assert all(texts_of(fleet.repo, "out")[path].endswith("Be brief") for path in ("first", "hard"))
         with pytest.raises(BadInput, match="has ended"):
             await add_rule(fleet, job, "Too late")
@@ -150,7 +156,8 @@ def test_a_rule_repeats_only_the_work_that_had_begun_and_reaches_the_stronger_ro
     ],
 )
 def test_the_stronger_role_is_checked_before_the_job_starts(tmp_path, role, reason):
-    spec, roles = spec_of_goals(tmp_path, ["Fix it"], ["claude-code"]), load_roles(None)
+    spec = spec_of_goals(tmp_path, ["Fix it"], ["claude-code"])
+    roles = load_roles(None)
     with pytest.raises(BadInput, match=f"escalate: .*{reason}"):
         check(msgspec.structs.replace(spec, escalate=role), roles)
     check(good := msgspec.structs.replace(spec, escalate="codex"), roles)
@@ -174,13 +181,16 @@ def test_a_command_that_could_be_taken_for_another_is_refused(fields):
 def test_the_client_waits_for_a_job_that_is_ending_and_then_continues_it(play, action):
     async def story(fleet):
         ending = msgspec.structs.replace(await fleet.start(slow("one")), ends_as=JobStatus.PARTIAL)
-        projection, is_waited_for = fleet.jobs(), asyncio.Event()
+        projection = fleet.jobs()
+        is_waited_for = asyncio.Event()
 
         class Lagging(type(projection)):
             """Shows the job as ending, until the client reports that it waits."""
 
             async def job(self, job_id):
-                return await projection.job(job_id) if is_waited_for.is_set() else ending
+                if is_waited_for.is_set():
+                    return await projection.job(job_id)
+                return ending
 
         if action == "tell":  # a cancelled task takes no message
             fleet.released.set()
@@ -193,7 +203,9 @@ def test_the_client_waits_for_a_job_that_is_ending_and_then_continues_it(play, a
             continuation = await steering.tell("one", "Be brief")
         else:
             continuation = await steering.retry("job" if action == "retry the job" else "one")
-        assert is_waited_for.is_set() and continuation.job.ended and continuation.successor is not None
+        assert is_waited_for.is_set()
+        assert continuation.job.ended
+        assert continuation.successor is not None
 
     play(story)
 
@@ -202,7 +214,8 @@ def test_an_interrupt_waits_until_the_calls_that_were_cut_off_are_booked(play):
     async def story(fleet):
         await fleet.start(slow("one"))
         await fleet.tell("job", CallBegun(call_id="c", task_id="", round=1, worst=Amounts(nano_usd=900)))
-        read, reads_after_end = fleet.jobs().job, Counter()
+        read = fleet.jobs().job
+        reads_after_end = Counter()
 
         class SlowWorker:
             async def job(self, job_id):

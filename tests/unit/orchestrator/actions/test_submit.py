@@ -55,7 +55,8 @@ def test_the_plan_is_files_times_roles_with_what_is_skipped(place: Path) -> None
     assert [(task.path, task.role) for task in looked.tasks] == [
         (path, role) for path in looked.files for role in ("isort", "tidy")
     ]
-    assert looked.spec.repository == str(place / "repo") and looked.spec.workspace.startswith("repo-head-")
+    assert looked.spec.repository == str(place / "repo")
+    assert looked.spec.workspace.startswith("repo-head-")
 
 
 def test_explicit_tasks_and_files_that_are_not_there_yet(place: Path) -> None:
@@ -98,7 +99,8 @@ def test_what_can_not_be_done_is_refused(place: Path, text: str, field: str, rea
         text += EDITS
     with pytest.raises(BadInput) as caught:
         preview(load(write(place, text)), ROLES, place / "cache")
-    assert caught.value.field.startswith(field) and reason in str(caught.value)
+    assert caught.value.field.startswith(field)
+    assert reason in str(caught.value)
     assert caught.value.remedy
 
 
@@ -113,7 +115,8 @@ def branched(place: Path, branch: str) -> Path:
 def refusal(place: Path, branch: str) -> BadInput:
     with pytest.raises(BadInput) as caught:
         preview(load(branched(place, branch)), ROLES, place / "cache")
-    assert caught.value.field == "branch" and caught.value.remedy
+    assert caught.value.field == "branch"
+    assert caught.value.remedy
     return caught.value
 
 

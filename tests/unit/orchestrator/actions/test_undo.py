@@ -45,7 +45,8 @@ def test_a_job_is_undone_and_the_work_of_others_stays(tmp_path: Path) -> None:
             assert other.status is JobStatus.SUCCEEDED, other.reason
             assert branch() == {"a.txt": b"1\n\n\n\n2\n", "b.txt": b"1\n"}
             done = await undo(cast(Fleet, memory), job, ("b.txt",))
-            assert "undo 1 file of job j" in done.summary and done.published == "published on out"
+            assert "undo 1 file of job j" in done.summary
+            assert done.published == "published on out"
             assert branch() == {"a.txt": b"1\n\n\n\n2\n", "b.txt": b"one\n"}
             assert git(repo, "log", "-1", "--format=%s", "out").startswith('Revert a part of "')
             await undo(cast(Fleet, memory), job, ())

@@ -22,7 +22,8 @@ from tests.support.models.accounts import reached
 from tests.support.models.llm_server import ModelServer, status
 from tests.support.models.scripted_provider import request
 
-GATEWAY, OTHER = "https://gateway.invalid", "https://other.invalid"
+GATEWAY = "https://gateway.invalid"
+OTHER = "https://other.invalid"
 
 
 @pytest.mark.parametrize(
@@ -187,7 +188,8 @@ def test_the_sdks_send_secrets_to_their_server_only(configure, provider):
         for one in (configured, configure("generator", f'{table}options.base_url = "{other.url}/v1"')):
             with pytest.raises(CallFailed):
                 asyncio.run(call(one))
-    assert other.asked and not any("private" in str(asked.headers) for asked in other.asked)
+    assert other.asked
+    assert not any("private" in str(asked.headers) for asked in other.asked)
 
 
 def test_without_a_variable_codex_uses_the_key_of_its_login(configure, tmp_path):

@@ -56,7 +56,8 @@ def test_a_model_role_outlives_its_token(configure, tmp_path, cloud):
         call = replace(request(), model=model)
         first, _, second = called(configured, call, server.expire, call)
     assert (first.text, second.text, server.refused) == ("one", "two", 1)
-    assert server.asked[1].body["model"] == model and not second.usage_estimated
+    assert server.asked[1].body["model"] == model
+    assert not second.usage_estimated
     assert PATTERN_REDACTOR(server.token) != server.token
 
 
@@ -64,7 +65,8 @@ def test_bedrocks_errors_are_told_apart(configure, tmp_path):
     script = [status(403, message="no access to this model"), midway("error", "throttlingException")]
     with CloudServer("bedrock", tmp_path, script=script) as server:
         variables = {**server.user_setup(), "AWS_BEARER_TOKEN_BEDROCK": server.token}
-        configured, failures = configure("generator", MODEL_ROLE, **variables), []
+        configured = configure("generator", MODEL_ROLE, **variables)
+        failures = []
         for before in (bool, bool, server.expire):
             with pytest.raises(CallFailed) as caught:
                 called(configured, before, request())
@@ -99,8 +101,11 @@ def test_missing_credentials_are_reported_at_the_start_and_cost_nothing(configur
         (check,) = asyncio.run(check_models([role], secrets))["generator"]
         with pytest.raises(CallFailed) as caught:
             called((role, secrets), request())
-    assert "no AWS credentials were found" in check.bad.reason and "aws sso login" in check.bad.remedy
-    assert not caught.value.is_sent and "no AWS credentials" in caught.value.reason and not server.paths
+    assert "no AWS credentials were found" in check.bad.reason
+    assert "aws sso login" in check.bad.remedy
+    assert not caught.value.is_sent
+    assert "no AWS credentials" in caught.value.reason
+    assert not server.paths
 
 
 @pytest.mark.parametrize(("name", "extra"), [("BEDROCK", "aws"), ("VERTEX", "google"), ("FOUNDRY", "azure")])
@@ -149,7 +154,8 @@ def test_the_variables_choose_the_server_and_anthropics_key_stays_away(configure
     others = {"ANTHROPIC_API_KEY": "the-vendors", "ANTHROPIC_BASE_URL": "https://other.invalid"}
     configured = configure("claude-code", **variables, **others)
     asked = sent(configured)
-    assert str(asked.url) == f"https://{url}" and "the-vendors" not in str(asked.headers.raw)
+    assert str(asked.url) == f"https://{url}"
+    assert "the-vendors" not in str(asked.headers.raw)
     assert " at " in presence_of(configured[0]).servers[0]
 
 
@@ -335,7 +341,8 @@ def test_gemini_on_vertex_is_refused(configure):
 
 @pytest.mark.parametrize("variable", ["NODE_EXTRA_CA_CERTS", "CODEX_CA_CERTIFICATE"])
 def test_a_gateway_with_a_private_authority_and_client_certificates(configure, tmp_path, variable):
-    authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority = trustme.CA()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("127.0.0.1").configure_cert(context)
     authority.configure_trust(context)
     context.verify_mode = ssl.CERT_REQUIRED

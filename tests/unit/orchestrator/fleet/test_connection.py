@@ -130,7 +130,8 @@ def test_the_base_url_of_the_settings_is_for_roles_without_one(tmp_path: Path) -
 def test_a_bad_redis_url_is_not_shown() -> None:
     with pytest.raises(BadInput) as caught:
         open_redis("http://:secret@host")
-    assert caught.value.field == "CONVOY_REDIS" and "secret" not in str(caught.value)
+    assert caught.value.field == "CONVOY_REDIS"
+    assert "secret" not in str(caught.value)
 
 
 @pytest.mark.parametrize(
@@ -143,7 +144,8 @@ def test_a_bad_redis_url_is_not_shown() -> None:
 )
 def test_connections_of_every_kind_of_url_can_be_cancelled(url: str, kind: type) -> None:
     found = open_redis(url).connection_pool.connection_class
-    assert issubclass(found, kind) and issubclass(found, Cancellable)
+    assert issubclass(found, kind)
+    assert issubclass(found, Cancellable)
 
 
 def test_every_secret_that_a_process_holds_is_known(monkeypatch: pytest.MonkeyPatch) -> None:

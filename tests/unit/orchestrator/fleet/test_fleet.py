@@ -44,7 +44,8 @@ def test_asking_for_the_readers_again_starts_no_further_thread():
         return sum(thread.name == "kafka-reader" for thread in threading.enumerate())
 
     async def poll():
-        bus, before = KafkaBus({"bootstrap.servers": CLOSED}), readers()
+        bus = KafkaBus({"bootstrap.servers": CLOSED})
+        before = readers()
         fleet = Fleet(
             bus=bus,
             redis=Redis.from_url(f"redis://{CLOSED}"),

@@ -11,7 +11,8 @@ from tests.support.fakes.bus import MemoryBus
 
 def test_only_the_queues_that_are_written_to_are_created() -> None:
     topics = Topics(partitions=3)
-    used, unused = topics.tasks("used"), topics.tasks("unused")
+    used = topics.tasks("used")
+    unused = topics.tasks("unused")
 
     async def go() -> None:
         bus = MemoryBus(MemoryBroker())

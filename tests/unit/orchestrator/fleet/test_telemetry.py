@@ -31,7 +31,8 @@ class Stuck(SpanExporter):
     """A collector that answers only when it is told that all is over."""
 
     def __init__(self) -> None:
-        self.asked, self.over = threading.Event(), threading.Event()
+        self.asked = threading.Event()
+        self.over = threading.Event()
 
     def export(self, spans: Sequence[ReadableSpan]) -> SpanExportResult:
         self.asked.set()
@@ -105,7 +106,8 @@ def test_a_collector_that_hangs_holds_neither_the_work_nor_its_end(monkeypatch: 
 
 
 def test_a_log_line_names_the_span_in_which_it_was_written() -> None:
-    spans, form = Spans(), Discreet(str, TRACED_FORMAT)
+    spans = Spans()
+    form = Discreet(str, TRACED_FORMAT)
 
     def line() -> str:
         record = logging.LogRecord("convoy", logging.INFO, "", 0, "said", (), None)

@@ -29,7 +29,8 @@ def job_with(tmp_path):
 )
 def test_the_model_is_that_of_the_chosen_agent(job_with, options, models):
     spec = job_with(**options)
-    assert spec.models == models and not list(problems(spec, load_roles()))
+    assert spec.models == models
+    assert not list(problems(spec, load_roles()))
 
 
 @pytest.mark.parametrize(
@@ -58,7 +59,8 @@ def test_one_model_does_not_fit_two_agents(job_with):
 
 
 def test_the_option_overrides_a_job_file(tmp_path):
-    repo, file = repository(tmp_path / "shop", {"a": b""}), tmp_path / "job.yaml"
+    repo = repository(tmp_path / "shop", {"a": b""})
+    file = tmp_path / "job.yaml"
     file.write_text(f"repository: {repo}\ntasks: [{{role: codex, goal: Go}}]\nmodels: {{codex: old}}\n")
     assert read_job(file, {}, tmp_path, print).models == {"codex": "old"}
     assert read_job(file, {"model": "new"}, tmp_path, print).models == {"codex": "new"}

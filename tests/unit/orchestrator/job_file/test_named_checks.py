@@ -69,7 +69,8 @@ def test_a_table_survives_a_rewrite_of_convoy_toml(tmp_path):
 
 
 def test_a_table_survives_the_log_in_its_order():
-    codec, spec = Codec.create(), as_spec({"repository": ".", "check": {"test": "pytest", "lint": "ruff"}})
+    codec = Codec.create()
+    spec = as_spec({"repository": ".", "check": {"test": "pytest", "lint": "ruff"}})
     fact = JobFact(fact_id="f", job_id="j", timestamp=0, source="test", payload=JobSubmitted(spec=spec))
     check = codec.decode(codec.encode(fact), JobFact).payload.spec.check
     assert list(check.items()) == [("test", "pytest"), ("lint", "ruff")]

@@ -18,7 +18,8 @@ from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, replacing
 
 def run_chain(tmp_path, then):
     """Run the tasks a to d, each needing the one before. In the first job, b fails."""
-    repo, edited = repository(tmp_path / "repo", dict.fromkeys("abcd", b"one\n")), []
+    repo = repository(tmp_path / "repo", dict.fromkeys("abcd", b"one\n"))
+    edited = []
     needs = {"d": ("c",), "c": ("b",), "b": ("a",), "a": ()}
     tasks = tuple(TaskSpec(role="author", path=n, id=n, needs=needs[n], priority=7) for n in needs)
     job = JobSpec(repository=str(repo), workspace="w", goal="Count", tasks=tasks, pipeline=EDITS_ONLY)

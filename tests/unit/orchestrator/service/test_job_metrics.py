@@ -31,7 +31,8 @@ class Watched:
 
     def store(self) -> None:
         """What has happened since the last batch is stored."""
-        before, self.seen = self.seen, self.world.state
+        before = self.seen
+        self.seen = self.world.state
         asyncio.run(self.metrics.stored({PARTITION: {JOB: (before, self.seen)}}))
 
     def take(self, state: JobState) -> None:
@@ -102,7 +103,8 @@ def test_reviews_tests_checks_and_stale_reads_are_counted() -> None:
 
 def test_figures_move_with_their_partition_and_counters_don_t() -> None:
     world = edits()
-    one, other = Watched(world), Watched(world)
+    one = Watched(world)
+    other = Watched(world)
     one.store()
     one.metrics.revoked(PARTITION)
     other.take(world.state)

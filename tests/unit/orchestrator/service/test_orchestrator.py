@@ -19,7 +19,8 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.projection import job_layout as job_states
 from tests.support.worlds.job_world import JOB, JobWorld, spec
 
-CODEC, TOPICS = Codec.create(), Topics()
+CODEC = Codec.create()
+TOPICS = Topics()
 
 
 def step(state: JobState, payload: FactPayload) -> tuple[JobState, Sequence[Outgoing]]:
@@ -95,4 +96,6 @@ def test_a_fact_writes_no_more_in_a_large_job_than_in_a_small_one() -> None:
         changes = job_states.dump(before, world.state)
         sizes.append((len(changes), sum(len(value or b"") for value in changes.values())))
     (few_fields, few_bytes), (many_fields, many_bytes) = sizes
-    assert many_fields == few_fields and many_bytes < few_bytes + 20  # larger numbers take more bytes
+    # larger numbers take more bytes
+    assert many_fields == few_fields
+    assert many_bytes < few_bytes + 20

@@ -16,7 +16,8 @@ from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Record
 from tests.support.worlds.job_world import JOB, JobWorld
 
-CODEC, ROLES = Codec.create(), load_roles()
+CODEC = Codec.create()
+ROLES = load_roles()
 
 
 class Dispatched(JobWorld):
@@ -29,7 +30,8 @@ class Dispatched(JobWorld):
         _, (submitted,) = submissions.step(
             0, Record(topics.submissions, 0, 0, "", json.dumps(job).encode()), 0
         )
-        self.topics, self.headers = topics, submitted.headers if headers is None else headers
+        self.topics = topics
+        self.headers = submitted.headers if headers is None else headers
         self.placed = []
         self.say(CODEC.decode(submitted.value, JobFact).payload)
         self.imports("a.py")

@@ -25,7 +25,9 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_text
 from tests.support.worlds.job_world import JOB, JobWorld, spec
 
-CODEC, TOPICS, ROLES = Codec.create(), Topics(), load_roles()
+CODEC = Codec.create()
+TOPICS = Topics()
+ROLES = load_roles()
 GOOD: Mapping[str, Any] = {
     "repository": "/srv/git/shop",
     "goal": "sort the imports",
@@ -116,7 +118,8 @@ def test_what_is_no_job_is_answered_with_field_reason_and_remedy(name: str) -> N
     answer = json.loads(output.value)
     assert answer.keys() == {"partition", "offset", "field", "reason", "remedy"}
     assert (answer["partition"], answer["offset"], answer["field"]) == (3, 7, field), answer
-    assert reason in answer["reason"] and answer["remedy"], answer
+    assert reason in answer["reason"], answer
+    assert answer["remedy"], answer
 
 
 def test_the_nearest_field_is_named() -> None:
@@ -147,7 +150,9 @@ def test_whatever_the_fields_hold_it_is_a_job_or_refused(fields: dict[str, Any])
     try:
         read_job(text(**fields), ROLES)
     except BadInput as bad:
-        assert bad.field and bad.reason and bad.remedy
+        assert bad.field
+        assert bad.reason
+        assert bad.remedy
 
 
 @given(st.binary(max_size=40))
@@ -183,13 +188,15 @@ class Submitted(JobWorld):
 
     def taken(self) -> list[AnswerSubmission]:
         """The answers since the last look."""
-        found, self.replies = self.replies, []
+        found = self.replies
+        self.replies = []
         return found
 
 
 def test_each_submission_of_a_job_is_answered_once_its_repository_was_read() -> None:
     world = Submitted()
-    first, again = world.submit(1), world.submit(2)
+    first = world.submit(1)
+    again = world.submit(2)
     assert world.submit(1) == first, "delivered again"
     assert world.taken() == []
     world.imports("a.py")
@@ -204,8 +211,10 @@ def test_another_content_under_the_same_key_is_refused_and_names_the_job() -> No
     world.submit(1)
     other = world.submit(2, spec(goal="something else"))
     [reply] = world.taken()
-    assert reply.submission == other and reply.refusal is not None
-    assert reply.refusal.field == "key" and JOB in reply.refusal.reason
+    assert reply.submission == other
+    assert reply.refusal is not None
+    assert reply.refusal.field == "key"
+    assert JOB in reply.refusal.reason
     assert world.state.spec == spec()
 
 
@@ -219,8 +228,10 @@ def test_a_repository_that_can_not_be_read_is_the_answer_and_stays_it() -> None:
     assert world.taken() == [AnswerSubmission(first, refusal)], "delivered again"
     world.submit(2)
     [reply] = world.taken()
-    assert reply.refusal is not None and reply.refusal.field == "key"
-    assert "/repo does not exist" in reply.refusal.reason and "another key" in reply.refusal.remedy
+    assert reply.refusal is not None
+    assert reply.refusal.field == "key"
+    assert "/repo does not exist" in reply.refusal.reason
+    assert "another key" in reply.refusal.remedy
 
 
 def test_a_submission_that_was_refused_is_answered_likewise_when_it_is_delivered_again() -> None:
@@ -239,7 +250,8 @@ def test_a_job_that_ends_before_it_begins_is_answered_with_the_reason() -> None:
     first = world.submit(1)
     world.say(CancelRequested(requested_by="me"))
     [reply] = world.taken()
-    assert reply.submission == first and reply.refusal is not None
+    assert reply.submission == first
+    assert reply.refusal is not None
     assert reply.refusal.reason == "cancelled by me"
 
 
@@ -248,7 +260,8 @@ def test_nothing_to_do_is_an_answer() -> None:
     world.submit(1)
     world.imports()
     [reply] = world.taken()
-    assert reply.refusal is not None and reply.refusal.field == "files"
+    assert reply.refusal is not None
+    assert reply.refusal.field == "files"
 
 
 def test_no_more_submissions_wait_than_the_limit() -> None:

@@ -63,7 +63,8 @@ def test_only_work_in_the_diff_closes_an_issue():
     world.answer(world.one(EditWork)[0], result=Worked())
     world.void(world.one(EditWork)[0], "Closes #7")
     report = report_of(world, undone=["t1"])
-    assert report.is_draft and report.sections()["issues"] == "Closes #10"
+    assert report.is_draft
+    assert report.sections()["issues"] == "Closes #10"
     assert goals_of(JobView(world.state))[-1].reason == "failed: Closes #7"
     assert "- [ ] failed (author): not done, failed: Closes #\u200b7" in report.sections()["goals"]
 
@@ -74,16 +75,15 @@ def test_a_red_check_makes_a_draft_with_its_output():
     world.closes()
     world.checks(passed=False)
     report = WorkspaceReport([world.state], PUBLISHED, ())
-    assert (
-        report.is_draft
-        and "exit status 1.\n\n```text\nmake test\n```\n\n```text\nlog" in report.sections()["check"]
-    )
+    assert report.is_draft
+    assert "exit status 1.\n\n```text\nmake test\n```\n\n```text\nlog" in report.sections()["check"]
 
 
 def test_the_text_of_a_large_job_fits_github():
     world = begun(*(f"goal {n} " + "*" * 400 for n in range(120)))
     text = new_body(WorkspaceReport([world.state], PUBLISHED, ()).sections())
-    assert len(text) < 20_000 and " more\n" in text
+    assert len(text) < 20_000
+    assert " more\n" in text
 
 
 def test_a_job_fails_if_its_pull_request_is_missing():

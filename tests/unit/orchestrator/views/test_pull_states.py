@@ -20,7 +20,9 @@ class CountedStates(PullStates):
         self.asked.append(self.now)
         if self.now < self.limited_until:
             raise Unavailable("forge", "rate limit", "Wait", retry_within=self.limited_until - self.now)
-        return PullRequestState.MERGED if pull.number == 7 and self.now > 3_000 else PullRequestState.OPEN
+        if pull.number == 7 and self.now > 3_000:
+            return PullRequestState.MERGED
+        return PullRequestState.OPEN
 
     async def poll_for_an_hour(self):
         for now in range(0, 3_600, 20):

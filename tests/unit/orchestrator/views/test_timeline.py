@@ -56,7 +56,8 @@ def test_a_lane_has_each_phase_with_its_reason_also_if_facts_are_repeated():
     world.say(answered(task, AnswerKind.LANDED, 0.25, seconds=2, changed=("a.py",)))
 
     found = histories(world)
-    first, second = found[task.task_id], found[world.one(EditWork, "b.py")[0].task_id]
+    first = found[task.task_id]
+    second = found[world.one(EditWork, "b.py")[0].task_id]
     assert spans(first) == [
         ("working", "", 1_000, 2_000),
         ("merging", "", 2_000, 3_000),
@@ -68,7 +69,8 @@ def test_a_lane_has_each_phase_with_its_reason_also_if_facts_are_repeated():
         ("landed", 9_000, 1),
     ]
     assert spans(second) == [("waiting", "waits for first", 1_000, 9_000), ("working", "", 9_000, None)]
-    assert first.usd == 0.25 and histories(world, repeats=2) == found
+    assert first.usd == 0.25
+    assert histories(world, repeats=2) == found
 
 
 def test_a_held_change_is_paid_for_once():
@@ -106,7 +108,8 @@ def test_without_a_budget_each_run_counts_once_whether_or_not_its_answer_names_t
     world = JobWorld(spec(pipeline=EDITS_ONLY))
     world.imports("a.py")
     for call in "12":
-        task, spent = world.one(EditWork)[0], Amounts(nano_usd=NANO // 4)
+        task = world.one(EditWork)[0]
+        spent = Amounts(nano_usd=NANO // 4)
         world.say(CallBegun(call_id=call, task_id=task.task_id, round=task.round, worst=spent))
         world.say(CallEnded(call_id=call, spent=spent))
         if call == "1":

@@ -41,7 +41,8 @@ def test_old_job_fields_give_the_same_job_as_none(read, name, value, caplog):
     job = {"repository": "/project", "goal": "Tidy", "files": ["*.py"]}
     assert read(json.dumps(job | {name: value}).encode()) == read(json.dumps(job).encode())
     [notice] = caplog.messages
-    assert notice.startswith(f"`{name}") and "is deprecated" in notice
+    assert notice.startswith(f"`{name}")
+    assert "is deprecated" in notice
 
 
 @pytest.mark.parametrize("name", ["-a.py", "--output", "--path", "-h", "a.py"])
@@ -110,7 +111,8 @@ def test_the_audit_of_a_job_ignores_other_jobs_and_workspaces():
     for where in ("theirs", "theirs:a.py", "job 2", "2", "ours:a.py"):
         report.add(Check.LOST, where, "gone")
     report.ignore({"theirs", "2"})
-    assert [one.where for one in report.kept] == ["ours:a.py"] and not report.clean
+    assert [one.where for one in report.kept] == ["ours:a.py"]
+    assert not report.clean
     report.ignore({"ours"})
     assert report.clean
 

@@ -60,5 +60,6 @@ def test_a_moved_package_runs_as_a_program():
         "import runpy, sys; sys.argv[1:] = ['merge', '--help']\n"
         "runpy.run_module('codeconvoy.old_commands', run_name='__main__')"
     )
-    assert done.returncode == 0 and "merge" in done.stdout, done.stderr
+    assert done.returncode == 0, done.stderr
+    assert "merge" in done.stdout, done.stderr
     assert "codeconvoy.old_commands.__main__ is deprecated" in done.stderr

@@ -42,4 +42,5 @@ def test_a_job_on_files_takes_no_goal():
     world.imports()
     before = authors(world)
     cast(world, BANNER)
-    assert authors(world) == before and not world.state.spec.tasks
+    assert authors(world) == before
+    assert not world.state.spec.tasks

@@ -63,7 +63,8 @@ def test_the_ledger_is_bounded_and_forgets_no_money() -> None:
     ledger = Ledger()
     for number in range(budget.MAX_OPEN_CALLS + 5):
         ledger = budget.began(ledger, str(number), WORST, 0)
-    assert len(ledger.open) == budget.MAX_OPEN_CALLS and "4" not in ledger.open
+    assert len(ledger.open) == budget.MAX_OPEN_CALLS
+    assert "4" not in ledger.open
     assert ledger.total.tokens == 10 * (budget.MAX_OPEN_CALLS + 5)
     assert ledger.spent.tokens == 50
 

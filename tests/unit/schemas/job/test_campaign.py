@@ -91,7 +91,8 @@ def test_a_task_starts_as_soon_as_an_agent_is_free():
     first, second, third = world.agents
     world.fixes(first)
     world.serve()
-    assert len(world.agents) == 3 and {second.task_id, third.task_id} < {one.task_id for one in world.agents}
+    assert len(world.agents) == 3
+    assert {second.task_id, third.task_id} < {one.task_id for one in world.agents}
     world.queues(second)  # it needs no agent while it waits for the gate
     world.queue = [task for task in world.queue if task.role != "runner" or isinstance(task.work, FindWork)]
     world.serve()
@@ -113,14 +114,16 @@ def test_whatever_agents_do_no_problem_is_shared_or_lost_and_the_job_ends(seed):
         for file in range(25)
         for line in range(1, chance.choice((2, 5, 60)))
     ]
-    world, offered = CampaignWorld(problems, ("a", "b"), parallel=5), set()
+    world = CampaignWorld(problems, ("a", "b"), parallel=5)
+    offered = set()
 
     def careless(_):
         given = [problem for task in world.agents for problem in world.given(task)]
         assert len(given) == len(set(given))
         offered.update(given)
         task = chance.choice(world.agents)
-        own, luck = world.given(task), chance.random()
+        own = world.given(task)
+        luck = chance.random()
         if luck < 0.15:
             world.void(task, "gave up")
         elif luck < 0.3:
@@ -148,7 +151,8 @@ def test_what_resists_goes_to_the_next_role_with_the_reason_and_is_then_named():
 
     world.play(agent)
     first, second = hard
-    assert first.role != second.role and f"has failed: too hard for {first.role}" in second.goal
+    assert first.role != second.role
+    assert f"has failed: too hard for {first.role}" in second.goal
     world.ended(JobStatus.PARTIAL, f"20 of 60 problems left; src/m00001.py: too hard for {second.role}")
     view = campaign_of(world.state)
     assert (view.resisting, {one.reason for one in view.resisted}) == (20, {f"too hard for {second.role}"})
@@ -304,7 +308,8 @@ def test_a_missed_quota_costs_a_round_and_is_not_called_a_failed_check():
     missed = {"check_cause": "this change fixes none:", "check_output": "a.py:1: x", "misses_quota": True}
     world.answer(world.agents[0], AnswerKind.SENT_BACK, **missed)
     (again,) = world.agents
-    assert again.feedback == ("this change fixes none:\na.py:1: x",) and not again.terms.has_failed_check
+    assert again.feedback == ("this change fixes none:\na.py:1: x",)
+    assert not again.terms.has_failed_check
 
 
 def test_revealed_problems_cost_their_agent_no_round():
@@ -314,7 +319,8 @@ def test_revealed_problems_cost_their_agent_no_round():
     world.answer(first, AnswerKind.SENT_BACK, check_output="a.py:1: x", misses_quota=True, has_revealed=True)
     (again,) = world.agents
     assert (again.task_id, again.round, world.state.tally.failed_checks) == (first.task_id, 2, 0)
-    assert again.terms.quota.knows_revealed and not first.terms.quota.knows_revealed
+    assert again.terms.quota.knows_revealed
+    assert not first.terms.quota.knows_revealed
 
 
 def test_a_follow_up_of_a_finished_task_owes_no_fix():
@@ -324,7 +330,8 @@ def test_a_follow_up_of_a_finished_task_owes_no_fix():
     world.fixes(done)
     cast(world, MessageSent(task_id=done.task_id, text="add a comment", by="me"))
     (again,) = (task for task in world.agents if task.task_id == done.task_id)
-    assert done.terms.quota.claims and not again.terms.quota.claims
+    assert done.terms.quota.claims
+    assert not again.terms.quota.claims
 
 
 def piloted(**fields):
@@ -393,7 +400,8 @@ def test_a_pilot_that_leaves_nothing_waits_for_nobody():
 @pytest.mark.extended
 def test_what_a_fact_stores_does_not_grow_with_the_finished_tasks(monkeypatch):
     monkeypatch.setattr("codeconvoy.schemas.job.campaign.tasks.REMEMBERED_LISTS", 5)
-    world, sizes = CampaignWorld(problems_in(130, 20), parallel=2), []
+    world = CampaignWorld(problems_in(130, 20), parallel=2)
+    sizes = []
     world._check_counters = lambda: None
 
     def agent(task):

@@ -29,7 +29,8 @@ def lay(world, task):
 def test_the_others_wait_for_it_and_get_it_as_their_example():
     world, first = begun()
     world.queues(first)  # its agent is free now
-    assert "FindWork" not in world.doing() and first.terms.quota.claims == ()
+    assert "FindWork" not in world.doing()
+    assert first.terms.quota.claims == ()
     lay(world, first)
     world.serve()
     examples = [(task.work.example.tasks, task.work.example.until) for task in world.agents]

@@ -38,7 +38,8 @@ def test_retries_begin_with_the_untried_and_then_with_what_has_waited_longest():
     for _ in range(4):
         world = world.retried()
         paths += tried_files(world)
-    assert len(set(paths[:50])) == 50 and paths[50:100] == paths[:50]
+    assert len(set(paths[:50])) == 50
+    assert paths[50:100] == paths[:50]
 
 
 def test_a_retry_knows_the_reasons_and_what_was_only_cut_off():
@@ -52,7 +53,9 @@ def test_a_retry_knows_the_reasons_and_what_was_only_cut_off():
     again = world.retried()
     again.serve()
     first, second, third = again.agents
-    assert first.goal == unpaid.goal and "failed: too hard" in second.goal and "false positives" in third.goal
+    assert first.goal == unpaid.goal
+    assert "failed: too hard" in second.goal
+    assert "false positives" in third.goal
     assert {resisted.task_id for resisted in campaign_of(again.state).resisted} == {
         early.task_id,
         late.task_id,
@@ -81,7 +84,8 @@ def test_the_memory_of_a_large_campaign_fits_into_a_submission():
     campaign = world.state.campaign.updated(failed=(many,) * (2 * MAX_KEYS // 20))
     world.state = msgspec.structs.replace(world.state, campaign=campaign)
     retry = world.retried().state.spec.retry
-    assert len(msgspec.json.encode(retry)) < MAX_BYTES / 2 and len(retry.failed) > 400
+    assert len(msgspec.json.encode(retry)) < MAX_BYTES / 2
+    assert len(retry.failed) > 400
 
 
 def test_an_agent_that_gives_up_escalates_once():
@@ -90,7 +94,8 @@ def test_an_agent_that_gives_up_escalates_once():
     (task,) = world.agents
     give_up(world, task)
     (taken,) = world.agents
-    assert (taken.task_id, taken.role) == (task.task_id, "strong") and "false positives" in taken.feedback[-1]
+    assert (taken.task_id, taken.role) == (task.task_id, "strong")
+    assert "false positives" in taken.feedback[-1]
     give_up(world, taken)
     assert world.state.campaign.ended == 1
 
@@ -120,7 +125,8 @@ def test_agents_wait_for_a_common_cause_only_for_a_minute_and_do_other_work_firs
     world.fixes(world.agents[1])
     world.serve()
     beside = world.agents[1]
-    assert "Another agent" in beside.goal and not set(world.given(beside)) & set(world.given(cause))
+    assert "Another agent" in beside.goal
+    assert not set(world.given(beside)) & set(world.given(cause))
 
 
 def test_a_heartbeat_alone_ends_the_wait_for_a_slow_cause():

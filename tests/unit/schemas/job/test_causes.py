@@ -81,7 +81,8 @@ def test_a_cause_counts_once_a_round_and_the_latest_are_kept() -> None:
     assert found == (Trouble(reason="wait 2 s", round=2, rounds=2),)
     for name in "abcdefgh":
         found = noted(found, name, 3)
-    assert [one.reason for one in found] == list("abcde") and len(found) == MAX_TROUBLES
+    assert [one.reason for one in found] == list("abcde")
+    assert len(found) == MAX_TROUBLES
     assert noted(found, "a", 3) is found
     assert noted(found, "x", 4)[-1].reason == "x"
 
@@ -104,7 +105,8 @@ def test_a_task_that_is_delayed_to_its_end_names_the_cause() -> None:
 
 def test_a_delay_changes_nothing_but_what_is_known_of_the_task() -> None:
     world = editing("a.py")
-    task, deadline = world.one(EditWork)[0], next_wait(world.state)
+    task = world.one(EditWork)[0]
+    deadline = next_wait(world.state)
     world.delay(task, "away")
     assert (world.one(EditWork)[0], next_wait(world.state)) == (task, deadline)
     assert world.state.tasks[task.task_id].troubles == (Trouble(reason="away", round=1),)

@@ -64,7 +64,8 @@ class Goals(JobWorld):
             )
 
     def spend(self, task: Task, usd: int) -> None:
-        call, cost = str(len(self.log)), Amounts(nano_usd=usd * NANO)
+        call = str(len(self.log))
+        cost = Amounts(nano_usd=usd * NANO)
         self.say(CallBegun(call_id=call, task_id=task.task_id, round=task.round, worst=cost))
         self.say(*[CallEnded(call_id=call, spent=cost)] * 2)
 
@@ -106,7 +107,8 @@ def test_a_continued_task_takes_its_skipped_dependants_along(by_message):
 def test_a_campaign_gives_the_problems_of_a_stopped_task_to_no_other(is_continued):
     world = CampaignWorld(problems_in(2, 20), parallel=2)
     world.serve()
-    stopped, problems = world.agents[0], world.given(world.agents[0])
+    stopped = world.agents[0]
+    problems = world.given(world.agents[0])
     cast(world, StopRequested(task_id=stopped.task_id, by="ann"))
     world.answer_voids()
     world.serve()
@@ -163,7 +165,8 @@ def test_a_task_is_stopped_at_its_limit_of_cost_and_a_retry_grants_it_again():
         dispatched,
     )
     world.resume("a")
-    assert world.queue[-1].terms.budget.task_usd == 3 and "test_two fails" in world.queue[-1].feedback[-1]
+    assert world.queue[-1].terms.budget.task_usd == 3
+    assert "test_two fails" in world.queue[-1].feedback[-1]
     world.spend(world["b"].task, 5)
     world.finish("b")  # its last call has crossed the limit, and the work is finished
     world.spend(world["a"].task, 3)
@@ -187,7 +190,8 @@ def test_a_failed_task_goes_to_the_stronger_role_once_with_the_reason(how):
     fail()
     task = world.queue[-1]
     assert (task.role, task.task_id, task.terms.budget) == ("strong", first.task_id, first.terms.budget)
-    assert "agent has failed" in task.feedback[-1] and "slow" in task.feedback[-1]
+    assert "agent has failed" in task.feedback[-1]
+    assert "slow" in task.feedback[-1]
     assert world.statuses == "dispatched dispatched waiting waiting"
     fail()
     assert world.statuses == "failed dispatched skipped skipped"

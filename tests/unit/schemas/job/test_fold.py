@@ -99,7 +99,8 @@ def test_a_rejected_change_goes_back_with_the_reasons() -> None:
     world.votes(approved=False)
     task, work = world.one(EditWork)
     assert (task.round, work.feedback) == (2, ("review: it is wrong",))
-    assert task.former is not None and task.former.has_landed
+    assert task.former is not None
+    assert task.former.has_landed
     world.writes((task, work))
     world.votes()
     world.ends(JobStatus.SUCCEEDED)
@@ -189,7 +190,8 @@ def test_a_proposal_that_is_sent_back_is_done_again_then_by_a_person() -> None:
     world.send_back(first, "both changed f", Strategy.THREE_WAY)
     second, work = world.one(EditWork)
     assert second.former == EarlierProposal(proposal=1)
-    assert work.feedback == ("both changed f",) and work.was_overtaken
+    assert work.feedback == ("both changed f",)
+    assert work.was_overtaken
     assert second.terms.is_last_round
     world.send_back(second)
     assert world.doing() == [], "no worker is asked"
@@ -438,7 +440,8 @@ def test_a_close_is_repeated_until_it_is_answered() -> None:
     world.writes(world.one(EditWork))
     first = world.close
     world.pass_deadline()
-    assert len(world.proposed) == 2 and world.close == first
+    assert len(world.proposed) == 2
+    assert world.close == first
     world.ends(JobStatus.SUCCEEDED)
 
 

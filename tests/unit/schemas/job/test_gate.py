@@ -15,7 +15,8 @@ from tests.support.worlds.job_world import JobWorld, spec
 
 def started(goals: int = 1, *, may_use_gate: bool = True, **fields: object) -> JobWorld:
     tasks = tuple(TaskSpec(role="coder", goal=f"goal {number}") for number in range(goals))
-    world, job = JobWorld(), spec(**{"files": (), "tasks": tasks, "check": "make", **fields})
+    world = JobWorld()
+    job = spec(**{"files": (), "tasks": tasks, "check": "make", **fields})
     world.say(JobSubmitted(spec=job, may_use_gate=may_use_gate))
     world.answer(world.one(ImportWork)[0], result=Imported(commit="c0ffee", files=("a.py",), has_gate=True))
     return world
@@ -154,12 +155,14 @@ def test_landings_are_published_one_at_a_time() -> None:
 
 
 def test_after_a_failed_check_weakened_tests_cost_one_free_round() -> None:
-    world, findings = started(max_rounds=2), (CheckFinding(kind=FindingKind.DELETED, name="test_total"),)
+    world = started(max_rounds=2)
+    findings = (CheckFinding(kind=FindingKind.DELETED, name="test_total"),)
     world.answer(world.one(EditWork)[0], AnswerKind.SENT_BACK, check_output="FAILED")
     task, _ = world.one(EditWork)
     assert (task.terms.has_failed_check, task.terms.was_questioned) == (True, False)
     world.answer(task, AnswerKind.SENT_BACK, weakened=findings)
     task, work = world.one(EditWork)
-    assert task.terms.was_questioned and work.feedback[-1].endswith("- no longer runs: test_total")
+    assert task.terms.was_questioned
+    assert work.feedback[-1].endswith("- no longer runs: test_total")
     world.answer(task, weakened=findings)  # as if the first answer, with the result, had been lost
     assert world.state.tasks[task.task_id].weakened == findings

@@ -93,7 +93,8 @@ def test_a_repeated_command_counts_once_even_after_the_end():
     assert world.running()["b"] == ["more"]
     world.finish("abc")
     world.ends(JobStatus.SUCCEEDED)
-    assert not world.tell("b", "more", "key") and not world.follow_ups
+    assert not world.tell("b", "more", "key")
+    assert not world.follow_ups
 
 
 def test_questions_free_their_agent_cost_no_round_and_are_limited():
@@ -133,7 +134,8 @@ def test_an_unattended_job_ends_partial_and_the_answer_starts_a_follow_up():
     for _ in range(2):
         world.tell("a", "this", question=1)
     first, second = world.follow_ups
-    assert first == second and world.state is ended
+    assert first == second
+    assert world.state is ended
     assert [(task.id, task.needs) for task in first.tasks] == [("a", ()), ("c", ("a",))]
     assert [(one.question, one.text) for one in first.retry.tasks[0].messages] == [("Which?", "this")]
 
@@ -154,7 +156,8 @@ def test_a_cancelled_task_takes_only_the_answer_to_its_question():
     world.answer_voids()
     world.ends(JobStatus.CANCELLED)
     assert "was cancelled" in world.tell("b", "more")
-    assert not world.tell("a", "this", question=1) and len(world.follow_ups) == 1
+    assert not world.tell("a", "this", question=1)
+    assert len(world.follow_ups) == 1
 
 
 def test_one_follow_up_serves_several_tasks_with_a_budget():
@@ -170,7 +173,8 @@ def test_one_follow_up_serves_several_tasks_with_a_budget():
 
 
 def test_unread_messages_are_limited_and_read_ones_make_room():
-    world, text = JobWithMessages(), "x" * MAX_MESSAGE_BYTES
+    world = JobWithMessages()
+    text = "x" * MAX_MESSAGE_BYTES
     assert [bool(world.tell("b", text)) for _ in range(4)] == [False, False, False, True]
     world.finish("b")
     assert not world.tell("b", text)
@@ -181,7 +185,8 @@ def test_a_command_for_an_unknown_job_creates_none():
     world = JobWithMessages()
     world.state = empty = JobState(job_id="unknown")
     world.say(CommandSubmitted(submission=Submission(), action=MessageSent(task_id="t", text="x", by="ann")))
-    assert world.state is empty and "no job 'unknown'" in world.refusal
+    assert world.state is empty
+    assert "no job 'unknown'" in world.refusal
 
 
 @pytest.mark.parametrize(

@@ -124,7 +124,8 @@ def test_every_accepted_graph_runs_to_its_end():
         if any(order_problems(tasks)):
             continue
         accepted += 1
-        world, landed = started(*tasks, parallel=rng.randrange(3)), set()
+        world = started(*tasks, parallel=rng.randrange(3))
+        landed = set()
         while world.state.open_tasks:
             running = rng.choice(world.waiting())
             assert landed >= set(tasks["abcde".index(running.goal)].needs)
@@ -176,9 +177,10 @@ def test_answers_reach_the_job_that_continues_a_task(is_retry):
     answer(world, "cause", "First")
     world.void(state(world, "asks").task, "crashed")
     job = world.state
-    again = (
-        Leftovers(job, job.spec, {}, (), ()).plan() if is_retry else follow_up(job, [state(world, "asks")])
-    )
+    if is_retry:
+        again = Leftovers(job, job.spec, {}, (), ()).plan()
+    else:
+        again = follow_up(job, [state(world, "asks")])
     later = started(*again.tasks, retry=again.retry)
     assert state(later, "asks").task.answers == ()
     answer(later, "asks", "Second")

@@ -42,7 +42,8 @@ def working(world):
 
 
 def spend(world, task, usd):
-    call_id, cost = f"call {len(world.log)}", Amounts(nano_usd=round(usd * NANO))
+    call_id = f"call {len(world.log)}"
+    cost = Amounts(nano_usd=round(usd * NANO))
     world.say(CallBegun(call_id=call_id, task_id=task.task_id, round=task.round, worst=cost))
     world.say(CallEnded(call_id=call_id, spent=cost))
 
@@ -53,7 +54,9 @@ def finish(world, task):
 
 def simulate(costs, usd, parallel, rng):
     """Run goals of these costs until the budget ends. Return how many are done, and whether any waited."""
-    world, left, has_waited = started(len(costs), usd, parallel), list(costs), False
+    world = started(len(costs), usd, parallel)
+    left = list(costs)
+    has_waited = False
     while tasks := working(world):
         has_waited |= world.state.slots.lacks_money
         task = rng.choice(tasks)
@@ -77,7 +80,8 @@ def simulate(costs, usd, parallel, rng):
 @pytest.mark.parametrize("distribution", DISTRIBUTIONS)
 @pytest.mark.parametrize(("mean", "usd"), [(0.5, 6), (1.7, 20), (4, 20), (3, 65), (8, 100)])
 def test_thirty_goals_at_once_finish_four_fifths_of_what_they_finish_one_by_one(distribution, mean, usd):
-    at_once = one_by_one = 0
+    at_once = 0
+    one_by_one = 0
     for seed in seeds(3):
         rng = Random(seed)
         costs = [mean * DISTRIBUTIONS[distribution](rng) for _ in range(30)]

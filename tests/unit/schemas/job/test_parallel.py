@@ -57,7 +57,8 @@ def test_the_limit_is_used_and_never_exceeded_and_every_task_ends(seed):
         statuses = [state.status for state in world.state.tasks.values()]
         working = statuses.count(TaskStatus.DISPATCHED) + statuses.count(TaskStatus.LAST_CALL)
         assert working == limit if TaskStatus.WAITING in statuses else working <= limit
-        task, action = rng.choice(world.waiting()), rng.randrange(4)
+        task = rng.choice(world.waiting())
+        action = rng.randrange(4)
         if action == 0:
             world.pass_deadline()
         elif action == 1:

@@ -59,7 +59,8 @@ def test_a_job_goes_on_after_a_sleep_that_is_longer_than_all_its_deadlines():
 
 def test_a_fleet_that_runs_moves_no_deadline_and_its_heartbeats_are_no_progress():
     world = started()
-    before, state = deadlines(world), world.state
+    before = deadlines(world)
+    state = world.state
     run_for(world, HOUR)
     assert deadlines(world) == before
     assert (world.state.facts, world.state.updated_at) == (state.facts, state.updated_at)
@@ -71,7 +72,9 @@ def test_a_job_times_out_when_it_has_run_for_its_time_however_often_it_was_inter
     rng = random.Random(seed)
     seconds = rng.choice([60, 600, 3_000])
     world = started(deadline_seconds=seconds)
-    beat, ran, sleeps = beat_of(world.state), 0, 0
+    beat = beat_of(world.state)
+    ran = 0
+    sleeps = 0
     while world.state.ends_as is None:
         run_for(world, 1_000)
         ran += 1_000
@@ -84,7 +87,8 @@ def test_a_job_times_out_when_it_has_run_for_its_time_however_often_it_was_inter
 
 def test_a_pause_that_is_written_twice_counts_once():
     world = started()
-    first, before = world.now, deadlines(world)
+    first = world.now
+    before = deadlines(world)
     world.now += HOUR
     world.say(*[FleetPaused(since=first, until=world.now)] * 2, FleetPaused(since=first, until=world.now + 7))
     assert deadlines(world) == [deadline + HOUR + 7 for deadline in before]
@@ -102,7 +106,8 @@ def test_a_deadline_from_before_a_pause_is_not_set_after_it():
 
 def test_the_pauses_of_workers_and_of_the_fleet_count_once_and_end_by_themselves():
     world = started()
-    began, before = world.now, world.state.deadline
+    began = world.now
+    before = world.state.deadline
     for minute in range(300):
         world.say(*[WorkPaused(reason="usage limit", seconds=90)] * 3)
         sleep(world, HOUR) if minute == 100 else run_for(world, 60_000)

@@ -29,7 +29,8 @@ def test_nothing_rejected_stays_in_a_file_that_is_judged_on_its_own() -> None:
     tasks = (TaskSpec(role="g", path="a.py", also=("b.py",)), TaskSpec(role="g", path="b.py"))
     world = JobWorld(spec(files=(), tasks=tasks, pipeline=NO_TESTS, max_rounds=1))
     world.imports("a.py", "b.py")
-    first, second = world.one(EditWork, "a.py"), world.one(EditWork, "b.py")
+    first = world.one(EditWork, "a.py")
+    second = world.one(EditWork, "b.py")
     world.writes(first, "a.py", "b.py")
     world.writes(second)
     world.votes(False, path="a.py")
@@ -80,7 +81,8 @@ def test_a_job_has_time_for_a_person_and_then_for_the_rest() -> None:
     world.imports("a.py")
     task, _ = world.one(EditWork)
     world.send_back(task, "clash", Strategy.THREE_WAY, Strategy.REWORK)
-    began, ends = world.now, world.now + 86_400_000
+    began = world.now
+    ends = world.now + 86_400_000
     for _ in range(100):
         world.pass_deadline()
     assert began < world.now < ends

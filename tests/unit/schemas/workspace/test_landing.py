@@ -20,7 +20,8 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.landing import MAX_OVERTAKEN
 from tests.support.samples.workspaces import ProposalLog, edit, entry, proposed, record
 
-LAST, MERGE = (Strategy.LAST_WRITER_WINS,), (Strategy.THREE_WAY,)
+LAST = (Strategy.LAST_WRITER_WINS,)
+MERGE = (Strategy.THREE_WAY,)
 
 
 @pytest.mark.parametrize(

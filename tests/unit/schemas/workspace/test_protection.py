@@ -33,7 +33,8 @@ def test_a_merge_does_not_carry_an_edit_into_a_protected_file():
     world = TaskWorld({"a": TEXT})
     world.propose({"a": None, "frozen/a": TEXT}, "move")
     answer = propose(world, Terms(strategies=(Strategy.THREE_WAY,), protect=("frozen/",)))
-    assert answer.kind is AnswerKind.REFUSED and "forbids changes of frozen/a" in answer.reason
+    assert answer.kind is AnswerKind.REFUSED
+    assert "forbids changes of frozen/a" in answer.reason
     assert world.holds() == {"frozen/a": TEXT}
 
 
@@ -83,5 +84,6 @@ def test_protected_links_are_followed_to_their_end():
 
 @pytest.mark.parametrize("path", ["app/[id]", "a*b", "a?", "back\\slash", "space ", "#x", "!x"])
 def test_any_path_has_a_glob(path):
-    assert matches([literal_glob(path)], path) and not matches([literal_glob(path)], "axb")
+    assert matches([literal_glob(path)], path)
+    assert not matches([literal_glob(path)], "axb")
     assert matches([from_top("*.lock", path)], f"{path}/deep/a.lock")

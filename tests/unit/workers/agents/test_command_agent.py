@@ -146,7 +146,8 @@ def test_a_merger_is_told_the_regions_and_answers_them_in_any_form() -> None:
         "{'text': '<<<<<<< REGION 1\\n    return 3\\n>>>>>>> REGION 1\\n'}",
     ):
         answer = work(f"{code}print(json.dumps({said}))", contexts.merging())
-        assert isinstance(answer, Edits) and answer.files == (FileEdit("a.py", MERGED),)
+        assert isinstance(answer, Edits)
+        assert answer.files == (FileEdit("a.py", MERGED),)
 
 
 @pytest.mark.extended
@@ -171,7 +172,8 @@ def test_a_merger_gets_a_second_try_and_is_told_why(said: object, reason: str) -
         f"print(json.dumps({good!r} if told else {said!r}))\n"
     )
     answer = work(code, contexts.merging())
-    assert isinstance(answer, Edits) and answer.files == (FileEdit("a.py", MERGED),)
+    assert isinstance(answer, Edits)
+    assert answer.files == (FileEdit("a.py", MERGED),)
     with pytest.raises(AgentError, match=reason):
         work(saying(said), contexts.merging())
 
@@ -205,17 +207,21 @@ def test_a_merger_says_conflict() -> None:
 def test_each_kind_of_answer() -> None:
     blocks = "a.py\n<<<<<<< SEARCH\n    return 1\n=======\n    return 2\n>>>>>>> REPLACE\n"
     answer = work(saying({"text": blocks}))
-    assert isinstance(answer, Edits) and answer.files[0].content == b"def one():\n    return 2\n"
+    assert isinstance(answer, Edits)
+    assert answer.files[0].content == b"def one():\n    return 2\n"
     deleted = work(saying({"edits": [{"path": "a.py", "delete": True}]}), contexts.edit(goal="delete a.py"))
-    assert isinstance(deleted, Edits) and deleted.files == (FileEdit("a.py", None),)
+    assert isinstance(deleted, Edits)
+    assert deleted.files == (FileEdit("a.py", None),)
     same = work(saying({"edits": [{"path": "a.py", "content": contexts.BASE.decode()}]}))
-    assert isinstance(same, Edits) and same.files == ()
+    assert isinstance(same, Edits)
+    assert same.files == ()
     vote = work(saying({"approved": False, "comments": ["slow"]}), contexts.review())
     assert vote == Vote(False, ("slow",))
     assert work(saying({"approved": True}), contexts.review()) == Vote(True)
     tasks = [{"role": "generator", "path": "b.py", "goal": "g"}]
     plan = work(saying({"tasks": tasks}), contexts.plan())
-    assert isinstance(plan, Plan) and plan.tasks[0].path == "b.py"
+    assert isinstance(plan, Plan)
+    assert plan.tasks[0].path == "b.py"
 
 
 def test_a_single_comment_is_a_list_of_one() -> None:
@@ -288,7 +294,8 @@ def test_what_is_no_answer_is_refused_with_the_reason(answer: object, reason: st
 def test_failures_say_why(code: str, reason: str, retryable: bool) -> None:
     with pytest.raises(AgentError, match=reason) as caught:
         work(code)
-    assert caught.value.retryable is retryable and len(str(caught.value)) < 3_000
+    assert caught.value.retryable is retryable
+    assert len(str(caught.value)) < 3_000
 
 
 def test_a_program_that_is_not_there() -> None:
@@ -299,7 +306,8 @@ def test_a_program_that_is_not_there() -> None:
 def test_a_program_need_not_read_its_input() -> None:
     big = contexts.seen(b"x = 1\n" * 60_000)
     answer = work("print('{\"edits\": []}')", contexts.edit(file=big))
-    assert isinstance(answer, Edits) and answer.files == ()
+    assert isinstance(answer, Edits)
+    assert answer.files == ()
 
 
 SPAWNS = (
@@ -370,4 +378,5 @@ def test_base64_is_what_json_says() -> None:
     content = base64.b64encode(b"x = '\xe9'\n").decode()
     file = contexts.seen("x = 'è'\n".encode("latin-1"), "a.py")
     answer = work(saying({"edits": [{"path": "a.py", "content_base64": content}]}), contexts.edit(file=file))
-    assert isinstance(answer, Edits) and answer.files[0].content == b"x = '\xe9'\n"
+    assert isinstance(answer, Edits)
+    assert answer.files[0].content == b"x = '\xe9'\n"

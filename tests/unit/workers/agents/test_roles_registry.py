@@ -103,7 +103,8 @@ def test_defaults_reach_the_roles_that_name_no_provider(file: Callable[[str], Pa
     roles = load_roles(file(MODEL + '[roles.tester]\nprovider = "anthropic"\nmodel = "n"\n'))
     assert (roles["generator"].provider, roles["generator"].model) == ("openai", "m")
     assert (roles["tester"].provider, roles["tester"].model) == ("anthropic", "n")
-    assert roles["isort"].provider == "codemod" and roles["isort"].model == ""
+    assert roles["isort"].provider == "codemod"
+    assert roles["isort"].model == ""
     for name in ("generator", "tester"):
         assert isinstance(make_agent(roles[name], KEYS), ModelAgent)
 
@@ -179,8 +180,10 @@ def test_a_next_provider_that_can_not_be_used_is_told_at_start(
 ) -> None:
     with pytest.raises(BadInput) as caught:
         make_agent(replace(role("openai"), next=(one,)), KEYS)
-    assert caught.value.field == field and reason in caught.value.reason
-    assert caught.value.remedy and "[defaults]" not in caught.value.remedy
+    assert caught.value.field == field
+    assert reason in caught.value.reason
+    assert caught.value.remedy
+    assert "[defaults]" not in caught.value.remedy
 
 
 def test_a_role_of_one_s_own(file: Callable[[str], Path], tmp_path: Path) -> None:
@@ -192,7 +195,8 @@ def test_a_role_of_one_s_own(file: Callable[[str], Path], tmp_path: Path) -> Non
     role = load_roles(file(entry))["docs"]
     assert (role.prompt, role.lens, role.concurrency) == ("Write docstrings.", "style", 2)
     agent = make_agent(role, {})
-    assert isinstance(agent, CommandAgent) and agent._argv == (sys.executable, "-c", "a b")
+    assert isinstance(agent, CommandAgent)
+    assert agent._argv == (sys.executable, "-c", "a b")
 
 
 def test_an_override_keeps_what_it_does_not_name(file: Callable[[str], Path]) -> None:
@@ -200,8 +204,10 @@ def test_an_override_keeps_what_it_does_not_name(file: Callable[[str], Path]) ->
         file('[roles.isort]\nconcurrency = 9\n[roles.tidy]\nprovider = "openai"\nmodel = "m"\n')
     )
     shipped = load_roles()
-    assert roles["isort"].options == shipped["isort"].options and roles["isort"].concurrency == 9
-    assert roles["tidy"].options == {} and roles["tidy"].provider == "openai"
+    assert roles["isort"].options == shipped["isort"].options
+    assert roles["isort"].concurrency == 9
+    assert roles["tidy"].options == {}
+    assert roles["tidy"].provider == "openai"
 
 
 @pytest.mark.parametrize(
@@ -244,7 +250,9 @@ def test_a_bad_file_is_told_by_field(
 ) -> None:
     with pytest.raises(BadInput) as caught:
         load_roles(file(content))
-    assert field in caught.value.field and reason in caught.value.reason and caught.value.remedy
+    assert field in caught.value.field
+    assert reason in caught.value.reason
+    assert caught.value.remedy
 
 
 @pytest.mark.parametrize("kind", ['"edt"', "3"])
@@ -283,7 +291,8 @@ COMMAND = '[roles.docs]\nkind = "edit"\nprovider = "command"\n'
 def test_a_program_is_given_as_a_list(file: Callable[[str], Path], content: str, field: str) -> None:
     with pytest.raises(BadInput) as caught:
         load_roles(file(content))
-    assert caught.value.field == field and "not a list" in caught.value.reason
+    assert caught.value.field == field
+    assert "not a list" in caught.value.reason
     split = '["python3", "-c", "1"]' if "python3" in content else '["my-agent", "--json"]'
     assert caught.value.remedy == f"Write argv = {split}"
 
@@ -294,7 +303,8 @@ def test_options_of_a_package_s_provider_are_its_own(
     install(monkeypatch, providers="MyAgent")
     entry = '[roles.docs]\nkind = "edit"\nprovider = "mine"\noptions = { argv = "a b", foo = 1 }\n'
     agent = make_agent(load_roles(file(entry))["docs"], {})
-    assert isinstance(agent, MyAgent) and agent.role.options == {"argv": "a b", "foo": "1"}
+    assert isinstance(agent, MyAgent)
+    assert agent.role.options == {"argv": "a b", "foo": "1"}
 
 
 def test_no_file() -> None:
@@ -334,7 +344,9 @@ def role(provider: str, model: str = "m", **options: str) -> Role:
 def test_a_role_that_can_not_be_done_is_told_at_start(made: Role, field: str, reason: str) -> None:
     with pytest.raises(BadInput) as caught:
         make_agent(made, KEYS)
-    assert caught.value.field == field and reason in caught.value.reason and caught.value.remedy
+    assert caught.value.field == field
+    assert reason in caught.value.reason
+    assert caught.value.remedy
 
 
 @pytest.mark.parametrize(
@@ -402,6 +414,7 @@ def test_providers_and_validators_of_installed_packages(monkeypatch: pytest.Monk
     agent: Agent = make_agent(role("mine"), {})
     assert isinstance(agent, MyAgent)
     model = make_agent(role("openai", validators="mine"), KEYS)
-    assert isinstance(model, ModelAgent) and model._validators[-1] is objector
+    assert isinstance(model, ModelAgent)
+    assert model._validators[-1] is objector
     with pytest.raises(BadInput, match="codemod, openai, anthropic, command, agent, mine"):
         make_agent(role("other"), {})

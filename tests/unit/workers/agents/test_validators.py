@@ -113,7 +113,8 @@ def test_a_merge_by_regions_keeps_both_additions() -> None:
 
 
 def test_python_that_does_not_parse_is_left_to_its_author_or_the_check() -> None:
-    context, files = contexts.edit(), (FileEdit("a.py", b"lazy fn one() => 1\n"),)
+    context = contexts.edit()
+    files = (FileEdit("a.py", b"lazy fn one() => 1\n"),)
     (question,) = python_parses(context, Edits(files))
     assert "INTENDED:" in question
     assert not python_parses(context, Edits(files, "INTENDED: the project needs a newer Python"))

@@ -36,7 +36,8 @@ def test_it_is_the_diff_of_its_own_tasks_as_they_landed(world):
     world.world.edit({"a.ts": b"newer\n"})
     diffs = dict(asyncio.run(read_example(world.checkouts.files, example)))
     assert list(diffs) == ["a.ts", "lib/http.ts", "logo.png"]
-    assert diffs["a.ts"].endswith("-old\n+new\n") and diffs["lib/http.ts"].endswith("+helper\n")
+    assert diffs["a.ts"].endswith("-old\n+new\n")
+    assert diffs["lib/http.ts"].endswith("+helper\n")
     assert "Binary files" in diffs["logo.png"]
 
 

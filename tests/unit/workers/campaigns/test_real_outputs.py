@@ -83,7 +83,8 @@ def test_problems_are_in_the_right_places(names, expected):
 )
 def test_a_problem_has_its_own_notes(name, text, notes):
     [problem] = [problem for problem in read_recorded(name).problems if notes in problem.notes]
-    assert text in problem.text and len(problem.notes) <= MAX_NOTES_CHARS
+    assert text in problem.text
+    assert len(problem.notes) <= MAX_NOTES_CHARS
 
 
 def test_colours_and_formats_leave_the_identity_alone():
@@ -112,7 +113,8 @@ def test_the_command_may_name_the_package():
 
 
 def test_a_runner_that_stops_at_the_first_package_may_hide_problems():
-    assert read_recorded("turbo-bail").is_partial and not read_recorded("turbo").is_partial
+    assert read_recorded("turbo-bail").is_partial
+    assert not read_recorded("turbo").is_partial
 
 
 @pytest.mark.parametrize("name", ["pyright", "mypy", "pylint", "pytest-subtests", "npm", "pnpm", "turbo"])

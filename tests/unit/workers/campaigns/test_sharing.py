@@ -50,10 +50,8 @@ def test_a_failed_part_of_a_file_does_not_use_up_the_attempts_of_its_equal_probl
 
 def test_an_attempt_is_forgotten_with_its_problems_unless_they_may_be_hidden():
     (share,) = shares_of(problems_in(1, 3))
-    demand, others = (
-        Demand(failed=(ShareAttempt(task_id="t", keys=share.keys),)),
-        [Problem("b.py", 1, "syntax")],
-    )
+    demand = Demand(failed=(ShareAttempt(task_id="t", keys=share.keys),))
+    others = [Problem("b.py", 1, "syntax")]
     assert answer_demand(census_of(others), demand, 0).settled == ("t",)
     assert answer_demand(census_of(others, is_partial=True), demand, 0).settled == ()
 
@@ -68,7 +66,8 @@ def test_at_the_limit_the_tasks_suffice_and_the_records_fit():
         task_id="t", round=1, answer=Answer(kind=AnswerKind.LANDED, change=0), result=found
     )
     fact = JobFact(fact_id="f", job_id="j", timestamp=0, source="s", payload=answered)
-    assert found.has_more and len(Codec.create().encode(fact)) < MAX_RECORD_BYTES
+    assert found.has_more
+    assert len(Codec.create().encode(fact)) < MAX_RECORD_BYTES
     # Open tasks can overshoot the limit by one answer, and fail when the limit of failures is reached.
     digests = 3 * MAX_KEYS + 2 * MAX_SHARES_BYTES // 9
     assert 8 * digests < MAX_RECORD_BYTES

@@ -304,7 +304,8 @@ def test_others_files_are_not_missed_in_an_index_that_the_program_keeps(place: C
 
 
 def test_ignored_files_of_an_earlier_round_are_not_lost(place: CheckoutWorld) -> None:
-    first, second = place.open("first"), place.open("second")
+    first = place.open("first")
+    second = place.open("second")
     (first.path / "new.log").write_bytes(b"x\n")
     git(first.path, "add", "--force", "new.log")
     second.write_edits(collect(first).edits)

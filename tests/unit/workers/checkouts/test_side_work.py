@@ -65,7 +65,8 @@ def test_commits_that_a_move_has_rewritten_are_still_the_agent_s_work(tmp_path):
 
 
 def test_git_runs_only_if_the_agent_has_used_it_and_not_for_each_collection(tmp_path):
-    place, git = CheckoutWorld(tmp_path, FILES), HostGit(tmp_path / "checkout")
+    place = CheckoutWorld(tmp_path, FILES)
+    git = HostGit(tmp_path / "checkout")
     git.checkout.mkdir()
     checkout = asyncio.run(place.checkouts.open("w", git.checkout, git=git))
     as_agent(checkout, "echo x >> a; git status; git add a")

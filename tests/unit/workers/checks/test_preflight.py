@@ -122,7 +122,8 @@ def test_a_broken_environment_is_no_red_base(tmp_path, code, thing, setting):
 
 def test_a_missing_server_is_found_in_any_named_check(tmp_path):
     result = preflight(tmp_path, {"api": "echo connect ECONNREFUSED; false", "lint": "false"})
-    assert not result.executed and "the check needs a server" in result.reason
+    assert not result.executed
+    assert "the check needs a server" in result.reason
 
 
 @pytest.mark.parametrize("code", ["{}['SHOP_KEY']", "open('never-written.log')"])

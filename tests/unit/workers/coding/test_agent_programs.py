@@ -135,7 +135,8 @@ def test_of_a_home_only_programs_are_shown(
     for name in ("lib", ".local/lib", ".local/share/keyrings", ".local/share/pipx/aider"):
         (tmp_path / name).mkdir(parents=True)
     (tmp_path / ".local/share/pipx/aider/pyvenv.cfg").touch()
-    installed, real = tmp_path / path, tmp_path / (target or path)
+    installed = tmp_path / path
+    real = tmp_path / (target or path)
     for file in (installed, real):
         file.parent.mkdir(parents=True, exist_ok=True)
     real.write_text("a program")
@@ -189,4 +190,5 @@ def test_codex_searches_the_web_only_with_the_option_internet(
     plain = role("codex", program(tmp_path, ""))
     preset = program_of(replace(plain, options={**plain.options, **option})).preset
     argv = start_of(preset, PresetValues(url="http://proxy", key="k", model="m")).argv
-    assert ('web_search="disabled"' not in argv) == searches and "{offline}" not in argv
+    assert ('web_search="disabled"' not in argv) == searches
+    assert "{offline}" not in argv

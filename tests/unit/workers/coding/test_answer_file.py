@@ -29,11 +29,9 @@ def ask(script, **options):
     role = Role(
         "r", RoleKind.EDIT, "", CODING_AGENT, options={"argv": f"sh -c 'f={COUNT.path}; {script}'", **options}
     )
-    checkout, calls = (
-        SimpleNamespace(tree=SimpleNamespace(shared=())),
-        SimpleNamespace(
-            failure=None, in_flight=0, recent_requests=[], cut_by="", note_own_failure=AsyncMock()
-        ),
+    checkout = SimpleNamespace(tree=SimpleNamespace(shared=()))
+    calls = SimpleNamespace(
+        failure=None, in_flight=0, recent_requests=[], cut_by="", note_own_failure=AsyncMock()
     )
 
     async def run():

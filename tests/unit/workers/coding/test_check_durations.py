@@ -19,7 +19,8 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.agents.agent_rounds import Agent
 from tests.support.worlds.checkout_world import CheckoutWorld, collect
 
-LIMIT, FOREVER = 600, 9_999
+LIMIT = 600
+FOREVER = 9_999
 
 
 class Turn:
@@ -28,7 +29,8 @@ class Turn:
     def __init__(self, tmp_path):
         self.checkout = CheckoutWorld(tmp_path, {"a.py": b"x = 1\n"}).open()
         (self.checkout.path / "a.py").write_bytes(b"x = 2\n")
-        self.preparations, self.runs = Preparations(tmp_path), []
+        self.preparations = Preparations(tmp_path)
+        self.runs = []
         self.from_scratch = []
 
     def check(self, check, durations, is_gated=True, scratch_seconds=0, agents=1, **setup):

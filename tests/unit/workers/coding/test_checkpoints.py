@@ -30,7 +30,9 @@ class ResultsLog:
     """The log of results of one task, with its index."""
 
     def __init__(self):
-        self.values, self.index, self.failure = [], Stored(), None
+        self.values = []
+        self.index = Stored()
+        self.failure = None
 
     def checkpoints(self, deadline_seconds=3_600):
         return Checkpoints(replace(contexts.edit().task, deadline_seconds=deadline_seconds), self.write)
@@ -61,14 +63,17 @@ def store(checkpoints, *drafts):
 
 
 def test_a_checkpoint_is_stored_early_on_request_and_a_failure_is_not_confirmed():
-    log, draft = ResultsLog(), draft_of(b"talk", a=b"1")
+    log = ResultsLog()
+    draft = draft_of(b"talk", a=b"1")
     checkpoints = log.checkpoints()
 
     async def collect():
         return draft
 
-    assert not asyncio.run(checkpoints.store_if_due(collect)) and not log.values
-    assert asyncio.run(checkpoints.store_if_due(collect, True)) and log.draft() == draft
+    assert not asyncio.run(checkpoints.store_if_due(collect))
+    assert not log.values
+    assert asyncio.run(checkpoints.store_if_due(collect, True))
+    assert log.draft() == draft
     draft, log.failure = draft_of(b"talk", a=b"2"), OSError()
     assert not asyncio.run(checkpoints.store_if_due(collect, True))
 
@@ -76,8 +81,11 @@ def test_a_checkpoint_is_stored_early_on_request_and_a_failure_is_not_confirmed(
 @pytest.mark.extended
 def test_the_log_grows_with_the_work(monkeypatch):
     monkeypatch.setattr(draft_parts, "PART_BYTES", 15_000)
-    log, noise = ResultsLog(), random.Random(1).randbytes
-    checkpoints, conversation, files = log.checkpoints(), b"", {"lock": noise(300_000)}
+    log = ResultsLog()
+    noise = random.Random(1).randbytes
+    checkpoints = log.checkpoints()
+    conversation = b""
+    files = {"lock": noise(300_000)}
     files["copy"] = files["lock"]
     for step in range(60):
         conversation += noise(20_000)
@@ -89,14 +97,17 @@ def test_the_log_grows_with_the_work(monkeypatch):
 
 
 def test_unchanged_work_and_an_old_commit_are_not_stored():
-    log, draft = ResultsLog(), draft_of(b"one", a=b"1")
+    log = ResultsLog()
+    draft = draft_of(b"one", a=b"1")
     bisecting = replace(draft_of(b"one two", a=b"0"), left_out=(LeftOut(path=GIT_HEAD, reason="older"),))
     store(log.checkpoints(), draft, draft_of(b"one", 1, a=b"1"), bisecting)
-    assert len(log.values) == 1 and log.draft() == draft
+    assert len(log.values) == 1
+    assert log.draft() == draft
 
 
 def test_edits_that_are_stashed_for_a_while_stay_in_the_checkpoint():
-    log, draft = ResultsLog(), draft_of(b"one", a=b"1")
+    log = ResultsLog()
+    draft = draft_of(b"one", a=b"1")
     checkpoints = log.checkpoints()
     stashed = replace(draft_of(b"one two"), left_out=(LeftOut(path="a", reason="in stash@{0}"),))
     store(checkpoints, draft, *[stashed] * MAX_SKIPPED)
@@ -106,8 +117,10 @@ def test_edits_that_are_stashed_for_a_while_stay_in_the_checkpoint():
 
 
 def test_deltas_of_a_former_worker_are_skipped():
-    log, text = ResultsLog(), bytes(range(256)) * 20
-    former, present = log.checkpoints(), log.checkpoints()
+    log = ResultsLog()
+    text = bytes(range(256)) * 20
+    former = log.checkpoints()
+    present = log.checkpoints()
     store(former, draft_of(text))
     store(present, draft_of(text + b"present"))
     store(former, draft_of(text + b"former"))
@@ -117,7 +130,8 @@ def test_deltas_of_a_former_worker_are_skipped():
 
 
 def test_a_failed_write_stops_no_agent_and_breaks_no_later_checkpoint():
-    log, text = ResultsLog(), bytes(range(256)) * 20
+    log = ResultsLog()
+    text = bytes(range(256)) * 20
     checkpoints = log.checkpoints(deadline_seconds=0)
     store(checkpoints, draft_of(text))
     log.failure = Unavailable("Kafka", "written, but not acknowledged", "Wait")

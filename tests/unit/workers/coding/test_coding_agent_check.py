@@ -49,7 +49,8 @@ def test_only_a_failure_of_the_edits_is_reported(
 @pytest.mark.parametrize("fault", ["exit 1", "prepare"])
 @pytest.mark.parametrize("failing", [{1}, {1, 2}, {1, 2, 3}])
 def test_a_flaky_run_or_an_outage_is_not_reported(tmp_path: Path, failing: set[int], fault: str) -> None:
-    checkout, runs = CheckoutWorld(tmp_path, FILES).open(), count(1)
+    checkout = CheckoutWorld(tmp_path, FILES).open()
+    runs = count(1)
     (checkout.path / "a.py").write_bytes(b"x = 2\n")
 
     class Unsteady(SnapshotCommands):

@@ -32,7 +32,8 @@ class Results:
     """The log of results, whose broker is unavailable for the first writes."""
 
     def __init__(self, failures: int = 0) -> None:
-        self.failures, self.stored = failures, list[StoredResult]()
+        self.failures = failures
+        self.stored = list[StoredResult]()
 
     async def write(self, outputs: Sequence[Outgoing]) -> None:
         if self.failures:
@@ -93,17 +94,20 @@ def run(work: EditRound, seconds: float = 60) -> Proposed:
 
 
 def test_a_draft_that_is_too_large_for_one_record_is_stored_whole(tmp_path: Path) -> None:
-    results, proposed = Results(), made(5_000_000)
+    results = Results()
+    proposed = made(5_000_000)
     assert run(done(tmp_path, results, proposed, 3_900_000)) == proposed
     draft = join_draft(results.stored)
-    assert len(results.stored) > 1 and draft.is_draft
+    assert len(results.stored) > 1
+    assert draft.is_draft
     assert draft.proposal.payload == proposed
     assert len(draft.session.content) == 3_900_000
 
 
 def test_a_draft_waits_for_the_broker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(drafts, "STORE_SECONDS", (0, 0))
-    results, proposed = Results(failures=5), made()
+    results = Results(failures=5)
+    proposed = made()
     assert run(done(tmp_path, results, proposed)) == proposed
     assert [draft.session is not None for draft in results.stored] == [True]
 
@@ -117,7 +121,8 @@ def test_a_draft_holds_no_secret_and_no_half_character(tmp_path: Path) -> None:
 
 
 def test_a_result_counts_though_its_draft_can_t_be_stored(tmp_path: Path) -> None:
-    results, proposed = Results(failures=1_000_000), made()
+    results = Results(failures=1_000_000)
+    proposed = made()
     assert run(done(tmp_path, results, proposed), seconds=0) == proposed
     assert not results.stored
 

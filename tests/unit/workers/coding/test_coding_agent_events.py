@@ -263,7 +263,8 @@ def test_a_preset_may_be_run_by_another_program() -> None:
 
 @pytest.mark.parametrize("mark", ["ANSWER: ", "**ANSWER:** ", "I have looked.\n\n## ANSWER\n"])
 def test_a_marked_answer_is_kept_whole_also_after_later_chat(mark):
-    answer, progress = mark + "a long line\n" * 2_000 + "end", Progress()
+    answer = mark + "a long line\n" * 2_000 + "end"
+    progress = Progress()
     for text in (answer, "The new file does not change my ANSWER: it holds."):
         progress = progress_after(
             progress, json.dumps(result(result=text)).encode(), presets()["claude-code"].events
@@ -298,7 +299,8 @@ def test_only_a_marked_question_counts(message: str, question: str) -> None:
 
 
 def test_a_question_has_the_text_that_leads_up_to_it() -> None:
-    message, plain = "There are two rates.\nBoth work.\nQUESTION: Which?\n- today's", Progress()
+    message = "There are two rates.\nBoth work.\nQUESTION: Which?\n- today's"
+    plain = Progress()
     for line in message.encode().splitlines():
         plain = progress_after(plain, line, None)
     assert Progress(summary=message).preamble == plain.preamble == "There are two rates.\nBoth work."

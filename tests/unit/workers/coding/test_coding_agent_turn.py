@@ -22,7 +22,9 @@ class Silent:
     timed_out = False
 
     def __init__(self, event: bytes) -> None:
-        self.event, self.written, self.killed = event, list[bytes](), asyncio.Event()
+        self.event = event
+        self.written = list[bytes]()
+        self.killed = asyncio.Event()
 
     async def lines(self) -> AsyncIterator[bytes]:
         yield self.event

@@ -32,7 +32,8 @@ def test_the_agent_gets_the_fault(tmp_path):
         (root / "b.py").write_text("x = 3\n")
 
     assert agent.do_round(mend) is AnswerKind.LANDED
-    assert "by hand" in agent.told and "config.py" in agent.told
+    assert "by hand" in agent.told
+    assert "config.py" in agent.told
 
 
 def test_an_agent_that_is_brought_back_later_learns_of_the_edits(tmp_path):
@@ -44,11 +45,13 @@ def test_an_agent_that_is_brought_back_later_learns_of_the_edits(tmp_path):
     agent.former = asyncio.run(work.collect_draft())
     agent.task = replace(agent.task, work=replace(agent.task.work, feedback=("Confirm the merge",)))
     agent.do_round(lambda root: None)
-    assert "Confirm the merge" in agent.told and "by hand" in agent.told
+    assert "Confirm the merge" in agent.told
+    assert "by hand" in agent.told
 
 
 def test_a_later_message_still_reaches_the_agent(tmp_path):
-    agent, turns = handed_back(tmp_path, "b.py"), []
+    agent = handed_back(tmp_path, "b.py")
+    turns = []
     work = agent.begin(turns.append)
     work.run.inbox.messages = (UserMessage(number=1, text="Go on", by="ann"),)
     asyncio.run(work.complete(agent.former))

@@ -44,7 +44,9 @@ def test_the_file_that_the_program_prefers_keeps_its_text_and_gets_ours_once(tmp
     install(tmp_path, "codex", files, text="first")
     install(tmp_path, "codex", text="second")
     written = (tmp_path / "home/.codex/AGENTS.override.md").read_text()
-    assert written.startswith("Be brief.") and written.endswith("second") and "first" not in written
+    assert written.startswith("Be brief.")
+    assert written.endswith("second")
+    assert "first" not in written
 
 
 def test_a_text_that_no_argument_holds_goes_into_a_file(tmp_path):

@@ -116,7 +116,8 @@ def test_background_work_may_be_polled_without_sleeping_for_a_while(start):
 
 @pytest.mark.parametrize("detour", [[], [shell("pwd")]])
 def test_an_agent_gets_one_notice_and_is_then_stopped_for_good(detour):
-    guard, steps = LoopGuard(), [shell("ls")] * 7
+    guard = LoopGuard()
+    steps = [shell("ls")] * 7
     assert 'same tool call 7 times with the same result: Bash {"command": "ls"}' in guard.check(
         uses(steps), "A"
     )
@@ -128,14 +129,17 @@ def test_an_agent_gets_one_notice_and_is_then_stopped_for_good(detour):
 
 
 def test_another_loop_gets_its_own_notice():
-    guard, steps = LoopGuard(), [shell("ls")] * 5
+    guard = LoopGuard()
+    steps = [shell("ls")] * 5
     assert guard.check(uses(steps), "A")
-    assert guard.check(uses([*steps, shell("pwd")]), "A") == "" and guard.loop is None
+    assert guard.check(uses([*steps, shell("pwd")]), "A") == ""
+    assert guard.loop is None
     assert guard.check(uses([*steps, *[shell("pwd")] * 20]), "A")
 
 
 def test_a_flaky_test_may_be_repeated_again_after_its_fix():
-    guard, steps = LoopGuard(), [shell("pytest")] * 5
+    guard = LoopGuard()
+    steps = [shell("pytest")] * 5
     assert guard.check(uses(steps), "A")
     guard.edits = {"a.py": "mended"}
     steps += [("Edit", {"path": "a.py"}, "ok"), *[shell("pytest")] * 5]
@@ -145,7 +149,8 @@ def test_a_flaky_test_may_be_repeated_again_after_its_fix():
 
 
 def test_a_loop_that_edits_a_file_itself_is_stopped():
-    guard, steps = LoopGuard(), [shell("echo a >> a")] * 5
+    guard = LoopGuard()
+    steps = [shell("echo a >> a")] * 5
     assert guard.check(uses(steps), "A")
     guard.edits = {"a": "longer"}
     with pytest.raises(AgentError):

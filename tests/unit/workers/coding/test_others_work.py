@@ -47,7 +47,8 @@ class Race:
     """An agent that has a copy of the folder `d`, while others land and its checkout is updated."""
 
     def __init__(self, root, *changes, before=":"):
-        self.agent, self.told = Agent(root, FILES), []
+        self.agent = Agent(root, FILES)
+        self.told = []
         self.agent.task = replace(self.agent.task, path="", work=EditWork(), terms=Terms())
         self.world, self.work = self.agent.world, self.agent.begin(lambda root: None)
         as_agent(self.work.checkout, f"cp -r d ../copy; {before}")
@@ -82,7 +83,8 @@ class Race:
 
 
 def audit(agent):
-    log, report = agent.world.log, Report()
+    log = agent.world.log
+    report = Report()
 
     async def read(offset):
         return log.records[offset].payload
@@ -141,7 +143,8 @@ def test_work_that_the_files_lack_is_merged_back_without_another_turn(tmp_path, 
     race = Race(tmp_path, *changes)
     files = race.finish(script)
     assert {path: files.get(path) for path in expected} == expected
-    assert race.proposed.result.overlaps and not race.undone
+    assert race.proposed.result.overlaps
+    assert not race.undone
     assert (race.proposed.began, race.proposed.snapshot) == (0, len(changes))
 
 
@@ -259,7 +262,8 @@ def test_the_notice_shows_their_lines(tmp_path):
 def test_a_notice_of_many_files_fits_into_one_argument(tmp_path):
     race = Race(tmp_path, {f"d/{'long-name-' * 20}{number}": b"their words\n" for number in range(400)})
     race.finish("rm d/long*", "echo 1 > mine")
-    assert len(race.told[1].encode()) < 128 * 1024 and " more: see " in race.told[1]
+    assert len(race.told[1].encode()) < 128 * 1024
+    assert " more: see " in race.told[1]
 
 
 def test_a_draft_is_kept_if_its_files_can_t_be_compared(tmp_path, monkeypatch):

@@ -27,8 +27,10 @@ def codex(turns):
     ("preset", "reports", "usd"), [("claude-code", claude_code, 0.25), ("codex", codex, 0.000_270)]
 )
 def test_a_resumed_session_is_charged_only_for_its_new_turns(preset, reports, usd):
-    paths, prices = presets()[preset].events, {"price_in": "2", "price_out": "10"}
-    cost, role = ReportedCost(), Role("r", RoleKind.EDIT, "", "openai", model="m", options=prices)
+    paths = presets()[preset].events
+    prices = {"price_in": "2", "price_out": "10"}
+    cost = ReportedCost()
+    role = Role("r", RoleKind.EDIT, "", "openai", model="m", options=prices)
     session = "\n".join(map(json.dumps, (reports(1)[1], reports(2)[1], {"type": "user"}, [])))
     cost.resume("s", stored_reports(session.encode(), paths))
     for name, turns in (("s", 3), ("s", 4), ("new", 1)):

@@ -30,12 +30,15 @@ class Rounds:
     """An agent whose rounds land, and whose drafts are stored."""
 
     def __init__(self, root):
-        self.agent, self.draft = Agent(root, FILES), None
+        self.agent = Agent(root, FILES)
+        self.draft = None
         self.agent.task = replace(self.agent.task, path="", work=EditWork(), terms=Terms())
 
     def play(self, *turns, set_up=lambda work: None):
         """Run one script in each turn of a round, which must take exactly these turns."""
-        agent, scripts, self.told = self.agent, list(turns), []
+        agent = self.agent
+        scripts = list(turns)
+        self.told = []
 
         def take_turn(root):
             self.told.append(work.run.told)
@@ -52,7 +55,8 @@ class Rounds:
 
         work = agent.begin(take_turn)
         work.tools.writer = SimpleNamespace(record=record, store_draft=store, store_parts=None)
-        work.tools.redact, work.run.has_started = PATTERN_REDACTOR, True
+        work.tools.redact = PATTERN_REDACTOR
+        work.run.has_started = True
         set_up(work)
         proposed = asyncio.run(complete())
         assert not scripts, "it has ended early"

@@ -15,7 +15,8 @@ from codeconvoy.workers.coding.programs.user_setup import UserSetup
 
 def install(directory, preset, files, *, own_machine=True, variables=(), **options):
     """Give a user these files. Returns the files and the variables that the agent gets."""
-    user, home = directory / "user", directory / "agent"
+    user = directory / "user"
+    home = directory / "agent"
     home.mkdir()
     for path, content in files.items():
         (user / path).parent.mkdir(parents=True, exist_ok=True)
@@ -83,7 +84,8 @@ def test_too_many_personal_bytes_are_refused_with_the_remedy(tmp_path, monkeypat
 def test_a_login_comes_without_its_refresh_token(tmp_path, preset, path, login):
     source = tmp_path / "user" / path
     files, _ = install(tmp_path, preset, {path: json.dumps(login)}, login=str(source.parent))
-    assert "short-lived" in files[path] and "kept" not in files[path]
+    assert "short-lived" in files[path]
+    assert "kept" not in files[path]
     assert json.loads(source.read_text()) == login
 
 

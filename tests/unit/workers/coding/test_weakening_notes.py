@@ -30,7 +30,8 @@ FINDINGS = (CheckFinding(kind=FindingKind.DELETED, name="test_fax"),)
     ],
 )
 def test_a_reason_outlasts_messages_on_other_subjects(weakened, is_asked, messages, reason):
-    task, program = SimpleNamespace(terms=Terms(was_questioned=is_asked)), SimpleNamespace(events=())
+    task = SimpleNamespace(terms=Terms(was_questioned=is_asked))
+    program = SimpleNamespace(events=())
     notes = WeakeningNotes(SimpleNamespace(task=task, program=SimpleNamespace(preset=program)))
     notes.continue_draft(Proposed(snapshot=0, result=Worked(), weakened=weakened, reason="earlier"))
     for message in messages:
@@ -40,7 +41,8 @@ def test_a_reason_outlasts_messages_on_other_subjects(weakened, is_asked, messag
 
 OLD = b"import a\nN = 1\ndef test_one(): assert a.fetch() == N\ndef test_two(): assert a.two() == 2\n"
 RENAMED = OLD.replace(b"fetch", b"load")
-ONE, TWO = "test_a.py::test_one", "test_a.py::test_two"
+ONE = "test_a.py::test_one"
+TWO = "test_a.py::test_two"
 SETUP = SimpleNamespace(check="", directory="")
 
 
@@ -75,15 +77,14 @@ def propose(notes, content):
 def test_only_edits_after_the_first_failure_are_findings(fails_at_gate, at_failure, at_last, findings):
     notes = notes_of(Terms())
     if fails_at_gate:
-        draft, notes = propose(notes, at_failure), notes_of(Terms(has_failed_check=True))
+        draft = propose(notes, at_failure)
+        notes = notes_of(Terms(has_failed_check=True))
         notes.continue_draft(draft)
     else:
         asyncio.run(notes.note_failed_check(edits(at_failure), SETUP))
     asyncio.run(notes.note_failed_check(edits(at_last), SETUP))
-    early, diff = (
-        propose(notes, at_last).early_test_edits,
-        compare_tests([EditedFile("test_a.py", OLD, at_last)]),
-    )
+    early = propose(notes, at_last).early_test_edits
+    diff = compare_tests([EditedFile("test_a.py", OLD, at_last)])
     late = [test for digest, test in diff.edits.items() if digest not in early]
     remaining, _ = split_changed([CheckFinding(kind=FindingKind.OUTDATED, name=ONE)], late, has_report=False)
     assert [one.name for one in remaining] == findings
@@ -92,7 +93,8 @@ def test_only_edits_after_the_first_failure_are_findings(fails_at_gate, at_failu
 @pytest.mark.parametrize("fails_at_gate", [False, True])
 @pytest.mark.parametrize(("at_last", "costs_a_turn"), [(b"test: lint", False), (b"test:", True)])
 def test_an_edit_of_the_check_costs_a_turn_only_if_it_follows_a_failure(fails_at_gate, at_last, costs_a_turn):
-    setup, notes = SimpleNamespace(check="make test", directory=""), notes_of(Terms())
+    setup = SimpleNamespace(check="make test", directory="")
+    notes = notes_of(Terms())
 
     def makefile(content):
         return [FileChange("Makefile", None, Entry(blob="1" * 40), content)]
@@ -102,7 +104,8 @@ def test_an_edit_of_the_check_costs_a_turn_only_if_it_follows_a_failure(fails_at
         return asyncio.run(notes.add_to(proposed, makefile(content), setup))
 
     if fails_at_gate:
-        draft, notes = proposal(notes, b"test: lint"), notes_of(Terms(has_failed_check=True))
+        draft = proposal(notes, b"test: lint")
+        notes = notes_of(Terms(has_failed_check=True))
         notes.continue_draft(draft)
     else:
         asyncio.run(notes.note_failed_check(makefile(b"test: lint"), setup))

@@ -36,7 +36,8 @@ from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from tests.support.samples.workspaces import WORKSPACE, ProposalLog, edit, entry, proposed, record
 
-CODEC, TOPICS = Codec.create(), Topics()
+CODEC = Codec.create()
+TOPICS = Topics()
 THREE_WAY = MergeTry(strategy=Strategy.THREE_WAY, number=1)
 
 
@@ -112,7 +113,8 @@ def test_a_change_is_an_event_of_each_file_and_one_answer() -> None:
 
 
 def test_the_kind_of_work_names_the_event() -> None:
-    loop, kinds = Loop(), list[EventType]()
+    loop = Loop()
+    kinds = list[EventType]()
     for number, made in enumerate((Worked(is_test=True), Worked(reverts="k"), Worked()), 1):
         content = b"%d" % number
         work = proposed(edit("a", b"%d" % (number - 1), content), snapshot=number - 1, result=made)
@@ -144,7 +146,8 @@ def test_a_conflict_is_reported_and_merged_in_a_worker() -> None:
     assert (task.task_id, task.round, task.path, task.after) == ("t", 1, "a", 1)
     assert (task.goal, task.terms, task.deadline_seconds) == ("Do it", late.terms, 7)
 
-    first, outputs = loop.whole_facts, loop.outputs[1:]
+    first = loop.whole_facts
+    outputs = loop.outputs[1:]
     loop.add(late)
     assert loop.whole_facts == first, "whoever asks again is answered again"
     assert loop.outputs == outputs, "and the merge's task is sent again, but no event"

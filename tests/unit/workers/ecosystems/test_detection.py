@@ -14,7 +14,8 @@ from codeconvoy.workers.ecosystems.project import ProjectFiles
 TESTS = {"tests/test_a.py": ""}
 NODE = {"package.json": '{"scripts": {"test": "vitest run"}}'}
 PIP = "python3 -m venv .venv && .venv/bin/pip install"
-UV_PYTEST, PIP_PYTEST = "uv run --no-sync python -m pytest", ".venv/bin/python -m pytest"
+UV_PYTEST = "uv run --no-sync python -m pytest"
+PIP_PYTEST = ".venv/bin/python -m pytest"
 
 
 def detect(files):

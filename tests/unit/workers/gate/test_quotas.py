@@ -75,7 +75,8 @@ def test_only_the_change_that_misses_its_quota_goes_back(content, cause):
         world.fix(path, {path: content} if path == "d" else None)
     world.drain()
     assert world.holds() == dict.fromkeys(FILES, b"new") | {"d": b"old"}
-    assert world.answer("d").misses_quota and cause in world.answer("d").check_cause
+    assert world.answer("d").misses_quota
+    assert cause in world.answer("d").check_cause
 
 
 @pytest.mark.parametrize("lasts", [1, 2])
@@ -88,7 +89,9 @@ def test_a_miss_counts_only_if_it_recurs_after_a_new_run_on_the_head(lasts):
         async def _count(self, stack, prefix, finder, is_fresh=False):
             runs.append((prefix, is_fresh))
             has_crashed = prefix == 1 and len(runs) <= 2 * lasts
-            return UnreadableFinder("it crashed") if has_crashed else await count(stack, prefix, finder)
+            if has_crashed:
+                return UnreadableFinder("it crashed")
+            return await count(stack, prefix, finder)
 
     world.gate._quotas = Rule(None, None, PATTERN_REDACTOR)
     world.fix("a.txt", {"a.txt": b"new"})
@@ -103,7 +106,8 @@ def test_the_fixes_of_others_do_not_cover_new_problems():
     for path in "bcd":
         world.fix(path)
     world.drain()
-    assert world.blamed() == {"a"} and "x" not in world.holds()
+    assert world.blamed() == {"a"}
+    assert "x" not in world.holds()
 
 
 def test_a_change_whose_problems_are_gone_ends_without_a_change():
@@ -163,14 +167,19 @@ def test_problems_that_a_fix_uncovers_in_its_file_are_not_its_own(content, blame
 @pytest.mark.parametrize(("edit", "is_blamed"), [(b"pardon = 'b.py' + (", True), (b"pardon = 'b.py'", False)])
 def test_a_syntax_error_that_the_finder_hides_is_no_common_cause(tmp_path, edit, is_blamed):
     files = {"a.py": b"old", "b.py": b"old"}
-    world, base = Campaign(files), Project(tmp_path, files).tree()
+    world = Campaign(files)
+    base = Project(tmp_path, files).tree()
 
     class Rule(QuotaRule):
         async def _tree(self, stack, prefix):
-            return base.with_file("a.py", edit) if prefix else base
+            if prefix:
+                return base.with_file("a.py", edit)
+            return base
 
         async def _run(self, stack, finder, tree, is_fresh=False):
-            return world.count(files) if tree is base else census_of([])
+            if tree is base:
+                return world.count(files)
+            return census_of([])
 
         async def _written(self, stack, position):
             return ()

@@ -25,7 +25,9 @@ def test_a_remembered_pass_is_green_and_no_run_but_blame_gets_a_fresh_one() -> N
 
     async def remember(request):
         is_first = request.stack.head.changes == 0 and request.prefix == 1
-        return REMEMBERED if is_first and request.reuse is not Reuse.NONE else None
+        if is_first and request.reuse is not Reuse.NONE:
+            return REMEMBERED
+        return None
 
     world.interfere = remember
     world.queue("sound", {"b": b"fine"})
@@ -53,7 +55,8 @@ def test_the_run_of_the_last_batch_is_the_jobs_last_check() -> None:
 
 def test_a_job_without_changes_does_not_rely_on_an_earlier_jobs_pass() -> None:
     world = GateWorld({"a": b""})
-    assert world.last_check(is_fresh=True).passed and world.state.fresh == 0
+    assert world.last_check(is_fresh=True).passed
+    assert world.state.fresh == 0
 
     async def has_expired(request):
         return CheckRun(CheckOutcome.FAILED, "expired")
@@ -84,7 +87,8 @@ def test_the_gates_pass_does_not_stand_for_another_prepare(
         gate_task(NAME, "j", Queued(task_id="check", round=1, proposal=0)),
         work=CheckWork(command="check", prepare=prepare, is_fresh=True),
     )
-    runner, own = AsyncMock(), Checked(passed=own_passes, executed=True, exit_code=int(not own_passes))
+    runner = AsyncMock()
+    own = Checked(passed=own_passes, executed=True, exit_code=int(not own_passes))
     runner.execute.return_value = Proposed(snapshot=0, terms=task.terms, result=own, agent_id="", role="")
     made = asyncio.run(runner_with(world.gate, world.log, runner).execute(task))
     assert made.result.passed is passes

@@ -99,7 +99,8 @@ def test_the_later_author_confirms_a_risky_merge_of_one_function_or_class(shape)
 
 
 def test_a_new_overload_is_a_change_of_its_function() -> None:
-    head, function = b"from typing import overload\n" + OVERLOAD, b"def f(a):\n    pass\n"
+    head = b"from typing import overload\n" + OVERLOAD
+    function = b"def f(a):\n    pass\n"
     overloaded = head + OVERLOAD.replace(b"int", b"str") + function
     answer = merge_pair("m.py", head + function, overloaded, head + function.replace(b"a)", b"a, x=0)"))
     assert (answer.to_confirm, answer.unmerged) == (True, ("m.py",))
@@ -121,7 +122,8 @@ def test_an_approval_survives_if_the_change_keeps_its_lines(first, second, then)
 
 
 def test_six_approved_changes_at_one_place_land_without_another_review() -> None:
-    world, lines = GateWorld({"m.py": BASE}), [b"a.f%d()\n" % number for number in range(6)]
+    world = GateWorld({"m.py": BASE})
+    lines = [b"a.f%d()\n" % number for number in range(6)]
     for line in lines:
         world.queue(line.decode(), {"m.py": BASE + line}, strategies=DEFAULT_STRATEGIES, approval=APPROVAL)
     world.drain()
@@ -152,7 +154,8 @@ def test_a_rework_keeps_its_approval_only_with_the_same_lines(reworked, then) ->
 
 
 def test_the_approval_of_a_rework_does_not_cover_findings_that_no_reviewer_saw() -> None:
-    world, finding = GateWorld({"f": b"a\n"}), CheckFinding(kind=FindingKind.SKIPPED, name="test_b")
+    world = GateWorld({"f": b"a\n"})
+    finding = CheckFinding(kind=FindingKind.SKIPPED, name="test_b")
 
     def hold(files, task, **fields):
         world.propose(files, task, extends=APPROVAL.held, **fields)

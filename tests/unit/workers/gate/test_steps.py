@@ -58,7 +58,8 @@ def test_batches_grow_while_they_pass() -> None:
 
 
 def test_the_workspace_shows_the_commands_of_the_running_check() -> None:
-    world, shown = fill(GateWorld({"a": b""}), 1), []
+    world = fill(GateWorld({"a": b""}), 1)
+    shown = []
 
     async def report(request: CheckRequest) -> None:
         for commands in (("prepare",), ("lint", "api")):
@@ -119,7 +120,9 @@ def test_a_test_that_fails_only_after_others_is_found_by_bisection(culprit: int)
     world = fill(GateWorld({"a": b""}, has_report=True), 16, culprit)
 
     async def pass_alone(request: CheckRequest) -> CheckRun | None:
-        return CheckRun(CheckOutcome.PASSED, "", report_of([], request.tests)) if request.tests else None
+        if request.tests:
+            return CheckRun(CheckOutcome.PASSED, "", report_of([], request.tests))
+        return None
 
     world.interfere = pass_alone
     world.drain()
@@ -132,7 +135,9 @@ def test_the_search_ends_if_the_batch_has_failed_without_a_report() -> None:
 
     async def crash(request: CheckRequest) -> CheckRun | None:
         assert len(world.requests) < 30
-        return FAILURE if {"f4", "f7"} <= request.stack.edited(request.prefix).keys() else None
+        if {"f4", "f7"} <= request.stack.edited(request.prefix).keys():
+            return FAILURE
+        return None
 
     world.interfere = crash
     world.drain()
@@ -148,7 +153,9 @@ def test_an_agent_also_hears_of_a_test_that_fails_only_after_others(place: int) 
 
     async def pass_alone(request: CheckRequest) -> CheckRun | None:
         is_rechecked = request.tests and "y" in request.stack.edited(request.prefix)
-        return CheckRun(CheckOutcome.FAILED, "", report_of(["x"], ["y"])) if is_rechecked else None
+        if is_rechecked:
+            return CheckRun(CheckOutcome.FAILED, "", report_of(["x"], ["y"]))
+        return None
 
     world.interfere = pass_alone
     world.drain()
@@ -163,7 +170,9 @@ def test_a_change_is_not_blamed_for_an_old_test_that_always_fails_alone() -> Non
     async def fail_alone(request: CheckRequest) -> CheckRun | None:
         edited = request.stack.edited(request.prefix)
         is_sound = request.tests and "new" in edited and "library" not in edited
-        return CheckRun(CheckOutcome.FAILED, "", report_of(["old"], ["new"])) if is_sound else None
+        if is_sound:
+            return CheckRun(CheckOutcome.FAILED, "", report_of(["old"], ["new"]))
+        return None
 
     world.interfere = fail_alone
     world.drain()
@@ -175,7 +184,9 @@ def test_a_test_that_cannot_be_named_is_not_rechecked() -> None:
 
     async def fail_unnamed(request: CheckRequest) -> CheckRun | None:
         failure = CheckRun(CheckOutcome.FAILED, "FAILED", report_of(["f5"]), arguments={"f5": ""})
-        return failure if "f5" in request.stack.edited(request.prefix) else None
+        if "f5" in request.stack.edited(request.prefix):
+            return failure
+        return None
 
     world.interfere = fail_unnamed
     world.drain()
@@ -188,7 +199,9 @@ def test_a_flaky_test_costs_a_batch_two_more_whole_runs() -> None:
     failures = [CheckRun(CheckOutcome.FAILED, "", report_of(["a"]), arguments={"a": "a"})]
 
     async def fail_once(request: CheckRequest) -> CheckRun | None:
-        return failures.pop() if failures else None
+        if failures:
+            return failures.pop()
+        return None
 
     world.interfere = fail_once
     world.drain()
@@ -368,7 +381,9 @@ def test_a_test_that_always_fails_when_run_alone_blames_nobody() -> None:
     world = fill(GateWorld({"a": b""}, has_report=True), 8, 5)
 
     async def fail_alone(request: CheckRequest) -> CheckRun | None:
-        return CheckRun(CheckOutcome.FAILED, "", report_of(request.tests)) if request.tests else None
+        if request.tests:
+            return CheckRun(CheckOutcome.FAILED, "", report_of(request.tests))
+        return None
 
     world.interfere = fail_alone
     world.drain()
@@ -380,7 +395,9 @@ def test_a_check_that_fails_every_fifth_time_blames_nobody(phase: int) -> None:
     world = GateWorld({"a": b""})
 
     async def flake(request: CheckRequest) -> CheckRun | None:
-        return FAILURE if len(world.requests) % 5 == phase else None
+        if len(world.requests) % 5 == phase:
+            return FAILURE
+        return None
 
     world.interfere = flake
     for wave, size in enumerate((16, 8, 4, 2, 1, 9)):
@@ -398,7 +415,9 @@ def test_no_outage_gets_a_change_blamed(culprit: int, has_report: bool) -> None:
         world = fill(GateWorld({"a": b""}, has_report=has_report), 5, culprit)
 
         async def fail(request: CheckRequest, world=world, down=range(begins, begins + runs)):
-            return FAILURE if len(world.requests) - 1 in down else None
+            if len(world.requests) - 1 in down:
+                return FAILURE
+            return None
 
         world.interfere = fail
         world.drain()
@@ -410,7 +429,9 @@ def test_a_failed_download_does_not_make_the_check_flaky() -> None:
     outages = [CheckRun.without(Prerequisite.PREPARE, "HTTP 503", "a download failed")]
 
     async def fail_once(request: CheckRequest) -> CheckRun | None:
-        return outages.pop() if request.prefix and outages else None
+        if request.prefix and outages:
+            return outages.pop()
+        return None
 
     world.interfere = fail_once
     world.drain()
@@ -438,7 +459,9 @@ def test_a_run_beside_a_failure_is_no_control() -> None:
     failures = [CheckRun(CheckOutcome.FAILED, "", report_of(["a"]))]
 
     async def fail_once(request: CheckRequest) -> CheckRun | None:
-        return failures.pop() if failures and request.prefix == 2 else None
+        if failures and request.prefix == 2:
+            return failures.pop()
+        return None
 
     world.interfere = fail_once
     world.drain()
@@ -451,7 +474,9 @@ def test_two_different_flaky_tests_are_no_repeated_failure() -> None:
 
     async def flake(request: CheckRequest) -> CheckRun | None:
         test = failures.get(len(world.requests))
-        return CheckRun(CheckOutcome.FAILED, "", report_of([test])) if test else None
+        if test:
+            return CheckRun(CheckOutcome.FAILED, "", report_of([test]))
+        return None
 
     world.interfere = flake
     world.drain()
@@ -463,7 +488,9 @@ def test_a_change_that_always_fails_in_another_test_is_blamed() -> None:
 
     async def fail(request: CheckRequest) -> CheckRun | None:
         report = report_of([f"test {len(world.requests)}"])
-        return CheckRun(CheckOutcome.FAILED, "", report) if request.prefix else None
+        if request.prefix:
+            return CheckRun(CheckOutcome.FAILED, "", report)
+        return None
 
     world.interfere = fail
     world.drain()
@@ -499,7 +526,9 @@ def test_a_repair_is_not_blamed_for_a_later_step_of_the_check(passed: list[str],
     world.queue("fix", {"old": b"mended"})
 
     async def lint(request: CheckRequest) -> CheckRun | None:
-        return CheckRun(CheckOutcome.FAILED, "lint", report_of([], passed)) if request.prefix else None
+        if request.prefix:
+            return CheckRun(CheckOutcome.FAILED, "lint", report_of([], passed))
+        return None
 
     world.interfere = lint
     world.drain()

@@ -34,8 +34,10 @@ def test_a_title_is_plain(goal, title):
 
 def test_a_body_is_the_beginning_of_the_goal_in_whole_sentences():
     message = message_from("Add tags. " + "Each tag is one short word. " * 100 + "\n\nRun the tests.")
-    assert message.startswith("Add tags\n\nEach tag") and message.endswith("word.")
-    assert len(message) < 600 and max(map(len, message.splitlines())) <= MAX_TITLE_CHARS
+    assert message.startswith("Add tags\n\nEach tag")
+    assert message.endswith("word.")
+    assert len(message) < 600
+    assert max(map(len, message.splitlines())) <= MAX_TITLE_CHARS
 
 
 @given(st.text("ab A.:/#*`-()\n", max_size=300))

@@ -71,7 +71,8 @@ def test_the_remotes_are_those_of_git_pull_and_git_push(repo, tmp_path):
 
     with pytest.raises(BadInput, match="git remote add origin"):
         target()
-    mine, theirs = "git@forge.invalid:ann/shop", "https://forge.invalid/acme/shop"
+    mine = "git@forge.invalid:ann/shop"
+    theirs = "https://forge.invalid/acme/shop"
     for name, url in (("origin", mine), ("upstream", theirs), ("backup", str(tmp_path))):
         git(repo, "remote", "add", name, url)
     assert target() == (mine, mine, "main")

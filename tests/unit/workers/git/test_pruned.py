@@ -43,7 +43,8 @@ def test_the_work_reaches_the_branch(repo, tmp_path, content):
 
 
 def test_a_job_without_changes_restores_nothing(repo, tmp_path):
-    world, pruned = CheckoutWorld(tmp_path, repo).world, git(repo, "rev-parse", "HEAD")
+    world = CheckoutWorld(tmp_path, repo).world
+    pruned = git(repo, "rev-parse", "HEAD")
     shell(repo, PRUNE)
     assert world.publish().commits == 0
     assert pruned not in git(repo, "cat-file", "--batch-all-objects", "--batch-check")

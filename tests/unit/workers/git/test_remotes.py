@@ -104,7 +104,8 @@ def test_a_key_that_is_revoked_during_a_job_is_not_waited_for(tmp_path, remote, 
     script(tmp_path / "bin" / "ssh", "echo 'git@host: Permission denied (publickey).' >&2; exit 255")
     void, _ = world.do(PublishWork())
     assert not void.is_retryable
-    assert "(publickey)" in void.reason and "convoy publish" in void.reason
+    assert "(publickey)" in void.reason
+    assert "convoy publish" in void.reason
 
 
 def test_the_user_s_ssh_command_is_used_and_not_that_of_a_repository(tmp_path, url, jobs, monkeypatch):

@@ -55,10 +55,12 @@ def test_an_alias_of_ssh_is_resolved_as_git_would(clone, source, tmp_path):
     hosts = "Host Work fork\nHostName github.com\nHost elsewhere\nHostName other.invalid\n"
     (tmp_path / "ssh_config").write_text(hosts)
     git(clone, "config", "core.sshCommand", "ssh -F ../ssh_config")
-    host_name, environment = read_transport(source, follows_user=True).host_name, {"GH_TOKEN": "cloud"}
+    host_name = read_transport(source, follows_user=True).host_name
+    environment = {"GH_TOKEN": "cloud"}
     host = find_host("git@Work:acme/shop.git", environment, host_name)
     assert (host.url, host.name_of("git@Work:acme/shop.git")) == ("https://github.com", ("acme", "shop"))
-    fork, other = "ssh://git@fork:22/ann/shop", "elsewhere:ann/shop"
+    fork = "ssh://git@fork:22/ann/shop"
+    other = "elsewhere:ann/shop"
     assert host.with_alias(fork, host_name).name_of(fork) == ("ann", "shop")
     assert host.with_alias(other, host_name).name_of(other) is None
     for url in (other, "https://fork/ann/shop"):
@@ -109,4 +111,5 @@ def test_a_refused_workflow_names_the_scope(source, gitlab, tmp_path):
     hook.chmod(0o755)
     with pytest.raises(BadInput) as refused:
         server_on(gitlab, Transport()).push(source, "new", None, source.commit)
-    assert "scope `workflow`" in refused.value.remedy and "--pr-fork" not in refused.value.remedy
+    assert "scope `workflow`" in refused.value.remedy
+    assert "--pr-fork" not in refused.value.remedy

@@ -167,7 +167,8 @@ LEGAL = [
 @pytest.mark.parametrize(("path", "one", "two", "name"), CONFLICTS)
 def test_a_name_that_both_sides_add(path: str, one: str, two: str, name: str) -> None:
     result = merged(path, one, two)
-    assert result.refusal and name in result.refusal
+    assert result.refusal
+    assert name in result.refusal
     text = result.content.decode()
     assert text.count("<<<<<<< ours\n") == text.count(">>>>>>> theirs\n") >= 1
     assert all(line in text for line in (one + "\n" + two).split("\n"))
@@ -177,7 +178,8 @@ def test_a_name_that_both_sides_add(path: str, one: str, two: str, name: str) ->
 def test_what_may_be_there_twice(path: str, one: str, two: str) -> None:
     result = merged(path, one, two)
     assert result.refusal == ""
-    assert one in result.content.decode() and two in result.content.decode()
+    assert one in result.content.decode()
+    assert two in result.content.decode()
 
 
 def test_a_double_of_one_side_alone_is_its_own_affair() -> None:
@@ -198,7 +200,8 @@ def test_a_double_of_one_side_alone_is_its_own_affair() -> None:
 
 def test_a_definition_that_both_sides_move() -> None:
     f, a, b, c = (b"def %s():\n    return '%s'\n\n\n" % (name, name * 9) for name in (b"f", b"a", b"b", b"c"))
-    ours, theirs = a + f + b + c, a + b + c + f
+    ours = a + f + b + c
+    theirs = a + b + c + f
     assert "both sides add f" in merge_files(f + a + b + c, ours, theirs, "a.py").refusal
 
 

@@ -84,7 +84,8 @@ def test_work_that_has_moved_to_another_file_is_not_gone():
 
 
 def test_a_repeated_heading_may_go_but_not_one_of_several_entries():
-    one, two = "## 2.0\n\n- Adds paging.", "## 2.0\n\n- Adds sorting.\n- Mends the export of prices."
+    one = "## 2.0\n\n- Adds paging."
+    two = "## 2.0\n\n- Adds sorting.\n- Mends the export of prices."
     assert not gone(one, f"{one}\n\n{two}", f"{one}\n- Adds sorting.\n- Mends the export of prices.", "a.md")
     assert gone(one, f"{one}\n\n{two}", f"{one}\n- Mends the export of prices.", "a.md")
 

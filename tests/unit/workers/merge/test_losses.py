@@ -11,7 +11,8 @@ CODE = "import os\n\n\ndef one():\n    return os.sep\n"
 SIZE = "\n\ndef size(box):\n    total = box.width\n    return total * box.height\n"
 AREA = "\n\ndef size(box):\n    return 1\n"
 LOG = "# Changes\n\n- Fix a leak in the lexer\n"
-CRASH, LEAK = "- Fix a crash in the parser\n", "- Fix a crash in the printer\n"
+CRASH = "- Fix a crash in the parser\n"
+LEAK = "- Fix a crash in the printer\n"
 
 
 @pytest.mark.parametrize(
@@ -63,7 +64,9 @@ def test_what_is_kept(path: str, base: str, side: str, other: str, result: str) 
 
 
 def test_an_agent_may_do_its_own_work_differently_but_not_leave_it_out() -> None:
-    base, own, theirs = b"x = 1\n", b"x = 2\n", b"x = 3\n"
+    base = b"x = 1\n"
+    own = b"x = 2\n"
+    theirs = b"x = 3\n"
     assert find_loss("a.py", base, own, theirs, theirs, is_own=True) == "x = 2"
     assert find_loss("a.py", base, own, theirs, b"x = 3 + 1\n", is_own=True) == ""
     half = PAGE + INSTALL[:-14]

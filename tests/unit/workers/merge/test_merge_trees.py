@@ -70,7 +70,8 @@ def test_a_binary_file_is_named_as_such() -> None:
 
 def test_a_patch_holds_the_bytes_of_files_that_are_not_utf_8(tmp_path: Path) -> None:
     """`git apply` would refuse it, or write other characters."""
-    old, new = b"caf\xe9\none\n", b"caf\xe9\n\xfcber\r\n"
+    old = b"caf\xe9\none\n"
+    new = b"caf\xe9\n\xfcber\r\n"
     with object_store() as store:
         store.add(old)
         store.add(new)

@@ -53,6 +53,7 @@ def test_what_is_another_name(path: str, given: str, use: str, new: str) -> None
 
 def test_a_name_that_its_remover_still_uses() -> None:
     """A glob gives it now."""
-    base, new = b"use a::load;\nfn a() { load() }\n", b"fn b() { load() }\n"
+    base = b"use a::load;\nfn a() { load() }\n"
+    new = b"fn b() { load() }\n"
     ours = base.replace(b"load;", b"*;")
     assert objections("a.rs", ours + new, Sides(base, ours, base + new)) == ()

@@ -31,9 +31,12 @@ def refusal(of: Role) -> BadInput:
 )
 def test_codes_that_ruff_does_not_know_are_told_with_those_that_it_knows(codes: str, reason: str) -> None:
     bad = refusal(role(f"ruff:{codes}"))
-    assert bad.field == "roles.own.options.rules" and reason in bad.reason and repr(codes) in bad.reason
+    assert bad.field == "roles.own.options.rules"
+    assert reason in bad.reason
+    assert repr(codes) in bad.reason
     known = bad.remedy.partition(": ")[2].split(", ")
-    assert {"ALL", "UP", "E", "W", "F", "C4", "PL"} <= set(known) and "" not in known
+    assert {"ALL", "UP", "E", "W", "F", "C4", "PL"} <= set(known)
+    assert "" not in known
     for one in known:
         make_agent(role(f"ruff:{one}"), {})
 
@@ -41,7 +44,9 @@ def test_codes_that_ruff_does_not_know_are_told_with_those_that_it_knows(codes: 
 @pytest.mark.parametrize("codes", ["UP, I", "UP,", "-h", ",", "UP\0"])
 def test_what_is_no_code_is_not_handed_to_ruff(codes: str) -> None:
     bad = refusal(role(f"ruff:{codes}"))
-    assert bad.field == "roles.own.options.rules" and "is not a rule code" in bad.reason and bad.remedy
+    assert bad.field == "roles.own.options.rules"
+    assert "is not a rule code" in bad.reason
+    assert bad.remedy
 
 
 @pytest.mark.parametrize(
@@ -53,7 +58,8 @@ def test_a_version_that_ruff_does_not_know_is_told_with_those_that_it_knows(
     rules: str, kind: RoleKind, target: str
 ) -> None:
     bad = refusal(role(rules, kind, target_version=target))
-    assert bad.field == "roles.own.options.target_version" and repr(target) in bad.reason
+    assert bad.field == "roles.own.options.target_version"
+    assert repr(target) in bad.reason
     known = bad.remedy.removeprefix("Use one of: ").split(", ")
     assert {"py39", "py311"} <= set(known)
     for one in known:
@@ -63,12 +69,14 @@ def test_a_version_that_ruff_does_not_know_is_told_with_those_that_it_knows(
 @pytest.mark.parametrize("target", ["", "-x", "py39\0"])
 def test_what_is_no_version_is_not_handed_to_ruff(target: str) -> None:
     bad = refusal(role("ruff:UP", target_version=target))
-    assert bad.field == "roles.own.options.target_version" and bad.remedy
+    assert bad.field == "roles.own.options.target_version"
+    assert bad.remedy
 
 
 def test_an_unknown_option_is_told_with_the_known_ones() -> None:
     bad = refusal(role("ruff:UP", foo="1"))
-    assert bad.field == "roles.own.options.foo" and bad.reason.startswith("'foo' is not an option")
+    assert bad.field == "roles.own.options.foo"
+    assert bad.reason.startswith("'foo' is not an option")
     assert bad.remedy == "Its options are: rules, target_version"
 
 
@@ -87,7 +95,8 @@ def test_a_rule_set_is_for_the_kinds_whose_tasks_it_can_do(rules: str, kind: Rol
         make_agent(role(rules, kind), {})
         return
     bad = refusal(role(rules, kind))
-    assert bad.field == "roles.own.options.rules" and f"of kind {kind}" in bad.reason
+    assert bad.field == "roles.own.options.rules"
+    assert f"of kind {kind}" in bad.reason
     fit = [other for other, kinds in CAN.items() if kind in kinds]
     assert all(other.partition(":")[0] in bad.remedy for other in fit)
     assert fit or "another provider" in bad.remedy
@@ -101,7 +110,9 @@ def test_a_ruff_that_is_not_there_or_dies_is_told(monkeypatch: pytest.MonkeyPatc
     (tmp_path / "ruff").chmod(0o755)
     dead = refusal(role("ruff:UP"))
     assert {away.field, dead.field} == {"roles.own.provider"}
-    assert "No such file" in away.reason and "SIGKILL" in dead.reason and away.remedy
+    assert "No such file" in away.reason
+    assert "SIGKILL" in dead.reason
+    assert away.remedy
 
 
 def test_ruff_is_asked_once_for_the_same(monkeypatch: pytest.MonkeyPatch) -> None:

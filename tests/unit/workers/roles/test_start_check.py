@@ -34,7 +34,9 @@ def check(
 def test_what_is_known_is_fine(provider: str) -> None:
     with endpoint("known") as server:
         [said] = check(role(provider, server.url))["r"]
-    assert said.bad is None and said.note == "" and server.asked == ["known"]
+    assert said.bad is None
+    assert said.note == ""
+    assert server.asked == ["known"]
 
 
 @pytest.mark.parametrize("provider", PROVIDERS)
@@ -44,8 +46,11 @@ def test_a_wrong_key_is_told_and_not_shown(provider: str) -> None:
         server.status = 403
         [forbidden] = check(role(provider, server.url))["r"]
     for one in (said, forbidden):
-        assert one.bad is not None and one.bad.field == "roles.r.provider" and not one.note
-        assert "key is not accepted" in one.bad.reason and "check_at_start" in one.bad.remedy
+        assert one.bad is not None
+        assert one.bad.field == "roles.r.provider"
+        assert not one.note
+        assert "key is not accepted" in one.bad.reason
+        assert "check_at_start" in one.bad.remedy
         assert f"({provider.upper()}_API_KEY)" in one.bad.remedy
         assert "sk-wrong" not in str(one.bad)
 
@@ -59,9 +64,11 @@ def test_a_model_that_does_not_exist_is_told_by_field(provider: str) -> None:
         server.missing = {"error": {"code": "model_not_found", "message": "no"}}
         [other] = check(role(provider, server.url, "gone"))["r"]
     assert known.bad is None
-    assert unknown.bad is not None and unknown.bad.field == "roles.r.next[0].model"
+    assert unknown.bad is not None
+    assert unknown.bad.field == "roles.r.next[0].model"
     assert "no model 'gone'" in unknown.bad.reason
-    assert other.bad is not None and other.bad.field == "roles.r.model"
+    assert other.bad is not None
+    assert other.bad.field == "roles.r.model"
 
 
 @pytest.mark.parametrize("provider", PROVIDERS)
@@ -72,7 +79,8 @@ def test_a_server_without_the_endpoint_is_only_noted(provider: str, missing: Map
     with endpoint() as server:
         server.missing = missing
         [said] = check(role(provider, server.url, "gone"))["r"]
-    assert said.bad is None and said.note
+    assert said.bad is None
+    assert said.note
 
 
 @pytest.mark.parametrize("provider", PROVIDERS)
@@ -85,7 +93,8 @@ def test_an_outage_is_only_noted(provider: str) -> None:
     port = CLOSED_PORT
     [away] = check(role(provider, f"http://127.0.0.1:{port}"))["r"]
     for one in (down, busy, away):
-        assert one.bad is None and one.note.startswith(f"{provider} (127.0.0.1:")
+        assert one.bad is None
+        assert one.note.startswith(f"{provider} (127.0.0.1:")
 
 
 def test_the_vendor_s_own_server_has_the_endpoint(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -94,7 +103,8 @@ def test_the_vendor_s_own_server_has_the_endpoint(monkeypatch: pytest.MonkeyPatc
 
     monkeypatch.setattr(start_check, "look_up", vendor)
     [said] = check(Role("r", RoleKind.EDIT, "", "openai", model="m"))["r"]
-    assert said.bad is not None and said.bad.field == "roles.r.model"
+    assert said.bad is not None
+    assert said.bad.field == "roles.r.model"
 
 
 def test_each_model_is_asked_once_and_none_where_a_role_says_so() -> None:
@@ -116,8 +126,10 @@ def test_only_the_key_of_a_coding_agent_is_checked(preset: str, model: str) -> N
         )
         [good] = check(agent, keys=dict.fromkeys(("anthropic", "openai", "gemini"), KEY))["r"]
         [wrong] = check(agent, keys=dict.fromkeys(("anthropic", "openai", "gemini"), "expired"))["r"]
-    assert good == ModelCheck(good.server) and server.asked == ["", ""]
-    assert wrong.bad is not None and "key is not accepted" in wrong.bad.reason
+    assert good == ModelCheck(good.server)
+    assert server.asked == ["", ""]
+    assert wrong.bad is not None
+    assert "key is not accepted" in wrong.bad.reason
 
 
 def test_up_leaves_out_what_can_not_run_and_refuses_what_was_asked_for() -> None:
@@ -128,7 +140,8 @@ def test_up_leaves_out_what_can_not_run_and_refuses_what_was_asked_for() -> None
             "none": Role("none", RoleKind.EDIT, "", ""),
         }
         started, left, notes = asyncio.run(choose_roles(roles, KEYS, None))
-        assert (started, notes) == (("good",), ()) and set(left) == {"gone", "none"}
+        assert (started, notes) == (("good",), ())
+        assert set(left) == {"gone", "none"}
         with pytest.raises(BadInput, match="no model 'gone'"):
             asyncio.run(choose_roles(roles, KEYS, "good,gone"))
         for nothing in ("", " ,"):
@@ -136,4 +149,6 @@ def test_up_leaves_out_what_can_not_run_and_refuses_what_was_asked_for() -> None
                 asyncio.run(choose_roles(roles, KEYS, nothing))
         server.status = 503
         started, left, notes = asyncio.run(choose_roles(roles, KEYS, "good"))
-    assert started == ("good",) and not left and len(notes) == 1
+    assert started == ("good",)
+    assert not left
+    assert len(notes) == 1

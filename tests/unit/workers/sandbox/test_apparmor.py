@@ -25,6 +25,7 @@ def test_both_remedies_outlast_a_boot_and_the_profile_names_the_real_interpreter
     (tmp_path / "python").symlink_to(real := tmp_path / "ann's python3.12")
     monkeypatch.setattr("sys.executable", str(tmp_path / "python"))
     machine, interpreter = map(shlex.split, sandbox._apparmor_remedy().split("`")[1::2])
-    assert machine[1] == "kernel.restriction=0" and "/etc/sysctl.d/60-codeconvoy.conf" in machine
+    assert machine[1] == "kernel.restriction=0"
+    assert "/etc/sysctl.d/60-codeconvoy.conf" in machine
     assert f'"{real}" flags=(unconfined) {{ userns, }}' in interpreter[1]
     assert "/etc/apparmor.d/codeconvoy" in interpreter

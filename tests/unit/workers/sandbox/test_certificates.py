@@ -13,7 +13,8 @@ from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
 def test_a_companys_authority_is_trusted_beside_the_systems(tmp_path, monkeypatch, bundle):
     moved = [f"{tmp_path}{path}" for path in certificates._SYSTEM_BUNDLES]
     monkeypatch.setattr(certificates, "_SYSTEM_BUNDLES", moved)
-    public, company = tmp_path / bundle, tmp_path / "company.pem"
+    public = tmp_path / bundle
+    company = tmp_path / "company.pem"
     public.parent.mkdir(parents=True)
     for path in (public, company):
         path.write_bytes(trustme.CA().cert_pem.bytes())

@@ -332,7 +332,8 @@ def test_address_sanitizer_passes_sound_code_and_fails_an_overflow(checkout, mon
         monkeypatch.setattr(cgroups, "create", lambda memory_bytes, processes: ())
     (checkout / "a.c").write_text("int main(int n, char **v) { int a[2] = {0}; return a[n]; }")
     outcome = run("gcc -fsanitize=address a.c && ./a.out && echo sound && ./a.out x", checkout)
-    assert outcome.output.startswith("sound") and "stack-buffer-overflow" in outcome.output
+    assert outcome.output.startswith("sound")
+    assert "stack-buffer-overflow" in outcome.output
 
 
 def test_a_limit_that_nothing_holds_is_named_and_refused(

@@ -40,7 +40,8 @@ def test_comparisons_give_what_they_give_in_the_users_clone(clone, tmp_path):
 @pytest.mark.parametrize("ref", ["main", "feature"])
 def test_the_difference_from_the_ref_is_the_work_of_the_job(clone, tmp_path, ref):
     place = CheckoutWorld(tmp_path, clone, ref)
-    checkout, asked = place.open(), f"git diff --name-only {ref}...HEAD"
+    checkout = place.open()
+    asked = f"git diff --name-only {ref}...HEAD"
     place.world.edit({"landed": b"1\n"})
     move(checkout, 1)
     assert shell(checkout.path, asked) == "landed"

@@ -39,7 +39,9 @@ def test_lfs_files_have_their_content(repo, tmp_path, name):
 
 def test_an_lfs_file_moves_as_its_pointer(repo, tmp_path):
     place = CheckoutWorld(tmp_path, repo)
-    mover, other, later = place.open("mover"), place.open("other"), place.open("later")
+    mover = place.open("mover")
+    other = place.open("other")
+    later = place.open("later")
     shell(mover.path, "mv logo.png moved.png")
     found = asyncio.run(mover.collect(limit=200))
     made = {edit.path: edit.content for edit in found.edits}

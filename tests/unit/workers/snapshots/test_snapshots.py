@@ -124,9 +124,12 @@ def test_symlinks_that_are_written_never_lead_out(links: dict[str, str]) -> None
     """Resolved by hand as the kernel does, with every mixture of links that are let through."""
     kept = {path: target for path, target in links.items() if stays_inside(path, target.encode())}
     for path in kept:
-        here, waiting, steps = list[str](), path.split("/"), 0
+        here = list[str]()
+        waiting = path.split("/")
+        steps = 0
         while waiting and steps < 60:
-            part, steps = waiting.pop(0), steps + 1
+            part = waiting.pop(0)
+            steps = steps + 1
             if part == "..":
                 assert here, f"{path} leads out in {kept}"
                 here.pop()

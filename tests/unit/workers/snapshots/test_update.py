@@ -113,7 +113,8 @@ def test_git_still_sees_an_earlier_edit_after_an_update(place: CheckoutWorld) ->
 
 def test_an_update_that_is_taken_back_keeps_what_the_program_wrote_meanwhile(tmp_path, monkeypatch):
     world = CheckoutWorld(tmp_path, {"a": b"old\n"})
-    checkout, rename = world.open(), replacement._rename
+    checkout = world.open()
+    rename = replacement._rename
     world.world.edit({"a": b"others\n"})
     saves = [b"first\n", b"second\n"]
 

@@ -65,7 +65,8 @@ def test_what_an_encoding_can_not_hold_is_refused_with_the_character(
 ) -> None:
     reply = f"a\n<<<<<<< SEARCH\nport=80\n=======\nport=80 {new}\n>>>>>>> REPLACE\n"
     (flaw,) = propose(reply, {"a": text.encode(codec)}).flaws
-    assert flaw.problem is EditFlaw.ENCODING and reason in flaw.text
+    assert flaw.problem is EditFlaw.ENCODING
+    assert reason in flaw.text
 
 
 STRAY = "# Grüße – né\n".encode() + b"x = '\x93a\x94'\ny = 1\n"
@@ -93,7 +94,8 @@ def test_a_stray_byte_is_not_lost_by_a_copy_without_its_digits() -> None:
 def test_a_mark_that_the_file_holds_is_not_taken_for_a_stray_byte() -> None:
     content = "é – \ufffd93 ü\n".encode() + b"\x93\n"
     charset = charset_of(content)
-    assert charset.mark not in ("", "\ufffd") and charset.encode(charset.decode(content)) == content
+    assert charset.mark not in ("", "\ufffd")
+    assert charset.encode(charset.decode(content)) == content
 
 
 def test_who_changes_the_declaration_changes_the_encoding() -> None:
@@ -124,5 +126,8 @@ def test_for_other_tools_text_is_utf_8() -> None:
 
 
 def test_wide_text_is_not_binary() -> None:
-    assert not is_binary("é\n".encode("utf-16"), 8000) and not is_binary("é\n".encode("utf-32"), 8000)
-    assert is_binary(b"\x7fELF\0\0", 8000) and is_binary(b"\xff\xfea\0\0", 8000) and not is_binary(b"a\0", 1)
+    assert not is_binary("é\n".encode("utf-16"), 8000)
+    assert not is_binary("é\n".encode("utf-32"), 8000)
+    assert is_binary(b"\x7fELF\0\0", 8000)
+    assert is_binary(b"\xff\xfea\0\0", 8000)
+    assert not is_binary(b"a\0", 1)

@@ -67,7 +67,8 @@ def objections(
 
 def without(*lines: bytes) -> bytes:
     """The base without these lines and what is indented under them."""
-    kept, depth = [], -1
+    kept = []
+    depth = -1
     for line in BASE.splitlines(keepends=True):
         indent = len(line) - len(line.lstrip())
         if depth >= 0 and (not line.strip() or indent > depth):

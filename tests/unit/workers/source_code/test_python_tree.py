@@ -30,7 +30,9 @@ def test_threads_do_not_make_each_other_fail() -> None:
 
 
 def _from_depth(depth: int, content: bytes) -> ast.Module:
-    return _from_depth(depth - 1, content) if depth else python_tree(content)
+    if depth:
+        return _from_depth(depth - 1, content)
+    return python_tree(content)
 
 
 @pytest.mark.parametrize("content", [b"def", b"a\0b", b"(" * 5_000 + b")" * 5_000, b"\xff = 1\n"])

@@ -28,7 +28,9 @@ class PausingWorker(TaskWorld):
     async def execute(self, task):
         self.calls += 1
         made = self.does(task)
-        return await made if asyncio.iscoroutine(made) else made
+        if asyncio.iscoroutine(made):
+            return await made
+        return made
 
     def do(self, task):
         return self.worker.handle(task_record(task))

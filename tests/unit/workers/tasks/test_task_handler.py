@@ -50,7 +50,9 @@ class Agent:
     """Edits the file `a`, or does what a test says. Counts how often it is asked."""
 
     def __init__(self, does: Callable[[Task], ProposalPayload] | None = None) -> None:
-        self.does, self.calls, self.is_held = does, 0, False
+        self.does = does
+        self.calls = 0
+        self.is_held = False
         self.begun = asyncio.Event()
 
     async def execute(self, task: Task) -> ProposalPayload | None:
@@ -74,7 +76,8 @@ class CrashingWorker(TaskWorld):
 
     def __init__(self, agent: Agent) -> None:
         super().__init__({"a": b"1", "b": b"1"})
-        self.agent, self.crash_at = agent, ""
+        self.agent = agent
+        self.crash_at = ""
         self.writer = ProposalWriter(self.log, self, self.encode, PROPOSALS, RESULTS, JOBS, "r/1", lambda: 0)
         self.worker = self.handler(agent)
 
@@ -153,7 +156,8 @@ def test_a_task_that_is_cancelled_after_an_outage_stores_its_result() -> None:
 
     async def run() -> None:
         world = CrashingWorker(Agent())
-        has_failed, write = asyncio.Event(), world.log.write
+        has_failed = asyncio.Event()
+        write = world.log.write
 
         async def fail_once(outputs: Sequence[Outgoing]) -> None:
             if not has_failed.is_set():
@@ -176,7 +180,8 @@ def test_a_task_that_is_cancelled_after_an_outage_stores_its_result() -> None:
 def test_a_task_that_is_cancelled_while_its_result_is_written_ends_after_that() -> None:
     async def run() -> None:
         world = CrashingWorker(Agent())
-        is_written, is_writing = asyncio.Event(), asyncio.Event()
+        is_written = asyncio.Event()
+        is_writing = asyncio.Event()
         write = world.log.write
 
         async def slowly(outputs: Sequence[Outgoing]) -> None:
@@ -380,7 +385,8 @@ def test_a_failed_check_names_its_tests_without_secrets() -> None:
     world = CrashingWorker(Agent(_raises(CheckStillFails("why", f"{test} failed", [test, "b", "c", "d"]))))
     asyncio.run(world.do(a_task(EditWork())))
     void = world.log.records[-1].payload
-    assert void.check_cause.startswith("test_a[") and "aB3dE5" not in repr(void)
+    assert void.check_cause.startswith("test_a[")
+    assert "aB3dE5" not in repr(void)
     assert void.failed_tests == FailedTests(
         names=(void.check_cause.removesuffix(" failed"), "b", "c"), count=4
     )

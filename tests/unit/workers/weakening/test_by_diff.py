@@ -37,7 +37,8 @@ FILES = {
 
 
 def edited(path, old, new, to=None):
-    before, after = FILES[path].encode(), FILES[path].replace(old, new).encode()
+    before = FILES[path].encode()
+    after = FILES[path].replace(old, new).encode()
     assert to or before != after
     files = [(path, before, None), (to, None, after)] if to else [(path, before, after)]
     return compare_tests([EditedFile(*file) for file in files])

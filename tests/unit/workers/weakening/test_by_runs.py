@@ -13,7 +13,8 @@ from codeconvoy.workers.weakening.by_runs import (
 
 NO_DIFF = compare_tests([])
 TESTS = b"import a\ndef test_one(): assert a.one() == 1\ndef test_two(): assert a.two() == 2\n"
-ONE, TWO = "test_a::test_one", "test_a::test_two"
+ONE = "test_a::test_one"
+TWO = "test_a::test_two"
 
 
 def run(passed=(), failed=()):
@@ -39,15 +40,18 @@ def test_a_test_may_move_and_its_cases_may_change_but_none_may_vanish(before, af
 
 
 def test_if_the_old_tests_do_not_load_only_those_with_other_code_are_named():
-    both, unloaded = run([ONE, TWO]), RunResult(has_passed=False)
+    both = run([ONE, TWO])
+    unloaded = RunResult(has_passed=False)
     assert outdated_tests(edited(b"import a", b"import b as a"), both, both, unloaded) == []
     (found,) = outdated_tests(edited(b"a.two", b"a.zwei"), both, both, unloaded)
     assert str(found) == f"old version fails: {TWO}"
 
 
 def test_on_a_red_head_a_rewritten_test_is_named_and_a_skipped_one_evades():
-    red, green = run([ONE], [TWO]), run([ONE, TWO])
-    rewritten, skipped = edited(b"== 2", b"== 3"), edited(b"def test_two", b"@skip\ndef test_two")
+    red = run([ONE], [TWO])
+    green = run([ONE, TWO])
+    rewritten = edited(b"== 2", b"== 3")
+    skipped = edited(b"def test_two", b"@skip\ndef test_two")
     findings = outdated_tests(rewritten, red, green, red)
     assert list(map(str, findings)) == [f"failing test rewritten: {TWO}"]
     assert not evades_failure(rewritten, findings, red, green)
@@ -58,14 +62,16 @@ def test_on_a_red_head_a_rewritten_test_is_named_and_a_skipped_one_evades():
 
 @pytest.mark.parametrize("old", [run(["other::test_x", ONE], [TWO]), RunResult(False, "", {"other::test_x"})])
 def test_a_rewritten_test_is_named_although_its_file_did_not_load_on_the_head(old):
-    head, green = RunResult(False, "", {"other::test_x"}), run(["other::test_x", ONE, TWO])
+    head = RunResult(False, "", {"other::test_x"})
+    green = run(["other::test_x", ONE, TWO])
     findings = outdated_tests(edited(b"a.two() == 2", b"a.zwei() == 3"), head, green, old)
     assert list(map(str, findings)) == [f"failing test rewritten: {TWO}"]
     assert outdated_tests(edited(b"import a", b"import b as a"), head, green, old) == []
 
 
 def test_an_edited_test_is_named_although_the_report_covers_only_another_suite():
-    green, old = run(["web::adds"]), RunResult(False, "FAILED test_a.py::test_two", {"web::adds"})
+    green = run(["web::adds"])
+    old = RunResult(False, "FAILED test_a.py::test_two", {"web::adds"})
     (found,) = outdated_tests(edited(b"== 2", b"== 3"), green, green, old)
     assert str(found) == "old version fails: test_a.py::test_two"
     low_coverage = RunResult(False, "test_a.py::test_two PASSED", {TWO})
@@ -73,7 +79,8 @@ def test_an_edited_test_is_named_although_the_report_covers_only_another_suite()
 
 
 def test_a_passing_test_of_the_same_name_does_not_refute_a_skip():
-    diff, twins = edited(b"import a", b"a = pytest.importorskip('a')"), ["b::test_one", "b::test_two"]
+    diff = edited(b"import a", b"a = pytest.importorskip('a')")
+    twins = ["b::test_one", "b::test_two"]
     before = run([ONE, TWO, *twins])
     assert without_idle_skips(diff, before, before).findings == []
     assert len(without_idle_skips(diff, before, run(twins)).findings) == 2

@@ -54,13 +54,17 @@ class RedisMaps(MapStore):
     """Maps in Redis."""
 
     def __init__(self, redis: Redis, prefix: str, ttl_seconds: int) -> None:
-        self._redis, self._prefix, self._ttl = redis, prefix, ttl_seconds
+        self._redis = redis
+        self._prefix = prefix
+        self._ttl = ttl_seconds
 
     @override
     async def get(self, task: Task, tokens: int) -> RepoMap | None:
         with unavailable_on_error():
             raw = cast("bytes | None", await self._redis.get(self._key(task, tokens)))
-        return _MAPS.decode(zlib.decompress(raw)) if raw else None
+        if raw:
+            return _MAPS.decode(zlib.decompress(raw))
+        return None
 
     @override
     async def put(self, task: Task, whole: RepoMap) -> None:
@@ -77,8 +81,12 @@ class Mapper:
 
     def __init__(self, jobs: Jobs, workspaces: Workspaces, store: MapStore, tokens: int) -> None:
         """`tokens` is what a map may take of a prompt."""
-        self._jobs, self._workspaces, self._store, self._tokens = jobs, workspaces, store, tokens
-        self._outliner, self._known = Outliner(), outline_cache(MAX_BYTES)
+        self._jobs = jobs
+        self._workspaces = workspaces
+        self._store = store
+        self._tokens = tokens
+        self._outliner = Outliner()
+        self._known = outline_cache(MAX_BYTES)
         self._looking = asyncio.Lock()
 
     async def of(self, task: Task, own: Sequence[str]) -> RepoMap:
@@ -91,12 +99,15 @@ class Mapper:
         if kept is not None:
             return kept
         near = nearest(await self._imported(task.job_id), task.path)
-        looked_at, further = near[:MAX_FILES], near[MAX_FILES:]
+        looked_at = near[:MAX_FILES]
+        further = near[MAX_FILES:]
         seen = await self._workspaces.entries(task.workspace, looked_at)
         files = [file for file in seen.files.values() if file.entry is not None]
         async with self._looking:  # tasks that start together need the same files
             outlines = await self._outlines(task.workspace, files)
-        count, goal, tokens = len(outlines) + len(further), task.goal, self._tokens
+        count = len(outlines) + len(further)
+        goal = task.goal
+        tokens = self._tokens
         whole = await asyncio.to_thread(make, outlines, task.path, own, goal, tokens, count)
         await self._store.put(task, whole)
         return whole

@@ -88,7 +88,8 @@ class Outliner:
 
     def __init__(self) -> None:
         language = Language(tree_sitter_python.language())
-        self._parser, self._uses = Parser(language), Query(language, _USES)
+        self._parser = Parser(language)
+        self._uses = Query(language, _USES)
 
     def outline(self, source: bytes) -> Outline:
         """Return the outline of a source: the same for the same bytes."""
@@ -116,7 +117,8 @@ def _definitions(root: Node) -> Iterator[Definition]:
         if inner.type == "class_definition" and definition is not None:
             if depth >= MAX_DEPTH:
                 continue
-            within, depth = count - 1, depth + 1
+            within = count - 1
+            depth = depth + 1
         stack += [(child, within, depth) for child in reversed(inner.children) if child.type in _LOOKED_INTO]
 
 
@@ -141,7 +143,8 @@ def _class(node: Node, name: str) -> str:
 
 def _function(node: Node, name: str) -> str:
     start = "async def" if node.children[0].type == "async" else "def"
-    parameters, returns = node.child_by_field_name("parameters"), _part(node, "return_type")
+    parameters = node.child_by_field_name("parameters")
+    returns = _part(node, "return_type")
     listed = _listed(parameters) if parameters is not None else "()"
     arrow = f" -> {returns}" if returns else ""
     return f"{start} {name}{_part(node, 'type_parameters')}{listed}{arrow}: ..."
@@ -153,7 +156,9 @@ def _listed(node: Node) -> str:
 
 def _part(node: Node, field: str) -> str:
     child = node.child_by_field_name(field)
-    return _line(child) if child is not None else ""
+    if child is not None:
+        return _line(child)
+    return ""
 
 
 def _constant(statement: Node, within: int, depth: int) -> Definition | None:
@@ -162,7 +167,8 @@ def _constant(statement: Node, within: int, depth: int) -> Definition | None:
     assignment = statement.named_child(0)
     if assignment is None or assignment.type != "assignment":
         return None
-    left, stated = assignment.child_by_field_name("left"), assignment.child_by_field_name("type")
+    left = assignment.child_by_field_name("left")
+    stated = assignment.child_by_field_name("type")
     if left is None or left.type != "identifier" or not (name := _name(left)):
         return None
     text = f"{name}: {_line(stated)}" if stated is not None else f"{name} = ..."
@@ -175,7 +181,9 @@ def _made(name: str, node: Node, lines: list[str], within: int, depth: int) -> D
 
 
 def _cut(line: str) -> str:
-    return line if len(line) <= MAX_SIGNATURE_CHARS else line[: MAX_SIGNATURE_CHARS - 3] + "..."
+    if len(line) <= MAX_SIGNATURE_CHARS:
+        return line
+    return line[: MAX_SIGNATURE_CHARS - 3] + "..."
 
 
 def _line(node: Node) -> str:
@@ -185,4 +193,6 @@ def _line(node: Node) -> str:
 def _name(node: Node) -> str:
     """Return an identifier; empty where it is too long to be looked for."""
     text = node.text or b""
-    return text.decode("utf-8", "replace") if len(text) <= MAX_NAME_CHARS else ""
+    if len(text) <= MAX_NAME_CHARS:
+        return text.decode("utf-8", "replace")
+    return ""

@@ -29,7 +29,8 @@ PRIVATE = 0.1
 _TELLING_CHARS = 8
 _LEAST_CHARS = 3
 """Minimum length of a word that may be a name."""
-_WORD, _PATH = re.compile(r"[^\W\d]\w*"), re.compile(r"[\w./-]+")
+_WORD = re.compile(r"[^\W\d]\w*")
+_PATH = re.compile(r"[\w./-]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +104,8 @@ def _seeds(
 ) -> list[float]:
     """Return the walk's start weights: the task's files and those that the goal names, or all files if there
     are none."""
-    weights, spelled = [0.0] * len(paths), {word.strip("./") for word in _PATH.findall(goal)}
+    weights = [0.0] * len(paths)
+    spelled = {word.strip("./") for word in _PATH.findall(goal)}
     for number, path in enumerate(paths):
         stem = path.rpartition("/")[2].partition(".")[0]
         weights[number] = float(path in own) + float(path in spelled or stem in named)
@@ -112,7 +114,9 @@ def _seeds(
         for number in files:
             weights[number] += 1.0 / len(files)
     total = sum(weights)
-    return [weight / total for weight in weights] if total else [1.0 / len(paths)] * len(paths)
+    if total:
+        return [weight / total for weight in weights]
+    return [1.0 / len(paths)] * len(paths)
 
 
 def _edges(
@@ -133,7 +137,9 @@ def _weight(name: str, named: frozenset[str]) -> float:
     weight = NAMED if name in named else 1.0
     if len(name) >= _TELLING_CHARS and _is_several(name):
         weight *= TELLING
-    return weight * PRIVATE if name.startswith("_") else weight
+    if name.startswith("_"):
+        return weight * PRIVATE
+    return weight
 
 
 def _summed(edges: Iterable[_Edge]) -> list[tuple[int, float]]:

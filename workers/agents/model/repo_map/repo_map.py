@@ -71,7 +71,8 @@ def budget(options: Mapping[str, str]) -> int:
 
 def distance(path: str, origin: str) -> int:
     """Count the steps up and down the directory tree from one file to another."""
-    folders, other = path.split("/")[:-1], origin.split("/")[:-1]
+    folders = path.split("/")[:-1]
+    other = origin.split("/")[:-1]
     common = 0
     while common < min(len(folders), len(other)) and folders[common] == other[common]:
         common += 1
@@ -97,7 +98,8 @@ def make(
     """
     limit = tokens.room(KEPT_TIMES * size)
     ranked = rank(outlines, (path, *own), goal)
-    kept, used = list[Line](), 0
+    kept = list[Line]()
+    used = 0
     seen: set[tuple[str, int]] = set()
     for item in ranked:
         if used > limit:
@@ -140,7 +142,8 @@ def show(whole: RepoMap, limit: int, in_full: Collection[str]) -> MapExcerpt:
     """
     paths = [path for path in whole.paths if path not in in_full]
     listing = min(limit // LISTED_SHARE, sum(map(_bytes, paths)))
-    chosen, used = list[Line](), 0
+    chosen = list[Line]()
+    used = 0
     defined: set[str] = set()
     for line in whole.lines:
         if line.path in in_full:
@@ -162,7 +165,8 @@ def show(whole: RepoMap, limit: int, in_full: Collection[str]) -> MapExcerpt:
 
 def _drawn(lines: Iterable[Line]) -> list[str]:
     """Render the lines, sorted by path and then in source order."""
-    drawn, path = list[str](), ""
+    drawn = list[str]()
+    path = ""
     for line in sorted(lines, key=lambda line: (line.path, line.line)):
         if line.path != path:
             path = line.path
@@ -172,7 +176,8 @@ def _drawn(lines: Iterable[Line]) -> list[str]:
 
 
 def _fitting(texts: Iterable[str], limit: int) -> list[str]:
-    kept, used = list[str](), 0
+    kept = list[str]()
+    used = 0
     for text in texts:
         used += _bytes(text)
         if used > limit:

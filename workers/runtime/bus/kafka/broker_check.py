@@ -21,15 +21,19 @@ class BrokerCheck:
     """Asks the broker of one client now and then."""
 
     def __init__(self, settings: Settings, topic: str) -> None:
-        self._settings, self._topic = settings, topic
-        self._asked_at, self._unanswered = time.monotonic(), 0
+        self._settings = settings
+        self._topic = topic
+        self._asked_at = time.monotonic()
+        self._unanswered = 0
         self._fetch_seconds = float(settings.get("fetch.wait.max.ms", 0)) / 1000
         """A broker answers in order, so a request may wait this long behind a fetch."""
         self.is_down = False
         """Whether no client got an answer at the last check."""
 
     def note_answer(self) -> None:
-        self._asked_at, self._unanswered, self.is_down = time.monotonic(), 0, False
+        self._asked_at = time.monotonic()
+        self._unanswered = 0
+        self.is_down = False
 
     def find_failure(self, client: Client, is_urgent: bool) -> KafkaError | None:
         """Return why the client has to be given up, if it has. Asks only if it is time to.
@@ -49,7 +53,9 @@ class BrokerCheck:
         else:
             self._unanswered += 1
         self._asked_at = time.monotonic()
-        return error if self._unanswered >= UNANSWERED else None
+        if self._unanswered >= UNANSWERED:
+            return error
+        return None
 
     def ask(self, client: Client, behind: float = 0.0) -> KafkaError | None:
         """Ask the broker for a topic's metadata; the error if there is no answer."""

@@ -48,7 +48,9 @@ class KafkaBus(Bus):
     def __init__(
         self, settings: Mapping[str, str], *, embedded: bool = False, answer_seconds: float = PATIENCE_SECONDS
     ) -> None:
-        self._settings, self._embedded, self._answer_seconds = dict(settings), embedded, answer_seconds
+        self._settings = dict(settings)
+        self._embedded = embedded
+        self._answer_seconds = answer_seconds
         if embedded:  # the mock answers an empty fetch only after its whole wait, even if a record arrives
             self._settings.setdefault("fetch.wait.max.ms", "100")
         self._clients: list[Client] = []

@@ -138,7 +138,8 @@ class Complaints:
     """The last error of a client's `error_cb`. Some errors, such as a wrong password, show only there."""
 
     def __init__(self, settings: Mapping[str, Any], answer_seconds: float = PATIENCE_SECONDS) -> None:
-        self._servers, self._answer_seconds = settings.get("bootstrap.servers"), answer_seconds
+        self._servers = settings.get("bootstrap.servers")
+        self._answer_seconds = answer_seconds
         self._reason = ""
         self._was_answered = False
 
@@ -179,14 +180,19 @@ class Complaints:
     def _note_answer(self, client: AdminClient | Consumer) -> None:
         """Forget connection errors from before an answer, also those that the client has not reported yet."""
         client.poll(0.0)
-        self._reason, self._was_answered = "", True
+        self._reason = ""
+        self._was_answered = True
 
     def _silence_limit(self) -> float:
         """Seconds until a silent broker is given up. If it has answered before, address and credentials are
         right: it is busy, or the client is about to reconnect."""
         if self._was_answered:
-            return PATIENCE_SECONDS if self._reason else RETRY_SECONDS
-        return 0.0 if self._reason else self._answer_seconds
+            if self._reason:
+                return PATIENCE_SECONDS
+            return RETRY_SECONDS
+        if self._reason:
+            return 0.0
+        return self._answer_seconds
 
     def unavailable(self, error: KafkaError, subject: str = "") -> Unavailable:
         """Return the error to raise when the broker did not answer, or refused. `subject` names the
@@ -245,9 +251,13 @@ def _headers(message: "Message[bytes, bytes]") -> dict[str, bytes]:
 
 
 def as_record(message: "Message[bytes, bytes]") -> Record:
-    topic, partition, offset = message.topic(), message.partition(), message.offset()
+    topic = message.topic()
+    partition = message.partition()
+    offset = message.offset()
     # The client's types allow for None: a message without error has all three.
-    assert topic is not None and partition is not None and offset is not None
+    assert topic is not None
+    assert partition is not None
+    assert offset is not None
     return Record(
         topic=topic,
         partition=partition,

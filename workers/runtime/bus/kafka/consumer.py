@@ -106,9 +106,11 @@ class KafkaConsumer(Consumer):
         self._read_at = time.monotonic()
         self.disconnects = 0
         self._check = BrokerCheck(settings, topics[0])
-        self.is_closed = self._is_woken = False
+        self.is_closed = False
+        self._is_woken = False
         self._is_replacing = False
-        self._settings, self._topics = settings, list(topics)
+        self._settings = settings
+        self._topics = list(topics)
         self._consumer = self._new_client()
 
     def _new_client(self) -> Client:
@@ -212,7 +214,8 @@ class KafkaConsumer(Consumer):
             raise self._state.failure
         if poll.abandoned:
             return []
-        ready, self._state.held = self._state.held[:max_records], self._state.held[max_records:]
+        ready = self._state.held[:max_records]
+        self._state.held = self._state.held[max_records:]
         return ready
 
     def _check_broker(self, timeout: float) -> None:
@@ -235,7 +238,8 @@ class KafkaConsumer(Consumer):
             self._state.attempt(self._leave)
             self._consumer.close()
         finally:
-            self._consumer, self._is_replacing = self._new_client(), False
+            self._consumer = self._new_client()
+            self._is_replacing = False
         self._check.note_answer()
 
     def _fetch(self, max_records: int, seconds: float) -> None:

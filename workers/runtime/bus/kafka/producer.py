@@ -123,7 +123,8 @@ class KafkaProducer(Producer):
             raise BusError("this client is closed")
         if not outputs:
             return
-        pending, client = _PendingWrite(len(outputs), self._answers), self._producer
+        pending = _PendingWrite(len(outputs), self._answers)
+        client = self._producer
         for number, output in enumerate(outputs):
             try:
                 await self._produce(client, output, pending)

@@ -50,8 +50,11 @@ class Rebalances:
     ) -> None:
         """Call it on the listener's event loop. While `keeps_lost` is true, losses are not reported yet."""
         self._loop = asyncio.get_running_loop()
-        self._listener, self._state, self._owner = listener, state, owner
-        self._is_leaving, self._keeps_lost = is_leaving, keeps_lost
+        self._listener = listener
+        self._state = state
+        self._owner = owner
+        self._is_leaving = is_leaving
+        self._keeps_lost = keeps_lost
         self._returned_at = 0.0
         """When the member was last outside its group, or had no partitions to wait for."""
 
@@ -92,7 +95,8 @@ class Rebalances:
     def lose_all(self) -> None:
         """Report all partitions as lost, also those that were set aside."""
         state = self._state
-        lost, state.away = [*state.starts, *state.away], {}
+        lost = [*state.starts, *state.away]
+        state.away = {}
         state.forget(set(lost))
         state.losses += 1
         if lost:
@@ -120,7 +124,8 @@ class Rebalances:
     def _take_back(self, committed: Mapping[TopicPartition, Committed | None]) -> dict[TopicPartition, int]:
         """Return the next offsets of the partitions that come back unchanged. Report the others as lost."""
         state = self._state
-        away, state.away = state.away, {}
+        away = state.away
+        state.away = {}
         back = {at: away[at] for at in away if at in committed and committed[at] in state.sent[at]}
         if lost := [at for at in away if at not in back]:
             state.losses += 1

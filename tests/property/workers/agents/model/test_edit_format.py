@@ -44,7 +44,8 @@ def test_content_survives(content: bytes) -> None:
     text = decode(content)
     assert encode(text, []) == content
     everything = trimmed(text, Replacement(0, len(text.lines), text.lines))
-    assert everything.start == everything.stop and everything.lines == ()
+    assert everything.start == everything.stop
+    assert everything.lines == ()
 
 
 @given(encoded(), st.data())
@@ -52,9 +53,11 @@ def test_a_new_line_leaves_the_bytes_of_all_others(content: bytes, data: st.Data
     text = decode(content)
     at = data.draw(st.integers(0, len(text.lines)))
     changed = encode(text, [Replacement(at, at, ("new = 1",))])
-    new, bom = charset_of(content).encode("new = 1"), text.charset.bom
+    new = charset_of(content).encode("new = 1")
+    bom = text.charset.bom
     before, found, after = changed.partition(new)
-    assert found and content.startswith(before.removesuffix(text.charset.encode(text.usual_end)) or bom)
+    assert found
+    assert content.startswith(before.removesuffix(text.charset.encode(text.usual_end)) or bom)
     assert content.endswith(after.removeprefix(text.charset.encode(text.usual_end)))
 
 
@@ -86,7 +89,8 @@ def test_a_whole_file_is_what_was_written(old: list[str], new: list[str], end: b
     proposal = propose(reply, {"a.py": base})
     wanted = head + b"".join(line.encode() + (end if old else b"\n") for line in new)
     got = proposal.files[0].content if proposal.files else base
-    assert not proposal.flaws and got == wanted
+    assert not proposal.flaws
+    assert got == wanted
 
 
 @given(st.lists(st.integers(0, 99), unique=True, min_size=1, max_size=12), st.data(), ENDS)

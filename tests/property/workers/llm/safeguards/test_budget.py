@@ -113,7 +113,8 @@ WORKERS = 4
 
 def play(seed: int) -> None:
     """One world: workers that take turns by chance, and the misfortunes that chance has for them."""
-    random, job = Random(seed), Job(cap=SHORT if seed % 3 == 0 else CAP)
+    random = Random(seed)
+    job = Job(cap=SHORT if seed % 3 == 0 else CAP)
     misfortune = random.choice([0.0, 0.02, 0.1])
 
     def work() -> Steps:
@@ -156,7 +157,8 @@ def test_where_nothing_is_lost_the_whole_budget_can_be_spent(planned: list[tuple
         for _ in job.call(tokens(worst), tokens(cost)):
             job.check()
         assert (job.admitted > before) is fits
-    assert job.cell is not None and not job.cell.held
+    assert job.cell is not None
+    assert not job.cell.held
     assert job.cell.spent == job.log.total == job.spent
 
 
@@ -178,7 +180,8 @@ def test_a_call_is_not_made_for_the_word_of_a_state_before_the_last() -> None:
     """It was held by a state that is lost, written late, and so is in the state after the next one, which
     also has what was admitted in its absence."""
     job = Job()
-    first, second = job.call(tokens(60), tokens(60)), job.call(tokens(60), tokens(60))
+    first = job.call(tokens(60), tokens(60))
+    second = job.call(tokens(60), tokens(60))
     next(first)  # lost
     for _ in job.read():
         pass
@@ -191,7 +194,8 @@ def test_a_call_is_not_made_for_the_word_of_a_state_before_the_last() -> None:
     next(first)  # on the log
     for _ in job.read():
         pass
-    assert job.cell is not None and set(job.cell.held) >= {"call 0"}
+    assert job.cell is not None
+    assert set(job.cell.held) >= {"call 0"}
     for steps in (first, second):
         for _ in steps:
             job.check()

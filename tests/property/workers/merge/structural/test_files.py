@@ -49,7 +49,9 @@ def edited(random, base, side):
 def rewritten_elsewhere(base, side):
     """Return the members that a side has changed, if it has also changed their order."""
     old = [name for name in side if name in base]
-    return {name for name in old if side[name] != base[name]} if old != sorted(old) else set()
+    if old != sorted(old):
+        return {name for name in old if side[name] != base[name]}
+    return set()
 
 
 @pytest.mark.extended
@@ -63,10 +65,12 @@ def test_nothing_is_lost_doubled_or_brought_back(path, frame, member, separator)
     def merge(*versions):
         return merge_structure(path, Sides(*map(written, versions)), is_checked_later=True).content
 
-    base, resolved = {f"n{number}": number for number in range(6)}, 0
+    base = {f"n{number}": number for number in range(6)}
+    resolved = 0
     for seed in (*seeds(RUNS), *ONCE_FAILED):
         random = Random(seed)
-        ours, theirs = edited(random, base, 1), edited(random, base, 2)
+        ours = edited(random, base, 1)
+        theirs = edited(random, base, 2)
         assert merge(base, ours, base) == merge(base, base, ours) == merge(base, ours, ours) == written(ours)
         try:
             merged = merge(base, ours, theirs)

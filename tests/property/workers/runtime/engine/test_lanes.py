@@ -54,7 +54,8 @@ class LanesMachine(RuleBasedStateMachine):
         assert lane.key not in self.running, "two of one key at once"
         assert len(self.running) < SLOTS
         assert not alone, "beside a suspect"
-        assert lane.running is not None and lane.running.record.offset == self.expected[lane.key][0]
+        assert lane.running is not None
+        assert lane.running.record.offset == self.expected[lane.key][0]
         assert self.unblocked.get(lane.key, 0.0) <= self.now, "it was to wait"
         assert not (lane.running.attempt.is_suspect and self.running), "a suspect among others"
         task: Any = asyncio.Future(loop=_LOOP)
@@ -106,7 +107,8 @@ class LanesMachine(RuleBasedStateMachine):
     def counts_are_right(self) -> None:
         assert self.lanes.running == len(self.running)
         assert self.lanes.waiting == sum(map(len, self.expected.values())) - len(self.running)
-        assert self.lanes.blocked >= 0 and self.lanes.bytes >= 0
+        assert self.lanes.blocked >= 0
+        assert self.lanes.bytes >= 0
         assert len(self.lanes) <= len([key for key, left in self.expected.items() if left])
 
     def _some(self, data: st.DataObject) -> tuple[Lane, Any]:
@@ -132,7 +134,8 @@ def test_partitions_take_turns() -> None:
 
 
 def test_the_highest_priority_gets_the_free_slot_and_a_key_keeps_its_order() -> None:
-    lanes, begun = Lanes(1), []
+    lanes = Lanes(1)
+    begun = []
     waiting = (0, "a", b"-1"), (0, "b", b"junk"), (1, "c", b"-5"), (0, "d", b"3"), (1, "c", b"9")
     for offset, (partition, key, priority) in enumerate(waiting):
         record = Record("t", partition, offset, key, b"", {PRIORITY_HEADER: priority})
@@ -145,7 +148,8 @@ def test_the_highest_priority_gets_the_free_slot_and_a_key_keeps_its_order() -> 
 
 def test_a_partition_that_stops_keeps_tasks_that_have_their_outputs() -> None:
     """Their work is done, and only a write has failed."""
-    lanes, assignment = Lanes(1), Assignment(TopicPartition("t", 0), Offsets(0))
+    lanes = Lanes(1)
+    assignment = Assignment(TopicPartition("t", 0), Offsets(0))
     jobs = [Delivery(Record("t", 0, offset, f"k{offset}", b""), assignment) for offset in range(4)]
     jobs[2].outputs = ()
     for job in jobs:

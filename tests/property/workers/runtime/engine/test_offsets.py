@@ -21,7 +21,8 @@ def test_after_a_crash_exactly_what_was_not_committed_is_done_again(
     for gap in gaps:  # some offsets hold no record
         log.append((log[-1] if log else -1) + gap)
     committed: set[int] = set()
-    base, metadata = 0, ""
+    base = 0
+    metadata = ""
     for _ in range(4):  # processes, one after the other
         offsets = Offsets(base, base, decode(base, metadata))
         begun = [at for at in log if at >= base and offsets.begin(at)]
@@ -33,7 +34,8 @@ def test_after_a_crash_exactly_what_was_not_committed_is_done_again(
             offsets.finish(done)
             committed |= done
             point = offsets.point()
-            base, metadata = point.offset, point.metadata
+            base = point.offset
+            metadata = point.metadata
             assert len(metadata) <= MAX_METADATA
             assert all(at in committed for at in log if at < base)
 

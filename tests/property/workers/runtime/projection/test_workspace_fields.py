@@ -34,7 +34,8 @@ class Hash:
 def test_a_workspace_that_is_loaded_in_parts_is_folded_as_one_in_memory(
     log: ProposalLog, evicted: list[bool]
 ) -> None:
-    name, stored = log.workspace.name, Hash()
+    name = log.workspace.name
+    stored = Hash()
 
     async def fold_in_parts() -> None:
         kept = None

@@ -30,10 +30,15 @@ class History:
     def __init__(self, seed, jobs, deletes=0.5):
         self.deletes = deletes
         """The chance that the branch of a closed request is deleted."""
-        self.random, self.jobs, self.repo = random.Random(seed), jobs, jobs.repo
-        self.ref, self.prepare, self.numbers = "main", "", count()
+        self.random = random.Random(seed)
+        self.jobs = jobs
+        self.repo = jobs.repo
+        self.ref = "main"
+        self.prepare = ""
+        self.numbers = count()
         self.open: dict[str, PullRequest] = {}
-        self.paths, self.branches = {"first"}, set()
+        self.paths = {"first"}
+        self.branches = set()
 
     def play(self):
         always = [self.commit, self.commit, self.amend, self.reset, self.prune, self.switch, self.configure]

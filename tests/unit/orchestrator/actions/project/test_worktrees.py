@@ -73,8 +73,10 @@ def test_what_could_run_is_held_back_and_not_lost(tmp_path, is_landed):
     assert drafted.open() == (sorted(edits), True)
 
     git(drafted.path, "status")
-    assert not any((drafted.path / name).exists() for name in names) and not (tmp_path / "ran").exists()
-    assert (drafted.path / ".mcp.json").read_bytes() == b"{}\n" and (drafted.path / "tools/other").exists()
+    assert not any((drafted.path / name).exists() for name in names)
+    assert not (tmp_path / "ran").exists()
+    assert (drafted.path / ".mcp.json").read_bytes() == b"{}\n"
+    assert (drafted.path / "tools/other").exists()
     assert not drafted.worktree.has_unsaved_work()
     assert drafted.handed_back().items() >= edits.items()
     (drafted.path / ".mcp.json").write_bytes(b"mine\n")
@@ -84,7 +86,8 @@ def test_what_could_run_is_held_back_and_not_lost(tmp_path, is_landed):
 
 def test_opening_again_updates_only_a_worktree_without_edits(drafted):
     later = drafted.draft({"app.ini": b"port = 1\n"})
-    assert drafted.open(later) == ([], True) and not (drafted.path / "new").exists()
+    assert drafted.open(later) == ([], True)
+    assert not (drafted.path / "new").exists()
     git(drafted.path, "switch", "-q", "-c", "mine")
     commit(drafted.path, {"app.ini": b"port = 2\n"})
     assert drafted.open() == ([], False)
@@ -113,7 +116,8 @@ def test_work_is_unsaved_until_a_branch_has_it_or_it_is_handed_back(drafted):
 
     worktree.remove()
     assert git(drafted.repo, "for-each-ref", "--format=%(refname:short)").split() == ["kept", "main"]
-    assert not drafted.path.exists() and len(git(drafted.repo, "worktree", "list").splitlines()) == 1
+    assert not drafted.path.exists()
+    assert len(git(drafted.repo, "worktree", "list").splitlines()) == 1
 
 
 def test_a_worktree_that_was_deleted_by_hand_is_made_again(drafted):

@@ -86,7 +86,9 @@ def test_everything_is_compared(tmp_path: Path) -> None:
         report = await look(fleet)
         assert report.clean, report.kept
         assert (report.changes, report.files, report.commits, report.workspaces) == (4, 2, 4, 1)
-        assert report.jobs == {JobStatus.SUCCEEDED: 1} and report.fields > 10 and report.answers > 8
+        assert report.jobs == {JobStatus.SUCCEEDED: 1}
+        assert report.fields > 10
+        assert report.answers > 8
 
         name = file_field(SPACE, "a.txt")
         held = (await fleet.store(WORKSPACES).fields(partition_of(SPACE, fleet.topics.partitions)))[name]
@@ -106,11 +108,13 @@ def test_everything_is_compared(tmp_path: Path) -> None:
         event = CODEC.decode((await records(fleet, fleet.topics.events, key))[0], Event)
         await fleet.write(Outgoing(fleet.topics.events, key, CODEC.encode(event)))
         again = await look(fleet)
-        assert again.clean and again.repeated == 1
+        assert again.clean
+        assert again.repeated == 1
         forged = msgspec.structs.replace(event, event_id="forged")
         await fleet.write(Outgoing(fleet.topics.events, key, CODEC.encode(forged)))
         found = await look(fleet)
-        assert found.found == {Check.DOUBLED: 1} and found.kept[0].where == key
+        assert found.found == {Check.DOUBLED: 1}
+        assert found.kept[0].where == key
 
     after_work(tmp_path, then)
 
@@ -150,7 +154,9 @@ def test_a_job_that_ended_with_open_tasks(tmp_path: Path) -> None:
 
 
 def test_a_change_that_overwrites_another_one_unseen() -> None:
-    a, b, c = entry(b"a"), entry(b"b"), entry(b"c")
+    a = entry(b"a")
+    b = entry(b"b")
+    c = entry(b"c")
 
     def change(number: int, *files: Changed) -> Change:
         texts = dict.fromkeys(("job_id", "task_id", "role", "agent_id", "summary", "commit"), "")

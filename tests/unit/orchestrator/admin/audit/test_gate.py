@@ -39,7 +39,9 @@ BATCH = [("a", change(1), 1, None), ("b", change(2), 2, 2)]
     ],
 )
 def test_violations(steps, found):
-    history, before, violations = GateHistory(), Workspace(name="w"), []
+    history = GateHistory()
+    before = Workspace(name="w")
+    violations = []
     for task, payload, head, green in steps:
         round_ = Round(job_id="j", number=1, answer=Answer(kind=AnswerKind.LANDED, change=head))
         after = Workspace(

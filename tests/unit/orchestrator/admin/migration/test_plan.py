@@ -95,7 +95,8 @@ def test_forks_become_a_line_in_which_each_author_has_a_version(later, line, unr
 
 
 def test_a_users_commit_since_the_last_import_is_not_undone(plan, tmp_path):
-    beside, against = TEXT.replace(b"2", b"7"), TEXT.replace(b"1", b"7")
+    beside = TEXT.replace(b"2", b"7")
+    against = TEXT.replace(b"1", b"7")
     commit(tmp_path / "project", {"reworked.py": beside, "lost.py": against, "disputed.py": None})
     files = final_contents(plan())
     assert files["reworked.py"] == b"first = 10\n\n\nsecond = 7\n\n\nthird = 30\n"
@@ -111,7 +112,8 @@ def test_a_round_whose_files_were_settled_apart_lands_whole(plan):
 def test_an_edit_that_todays_rules_refuse_is_reported_and_kept_as_a_draft(plan):
     made = plan([*EVENTS, replace(edit("upper", "a"), file_path="MERGED.py")])
     [reason] = made.summary.left_out
-    assert "upper" in reason and "MERGED.py" in reason
+    assert "upper" in reason
+    assert "MERGED.py" in reason
     assert "upper" in [draft.proposal.task_id for draft in records(made, "results")]
 
 
@@ -124,7 +126,9 @@ def test_a_restored_job_dispatches_nothing_wherever_the_old_fleet_stopped(plan):
         jobs = {}
         for fact in records(plan(facts=FACTS[:end]), "jobs"):
             job, commands = job_fold.fold(jobs.get(fact.job_id, JobState(job_id=fact.job_id)), fact)
-            assert job.ended and not job.open_tasks and not commands
+            assert job.ended
+            assert not job.open_tasks
+            assert not commands
             jobs[fact.job_id] = job
         assert jobs.keys() == {fact.job_id for fact in FACTS[:end]}
 

@@ -75,7 +75,8 @@ def test_marks_are_read_once() -> None:
             return made
 
         bus.reader = counting  # type: ignore[method-assign]
-        write, marks = bus.producer("p").write, SkipMarks(bus, TOPICS.dead_letters)
+        write = bus.producer("p").write
+        marks = SkipMarks(bus, TOPICS.dead_letters)
         mark = skip_mark(TOPICS.dead_letters, TOPICS.events, 5, 42)
         await write([letter(40), letter(41), mark])
         assert await marks.read() == await marks.read() == {(TOPICS.events, 5, 42)}
@@ -89,7 +90,8 @@ def test_marks_are_read_once() -> None:
 
 def test_a_stopped_partition_outlasts_an_outage() -> None:
     async def run() -> None:
-        bus, at = MemoryBus(), TopicPartition(TOPICS.events, 5)
+        bus = MemoryBus()
+        at = TopicPartition(TOPICS.events, 5)
         context = context_on(bus, "g", TOPICS.dead_letters)
         stops = Stops(bus, TOPICS.dead_letters, context.health, context.metrics)
         stops.add(at, 42, Undecodable(Flaw.UNKNOWN_SCHEMA, "version 9"))

@@ -20,7 +20,8 @@ from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 FORMER = "former-role"
 """Its queue is still there, and its role is not."""
-CONVOY, STAGING = Topics("convoy"), Topics("convoy.staging")
+CONVOY = Topics("convoy")
+STAGING = Topics("convoy.staging")
 
 
 def topics_of(topics: Topics) -> list[str]:
@@ -79,11 +80,13 @@ def test_a_workspace_whose_log_was_kept_takes_no_new_work(tmp_path: Path) -> Non
             assert (await memory.do("j", spec("ones"))).status is JobStatus.SUCCEEDED
         fleet = cast(Fleet, memory)
         known = await look(fleet, "w")
-        assert await erase_states(fleet, known) and not await erase_states(fleet, known)
+        assert await erase_states(fleet, known)
+        assert not await erase_states(fleet, known)
         git(repo, "branch", "-D", "convoy/w")
         async with memory.running():
             refused = await memory.do("k", spec("twos"))
-            assert refused.status is JobStatus.FAILED and "erased by `convoy forget`" in refused.reason
+            assert refused.status is JobStatus.FAILED
+            assert "erased by `convoy forget`" in refused.reason
         memory.stores.clear()  # as a rebuild, or the loss of Redis
         async with memory.running():
             assert (await memory.do("l", spec("twos"))).status is JobStatus.SUCCEEDED
@@ -104,6 +107,7 @@ def test_a_stopped_fleet_whose_redis_is_empty_is_looked_at_on_its_logs(tmp_path:
             await memory.do("j", spec)
         projected = await look(memory.connect(), "w")
         memory.stores.clear()
-        assert await look(memory.connect(), "w") == projected and projected.jobs == {"j"}
+        assert await look(memory.connect(), "w") == projected
+        assert projected.jobs == {"j"}
 
     asyncio.run(run())

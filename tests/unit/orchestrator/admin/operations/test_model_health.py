@@ -53,11 +53,13 @@ async def open_for(redis: Redis, prefix: str, server: str, ago: float) -> None:
 
 def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -> None:
     async def go() -> None:
-        redis, found = open_redis(redis_url), connection(redis_url, prefix)
+        redis = open_redis(redis_url)
+        found = connection(redis_url, prefix)
         paced = replace(FIRST, name="c", options={**UNASKED, "requests_per_minute": "60"})
         rules = Role("d", RoleKind.EDIT, "", "codemod")
         shared, *models = await look(found, FIRST, replace(FIRST, name="e"), BOTH, paced, rules)
-        assert shared.grade is Grade.GOOD and "through Redis" in shared.says
+        assert shared.grade is Grade.GOOD
+        assert "through Redis" in shared.says
         assert [finding.says for finding in models] == [
             "a, e: openai:m CLOSED, no rate set",
             "b: openai:m CLOSED, no rate set; then anthropic:n CLOSED, no rate set",
@@ -67,16 +69,21 @@ def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -
         lines = shared_states(redis, prefix, "line", LineState)
         await lines.change("openai:m", lambda s, now: (LineState(share=0.5, closed_until=now + 500), None))
         _, alone, helped, slow = await look(found, FIRST, BOTH, paced)
-        assert alone.grade is Grade.BAD and "s more, after 3 failures in a row" in alone.says
+        assert alone.grade is Grade.BAD
+        assert "s more, after 3 failures in a row" in alone.says
         assert "[[roles.a.next]]" in alone.remedy
-        assert helped.grade is Grade.NOTE and "asked meanwhile" in helped.remedy
-        assert "30 requests a minute (50% of what is set" in slow.says and "a queue of " in slow.says
+        assert helped.grade is Grade.NOTE
+        assert "asked meanwhile" in helped.remedy
+        assert "30 requests a minute (50% of what is set" in slow.says
+        assert "a queue of " in slow.says
         [state] = alone.models
         assert (state.provider, state.breaker, state.failures) == ("openai:m", "open", 3)
-        assert 0 < state.open_seconds <= 29 and 400 < state.line_seconds <= 500
+        assert 0 < state.open_seconds <= 29
+        assert 400 < state.line_seconds <= 500
         await open_for(redis, prefix, "openai:m", 31.0)
         _, probing = await look(found, FIRST)
-        assert probing.grade is Grade.NOTE and "HALF_OPEN" in probing.says
+        assert probing.grade is Grade.NOTE
+        assert "HALF_OPEN" in probing.says
         await redis.aclose()
 
     asyncio.run(go())
@@ -84,7 +91,8 @@ def test_breakers_and_rates_of_each_role_s_models(redis_url: str, prefix: str) -
 
 def test_why_the_last_call_failed_and_what_a_server_does_not_take(redis_url: str, prefix: str) -> None:
     async def go() -> None:
-        redis, found = open_redis(redis_url), connection(redis_url, prefix)
+        redis = open_redis(redis_url)
+        found = connection(redis_url, prefix)
         breakers = shared_states(redis, prefix, "breaker", BreakerState)
         dialects = shared_states(redis, prefix, "dialect", Dialect)
         places = shared_states(redis, prefix, "places", RunningRequests)
@@ -94,7 +102,8 @@ def test_why_the_last_call_failed_and_what_a_server_does_not_take(redis_url: str
             "openai:m", lambda s, now: (RunningRequests(learned=1, learned_until=now + 99), None)
         )
         _, closed = await look(found, FIRST)
-        assert closed.grade is Grade.NOTE and closed.remedy
+        assert closed.grade is Grade.NOTE
+        assert closed.remedy
         assert closed.says == (
             "a: openai:m CLOSED, after a failure: no finish reason, no rate set, 1 at a time, "
             "asked without seed, store"
@@ -111,7 +120,9 @@ def test_why_the_last_call_failed_and_what_a_server_does_not_take(redis_url: str
 def test_a_redis_that_is_away_is_said() -> None:
     port = CLOSED_PORT
     [finding] = asyncio.run(look(connection(f"redis://127.0.0.1:{port}/0", "p"), FIRST))
-    assert finding.grade is Grade.NOTE and "its own breakers" in finding.says and finding.remedy
+    assert finding.grade is Grade.NOTE
+    assert "its own breakers" in finding.says
+    assert finding.remedy
 
 
 def test_keys_and_models_are_looked_up_and_nobody_without_a_model_is_spoken_of() -> None:
@@ -121,11 +132,15 @@ def test_keys_and_models_are_looked_up_and_nobody_without_a_model_is_spoken_of()
             role = replace(FIRST, options={"base_url": f"{server.url}/v1"})
             gone = replace(role, name="x", model="gone")
             unknown, known = await look(None, role, replace(role, name="y"), gone)
-            assert unknown.grade is Grade.BAD and unknown.says.startswith("roles.x.model: ")
-            assert known.grade is Grade.GOOD and known.says.endswith(":m")
+            assert unknown.grade is Grade.BAD
+            assert unknown.says.startswith("roles.x.model: ")
+            assert known.grade is Grade.GOOD
+            assert known.says.endswith(":m")
             server.status = 503
             [note] = await look(None, role)
-            assert note.grade is Grade.NOTE and "could not be queried" in note.says and note.remedy
+            assert note.grade is Grade.NOTE
+            assert "could not be queried" in note.says
+            assert note.remedy
 
     asyncio.run(go())
 
@@ -134,10 +149,12 @@ def test_each_model_is_called_once_and_a_failure_has_its_cause() -> None:
     with ModelServer(model=lambda asked: "Yes.", key=KEY) as server:
         role = replace(FIRST, options={"base_url": f"{server.url}/v1"})
         [answered] = asyncio.run(call_models([role, replace(role, name="y")], KEYS))
-        assert answered.grade is Grade.GOOD and answered.says.endswith("out"), answered
+        assert answered.grade is Grade.GOOD, answered
+        assert answered.says.endswith("out"), answered
         assert len(server.asked) == 1
         [refused] = asyncio.run(call_models([role], {"openai": "wrong"}))
-        assert refused.grade is Grade.BAD and "key" in refused.remedy, refused
+        assert refused.grade is Grade.BAD, refused
+        assert "key" in refused.remedy, refused
 
 
 def test_the_state_of_a_breaker_is_a_metric_in_every_process(
@@ -146,7 +163,8 @@ def test_the_state_of_a_breaker_is_a_metric_in_every_process(
     monkeypatch.setattr(chains, "WATCH_SECONDS", 0.1)
 
     def chain() -> tuple[Chain, CollectorRegistry]:
-        registry, clock = CollectorRegistry(), asyncio.get_running_loop().time
+        registry = CollectorRegistry()
+        clock = asyncio.get_running_loop().time
         return Chain(redis, prefix, ModelMetrics(registry), clock), registry
 
     async def shows(registry: CollectorRegistry, wanted: str) -> None:
@@ -181,11 +199,13 @@ def test_servers_and_assumed_prices_are_named() -> None:
     options = {"base_url": "https://user:password@gateway.invalid/v1"}
     servers, price = diagnose_servers([replace(FIRST, model="gpt-9-astra", options=options)])
     assert servers.says == "a: gateway.invalid"
-    assert price.grade is Grade.NOTE and "gpt-9-astra has no list price" in price.says
+    assert price.grade is Grade.NOTE
+    assert "gpt-9-astra has no list price" in price.says
 
 
 def test_no_call_is_made_for_a_model_that_only_its_agent_knows() -> None:
     options = {"preset": "claude-code", "base_url": f"http://127.0.0.1:{CLOSED_PORT}"}
     aliased = Role("coder", RoleKind.EDIT, "", "agent", model="sonnet", options=options)
     [finding] = asyncio.run(call_models([aliased], {}))
-    assert finding.grade is Grade.NOTE and "not tried for coder" in finding.says
+    assert finding.grade is Grade.NOTE
+    assert "not tried for coder" in finding.says

@@ -41,7 +41,8 @@ def home(tmp_path, monkeypatch):
     return tmp_path
 
 
-KEY, DEFINITION = "key or server of role writer", "definition of role writer"
+KEY = "key or server of role writer"
+DEFINITION = "definition of role writer"
 
 
 def take():
@@ -169,20 +170,24 @@ def test_a_role_keeps_the_key_of_the_shell_that_started_its_worker(monkeypatch, 
     second = take()
     for started, owner, other in (("other", first, second), ("writer", second, first)):
         merged = merge_fingerprints(first, second, [started])
-        assert KEY not in changes(merged, owner) and KEY in changes(merged, other)
+        assert KEY not in changes(merged, owner)
+        assert KEY in changes(merged, other)
 
 
 def test_changed_code_is_another_version(home, monkeypatch):
     (source := home / "module.py").touch()
     monkeypatch.setattr(schemas, "__path__", [*schemas.__path__, str(home)])
-    fleet, before = fleet_identity(load_settings()), take()
+    fleet = fleet_identity(load_settings())
+    before = take()
     os.utime(source, (1, 1))
-    assert fleet_identity(load_settings()) != fleet and VERSION in differences(before, take())
+    assert fleet_identity(load_settings()) != fleet
+    assert VERSION in differences(before, take())
 
 
 def test_a_long_warning_names_keys_before_variables():
     shown = warning({KEY, SIZE, *(f"A{number}" for number in range(10))})
-    assert f"of: {KEY}, A0, " in shown and "A6, and 3 more." in shown
+    assert f"of: {KEY}, A0, " in shown
+    assert "A6, and 3 more." in shown
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,8 @@ from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, f
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from tests.support.servers.maven_mirror import maven_mirror
 
-A, B = "org/x/a/1/a-1.jar", "org/x/b/1/b-1.jar"
+A = "org/x/a/1/a-1.jar"
+B = "org/x/b/1/b-1.jar"
 INTACT = {"a-1.jar": b"aaa", "b-1.jar": b"bbb"}
 
 

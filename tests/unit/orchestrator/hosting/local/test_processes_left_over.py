@@ -128,10 +128,13 @@ def test_the_next_start_ends_what_was_left_over_and_only_that(
     other = left_over(log.with_name("other.log"))
     with bystander() as neighbour, started(log) as new:
         assert not runs(old)
-        assert runs(new) and runs(other) and runs(neighbour)
+        assert runs(new)
+        assert runs(other)
+        assert runs(neighbour)
         assert noted(log)["pid"] == new.pid
         [line] = caplog.messages
-        assert "Sleeper" in line and str(old.pid) in line
+        assert "Sleeper" in line
+        assert str(old.pid) in line
         end_left_over(log.with_name("other.log"))
         assert not runs(other)
     assert not list(log.parent.glob("*.pid*"))
@@ -147,7 +150,8 @@ def test_a_foreign_process_that_has_got_the_pid_is_left_alone(
         # The same command line, started at another time: that of a later process, never of this one.
         rewrite(log, pid=foreign.pid, started=noted(log)["started"] - 5)
         with started(log) as new:
-            assert runs(foreign) and runs(new)
+            assert runs(foreign)
+            assert runs(new)
     assert not caplog.messages
 
 
@@ -158,12 +162,14 @@ def test_a_process_with_another_command_line_is_left_alone(
     real = noted(log)["command"]
     rewrite(log, command=[*SLEEPS, "more"])
     with started(log) as new:
-        assert runs(old) and runs(new)
+        assert runs(old)
+        assert runs(new)
         assert not caplog.messages
         rewrite(log, pid=old.pid, command=real, started=round(old.create_time() - psutil.boot_time(), 2))
         end_left_over(log)
         # It was the command line that had saved it.
-        assert not runs(old) and runs(new)
+        assert not runs(old)
+        assert runs(new)
 
 
 def test_what_ignores_to_be_told_is_killed(log: Path, left_over: LeftOver, tmp_path: Path) -> None:
@@ -194,9 +200,11 @@ def test_a_daemon_whose_owner_runs_is_not_left_over(log: Path) -> None:
             ours.start(lambda: True)
         assert str(theirs.pid) in refused.value.reason
         assert str(process.pid) in refused.value.remedy
-        assert ours.pid is None and runs(theirs)
+        assert ours.pid is None
+        assert runs(theirs)
         process.communicate(timeout=WAIT_SECONDS)
-    assert not runs(theirs) and not note_beside(log).exists()
+    assert not runs(theirs)
+    assert not note_beside(log).exists()
 
 
 def test_a_daemon_that_this_process_has_forgotten_is_ended(log: Path) -> None:
@@ -216,19 +224,26 @@ def test_a_daemon_that_was_killed_is_started_again(log: Path, caplog: pytest.Log
         daemon.start(lambda: True)
         assert noted(log)["pid"] == daemon.pid
         end()
-        assert daemon.pid is None and not note_beside(log).exists()
+        assert daemon.pid is None
+        assert not note_beside(log).exists()
     assert not caplog.messages
 
 
 def test_a_daemon_is_noted_before_it_is_ready_and_as_it_is_then(
     log: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    daemon, looks, noted_then = Daemon("Sleeper", SLEEPS, log), [0], list[bool]()
+    daemon = Daemon("Sleeper", SLEEPS, log)
+    looks = [0]
+    noted_then = list[bool]()
 
     def cmdline(process: psutil.Process) -> list[str]:
         # None, as long as the kernel loads the program; then its first one, then that which it takes itself.
         looks[0] += 1
-        return [] if looks[0] <= 2 else ["ready"] if noted_then else ["starts"]
+        if looks[0] <= 2:
+            return []
+        if noted_then:
+            return ["ready"]
+        return ["starts"]
 
     def is_ready() -> bool:
         noted_then.append(note_beside(log).exists())

@@ -43,7 +43,9 @@ class Service:
 
 @contextmanager
 def kept(directory):
-    service, reports, stop = Service(directory), [], threading.Event()
+    service = Service(directory)
+    reports = []
+    stop = threading.Event()
     service.daemon.start(service.answers)
     keeper = threading.Thread(target=ServiceKeeper(service, directory, reports.append, stop, QUICK).run)
     keeper.start()

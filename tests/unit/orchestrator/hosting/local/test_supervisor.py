@@ -64,7 +64,8 @@ def supervise(supervisor: Supervisor, *looks: Callable[[], bool], hurry: bool = 
     """Run until all looks have come true, one after the other; then stop."""
 
     async def run() -> None:
-        stop, hurried = asyncio.Event(), asyncio.Event()
+        stop = asyncio.Event()
+        hurried = asyncio.Event()
         running = asyncio.create_task(supervisor.run(stop, hurried))
         try:
             for look in looks:
@@ -109,7 +110,8 @@ def test_what_runs_is_probed_and_drains_stage_by_stage(tmp_path: Path) -> None:
     supervise(supervisor, all_run, probed)
     assert order.read_text().split() == ["writer", "between", "reader"]
     assert {each.state for each in supervisor.children} == {State.STOPPED}
-    assert len(pids) == 3 and all(gone(pid) for pid in pids)
+    assert len(pids) == 3
+    assert all(gone(pid) for pid in pids)
 
 
 def test_a_process_that_is_killed_is_started_again(tmp_path: Path) -> None:
@@ -182,14 +184,17 @@ def test_a_drain_ends_the_pause_before_a_restart(tmp_path: Path) -> None:
     supervisor = Supervisor([service(tmp_path, "a", FAILS)], os.environ, times=times)
     [watched] = supervisor.children
     supervise(supervisor, lambda: watched.last_exit != "")
-    assert watched.state is State.STOPPED and watched.restarts <= 1
+    assert watched.state is State.STOPPED
+    assert watched.restarts <= 1
 
 
 def test_an_added_service_can_be_removed_alone(tmp_path: Path) -> None:
     ended = tmp_path / "ended"
 
     async def run() -> None:
-        supervisor, stop, hurry = Supervisor((), {}, times=QUICK), asyncio.Event(), asyncio.Event()
+        supervisor = Supervisor((), {}, times=QUICK)
+        stop = asyncio.Event()
+        hurry = asyncio.Event()
         running = asyncio.create_task(supervisor.run(stop, hurry))
         first, other = (supervisor.add(service(tmp_path, n, SERVES, str(ended), n), os.environ) for n in "ab")
         await until(lambda: first.state is other.state is State.RUNNING)

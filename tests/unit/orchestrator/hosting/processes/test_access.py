@@ -27,7 +27,8 @@ from tests.support.fakes.bus import MemoryBus
 from tests.support.pages import ROOT
 from tests.support.servers.ports import CLOSED
 
-TOPICS, ROLES = Topics("fleet"), load_roles()
+TOPICS = Topics("fleet")
+ROLES = load_roles()
 ACCESS = access_by_process(TOPICS, ROLES)
 DESIGN = ROOT / "docs" / "design" / "architecture.md"
 

@@ -97,14 +97,16 @@ def test_one_that_waits_for_what_never_comes_says_for_what_and_ends() -> None:
     waits = next(line for line in err.splitlines() if line.startswith("not drained after"))
     names = [one.partition(":")[0] for one in waits.partition("s: ")[2].split(" > ")]
     assert names == ["main", "held_up", "stubborn", "deaf", "sleep"]
-    assert "Timeout" in err and "run_until_complete" in err
+    assert "Timeout" in err
+    assert "run_until_complete" in err
 
 
 @pytest.mark.parametrize(("how", "what"), [("computes", "held_up"), ("leaves a thread", "_shutdown")])
 def test_one_that_never_gets_to_its_event_loop_ends_too(how: str, what: str) -> None:
     status, _, err = drained(how, 0.1, 0.5)
     assert status == 1
-    assert "Timeout" in err and what in err
+    assert "Timeout" in err
+    assert what in err
 
 
 IN_A_FINALIZER = """

@@ -44,7 +44,8 @@ class Part:
     async def run(self, stop: asyncio.Event) -> None:
         self.said.append(f"{COMPONENT.get()} runs")
         self.runs.set()
-        stopping, failing = asyncio.create_task(stop.wait()), asyncio.create_task(self.fails.wait())
+        stopping = asyncio.create_task(stop.wait())
+        failing = asyncio.create_task(self.fails.wait())
         await asyncio.wait([stopping, failing], return_when=asyncio.FIRST_COMPLETED)
         self.runs.clear()
         if self.fails.is_set():
@@ -75,7 +76,8 @@ def hosting(parts: list[Part], body: Callable[[], Awaitable[None]]) -> None:
 
 def test_a_component_that_fails_is_restarted_and_the_others_go_on(caplog: pytest.LogCaptureFixture) -> None:
     said: list[str] = []
-    detector, isort = Part("detector", said), Part("isort", said)
+    detector = Part("detector", said)
+    isort = Part("isort", said)
     problems: set[str] = set()
 
     async def body() -> None:

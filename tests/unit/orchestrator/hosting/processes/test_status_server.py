@@ -37,7 +37,8 @@ class Clock:
 
 def test_a_client_that_leaves_before_the_answer_causes_no_traceback(capsys) -> None:
     """On a busy machine, `convoy up` filled the logs of its processes with them."""
-    handlers, has_left = queue.Queue(), threading.Event()
+    handlers = queue.Queue()
+    has_left = threading.Event()
 
     def measure_slowly() -> float:
         handlers.put(threading.current_thread())
@@ -52,7 +53,8 @@ def test_a_client_that_leaves_before_the_answer_causes_no_traceback(capsys) -> N
             handler = handlers.get(timeout=WAIT_SECONDS)
         has_left.set()
         handler.join(WAIT_SECONDS)
-    assert not handler.is_alive() and capsys.readouterr().err == ""
+    assert not handler.is_alive()
+    assert capsys.readouterr().err == ""
 
 
 @pytest.fixture
@@ -107,7 +109,8 @@ def test_health_means_progress(server: StatusServer, health: Health, clock: Cloc
     assert get(server, "/healthz")[0] == 200
     health.stopped[TopicPartition("convoy.events", 3)] = "offset 7: unknown schema"
     status, body = get(server, "/healthz?verbose")
-    assert status == 503 and "convoy.events/3 is stopped: offset 7" in body
+    assert status == 503
+    assert "convoy.events/3 is stopped: offset 7" in body
 
 
 def test_metrics_hold_health_too(server: StatusServer, health: Health, clock: Clock) -> None:
@@ -165,7 +168,8 @@ def test_a_probe_adds_up_the_engines_of_a_component(server: StatusServer, clock:
     )
     clock.now = 31.0
     found = asyncio.run(probe(server.port))
-    assert found is not None and found.hanging == ("projector",)
+    assert found is not None
+    assert found.hanging == ("projector",)
     assert found.problems == ("projector.workspaces: the loop has been blocked for 31 s",)
 
 

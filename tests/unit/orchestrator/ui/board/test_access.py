@@ -62,7 +62,9 @@ def test_every_view_and_action_needs_the_token(ask):
                 == 401
             )
             status, _, text = ask(method, path, **BEARER)
-            assert status == LET_IN and "Redis" in text and "hunter2" not in text
+            assert status == LET_IN
+            assert "Redis" in text
+            assert "hunter2" not in text
     assert ask("GET", "/", Accept="text/event-stream")[0] == 401
 
 
@@ -70,7 +72,9 @@ def test_the_token_in_a_link_is_exchanged_for_a_cookie(ask):
     status, headers, _ = ask("GET", f"/jobs/j?tasks=open&token={TOKEN}")
     assert (status, headers["Location"]) == (303, "/jobs/j?tasks=open")
     cookie = headers["Set-Cookie"]
-    assert "HttpOnly" in cookie and "SameSite" in cookie and TOKEN not in cookie
+    assert "HttpOnly" in cookie
+    assert "SameSite" in cookie
+    assert TOKEN not in cookie
     assert ask("GET", "/", Cookie=cookie.partition(";")[0])[0] == LET_IN
     assert ask("GET", "/", Cookie=cookie.partition(";")[0] + "0")[0] == 401
     assert not ask("GET", f"//other.example/?token={TOKEN}")[1]["Location"].startswith("//")
@@ -112,9 +116,9 @@ def test_only_the_board_itself_can_send_a_form(ask):
 def test_every_answer_forbids_inline_code_and_frames(ask):
     for path, headers in (("/", {}), ("/", BEARER), ("/nothing", BEARER), ("/static/board.js", {})):
         policy = ask("GET", path, **headers)[1]["Content-Security-Policy"]
-        assert (
-            "default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy
-        )
+        assert "default-src 'none'" in policy
+        assert "frame-ancestors 'none'" in policy
+        assert "unsafe" not in policy
 
 
 def test_a_read_only_board_refuses_every_action(tmp_path):
@@ -126,7 +130,8 @@ def test_a_link_is_announced_to_its_owner_while_the_board_runs(tmp_path):
     settings = load_settings(data=tmp_path)
     with listening(settings) as first, listening(settings) as second, announced(first):
         with announced(second):
-            assert first.token != second.token and first.token in announced_link(tmp_path).to()
+            assert first.token != second.token
+            assert first.token in announced_link(tmp_path).to()
         assert announced_link(tmp_path) == first.link
         assert stat.S_IMODE((tmp_path / LINK_FILE).stat().st_mode) == 0o600
     assert announced_link(tmp_path) is None
@@ -137,7 +142,8 @@ def test_a_board_keeps_its_link_unless_another_program_has_taken_the_port(tmp_pa
     with listening(settings) as first:
         address = first.listener.getsockname()
     with listening(settings, is_read_only=True) as other, listening(settings) as again:
-        assert again.link == first.link and other.token != first.token
+        assert again.link == first.link
+        assert other.token != first.token
     with socket.create_server(address), listening(settings) as moved:
         assert moved.token != first.token
     with listening(settings) as again:
@@ -153,7 +159,8 @@ def test_a_port_in_use_and_a_url_as_a_host_are_refused(tmp_path):
             (("--allowed-host", "https://a.example"), "host name"),
         ):
             done = Command(tmp_path, ["board", *arguments], os.environ).end()
-            assert done.returncode == 2 and said in done.stderr
+            assert done.returncode == 2
+            assert said in done.stderr
 
 
 def test_a_board_without_visitors_loads_no_web_server():

@@ -29,7 +29,8 @@ def diff(before, after):
 
 @pytest.mark.parametrize("path", ["a.py", "a b/c d.txt", 'ü"\\.txt', "b/ b/x"])
 def test_a_file_keeps_its_name_in_every_kind_of_diff(path):
-    text, tricky = b"one\ntwo\n", b"diff --git a/x b/x\n++ b/y\n"
+    text = b"one\ntwo\n"
+    tricky = b"diff --git a/x b/x\n++ b/y\n"
     for before, after, note in (
         ({path: text}, {path: tricky}, ""),
         ({}, {path: b""}, "new file"),
@@ -67,7 +68,9 @@ def test_secrets_are_removed_and_lines_keep_their_numbers():
     lines = redacted_lines(
         f"-----BEGIN PRIVATE KEY-----\n{body}\n{body}\n-----END PRIVATE KEY-----\nend\n", REDACT
     )
-    assert len(lines) == 5 and lines[4] == "end" and body not in "".join(lines)
+    assert len(lines) == 5
+    assert lines[4] == "end"
+    assert body not in "".join(lines)
     assert SECRET[:5] not in redacted_lines("a" * 1_995 + SECRET, REDACT)[0]
     assert displayed(f"Use {SECRET[:12]}… or x7…", REDACT) == "Use [secret]… or x7…"
 

@@ -25,7 +25,8 @@ def test_the_count_is_drawn_in_steps_up_to_the_present_also_if_it_rises():
     found = chart([100, 150, 75])
     assert [level for _, level in found.levels] == [0, 50, 100, 150]
     assert found.points == [(20, 33.33), (40, 33.33), (40, 0), (60, 0), (60, 50), (100, 50)]
-    assert chart([]) is None and chart([0]).points == [(20, 100), (100, 100)]
+    assert chart([]) is None
+    assert chart([0]).points == [(20, 100), (100, 100)]
 
 
 @pytest.mark.parametrize(("seconds", "present", "end"), [(2.5, 80, 100), (40, 50, 62.5)])

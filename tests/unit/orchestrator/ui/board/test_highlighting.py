@@ -12,7 +12,9 @@ from codeconvoy.workers.redact import PATTERN_REDACTOR
 class Parsed(HTMLParser):
     def __init__(self, html):
         super().__init__()
-        self.elements, self.texts, self._open = [], [], []
+        self.elements = []
+        self.texts = []
+        self._open = []
         self.feed(html)
         self.close()
 
@@ -98,4 +100,5 @@ def test_markdown_loads_and_runs_nothing(text):
     found = Parsed(render_markdown(text))
     assert {tag for tag, _ in found.elements} <= {"p", "span", "code", "pre"}
     assert {name for _, attrs in found.elements for name in attrs} <= {"class", "title"}
-    assert found.text().strip() and "\u202e" not in found.text()
+    assert found.text().strip()
+    assert "\u202e" not in found.text()

@@ -18,7 +18,9 @@ from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 def test_the_screen_and_a_pipe_show_the_count_its_cost_and_the_forecast():
     world = CampaignWorld(problems_in(60, 20), parallel=2, budget=Budget(usd=200))
     world.serve()
-    before, task, dollar = JobView(world.state), world.agents[0], Amounts(nano_usd=NANO)
+    before = JobView(world.state)
+    task = world.agents[0]
+    dollar = Amounts(nano_usd=NANO)
     world.say(CallBegun(call_id="c", task_id=task.task_id, round=1, worst=dollar))
     world.say(CallEnded(call_id="c", spent=dollar))
     world.now += 60_000
@@ -26,7 +28,8 @@ def test_the_screen_and_a_pipe_show_the_count_its_cost_and_the_forecast():
     world.serve()
     view = JobView(world.state)
     headline, outlook, *goals = (line.plain for line in screen(view, goals_of(view), world.now, 100, 24))
-    assert "1,180 of 1,200 problems left" in headline and len(goals) == 3
+    assert "1,180 of 1,200 problems left" in headline
+    assert len(goals) == 3
     assert outlook.startswith("  $0.05 a problem · about $59.00 and 30")
     assert any(
         line.startswith("1,180 of 1,200 problems left, $0.05") for line in everyday_events(before, view)
@@ -37,10 +40,10 @@ def test_the_summary_names_what_has_resisted_and_keeps_a_finders_text_inert():
     world = CampaignWorld([Problem("a.py", line, "\x1b[2Jodd") for line in range(1, 13)])
     world.play(lambda task: world.void(task, "too hard"))
     text = "\n".join(f"{name} {value}" for name, value in summary(JobView(world.state), world.now))
-    assert (
-        "problems 12 of 12 problems left, 12 resisting" in text and "and 2 more, which `lint` lists" in text
-    )
-    assert text.count("odd") == 10 and "\x1b" not in text
+    assert "problems 12 of 12 problems left, 12 resisting" in text
+    assert "and 2 more, which `lint` lists" in text
+    assert text.count("odd") == 10
+    assert "\x1b" not in text
     assert "accept for a false positive, commit its line from above in convoy-accepted.txt" in text
 
 
@@ -51,7 +54,8 @@ def test_a_rise_is_shown_as_such():
     world.problems += [Problem("caller.py", line, f"None {line}") for line in range(50)]
     world.fixes(world.agents[0])
     world.serve()
-    view, count = JobView(world.state), "70 of 70 problems left (40 at the start, 30 revealed)"
+    view = JobView(world.state)
+    count = "70 of 70 problems left (40 at the start, 30 revealed)"
     assert count in next(iter(screen(view, goals_of(view), world.now, 160, 24))).plain
     assert any(line.startswith(count) for line in everyday_events(before, view))
     assert dict(summary(view, world.now))["problems"].startswith(count)

@@ -14,7 +14,8 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 
-COPY, MIRROR = f"cache/history/{'a' * 40}-{'b' * 12}", f"cache/git/{'c' * 24}.git"
+COPY = f"cache/history/{'a' * 40}-{'b' * 12}"
+MIRROR = f"cache/git/{'c' * 24}.git"
 PREPARED = f"cache/prepared/key.{'d' * 16}/file"
 CACHED = {f"{COPY}/pack", "cache/history/tmpk_3x9a0b/new/pack", f"{MIRROR}/HEAD", PREPARED}
 CACHED |= {f"cache/timings/{'e' * 24}.cold"}
@@ -25,7 +26,8 @@ OTHERS = {"cache/kafka-1/a.jar", "cache/mine/file", "data/notes.txt", "data/logs
 OTHERS |= {"cache/git/shop.git/HEAD", "cache/history/2024-05/notes", "cache/prepared/talk/slides"}
 OTHERS |= {"cache/timings/race.csv"}
 ALL = CACHED | LEFT_OVER | LOGS | HISTORY | OTHERS
-ENDED, OPEN = JobState(job_id="1", status=JobStatus.SUCCEEDED), JobState(job_id="2")
+ENDED = JobState(job_id="1", status=JobStatus.SUCCEEDED)
+OPEN = JobState(job_id="2")
 
 
 @pytest.fixture
@@ -67,8 +69,10 @@ def test_only_what_no_open_job_needs_is_removed(clean, jobs, options, gone):
 def test_the_sizes_are_shown(clean, capsys):
     clean([ENDED], output=Output.JSON)
     rows = {row["name"]: row for row in json.loads(capsys.readouterr().out)}
-    assert rows["history of jobs"]["bytes"] >= 10_000 and not rows["history of jobs"]["removed_bytes"]
-    assert rows["checkouts"]["removed_bytes"] >= 5_000 and not rows["checkouts"]["bytes"]
+    assert rows["history of jobs"]["bytes"] >= 10_000
+    assert not rows["history of jobs"]["removed_bytes"]
+    assert rows["checkouts"]["removed_bytes"] >= 5_000
+    assert not rows["checkouts"]["bytes"]
 
 
 def test_the_history_stays_while_a_job_is_open_or_a_fleet_runs(clean, tmp_path):
@@ -92,7 +96,8 @@ def test_what_the_fleet_of_another_repository_uses_stays(clean, tmp_path):
         os.utime(tmp_path / COPY)
         os.utime(tmp_path / MIRROR, (0, 0))
         gone = clean([ENDED])
-    assert f"{MIRROR}/HEAD" in gone and f"{COPY}/pack" not in gone
+    assert f"{MIRROR}/HEAD" in gone
+    assert f"{COPY}/pack" not in gone
     assert checkout.path.exists()
     checkout.remove()
 

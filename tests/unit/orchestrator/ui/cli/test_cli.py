@@ -66,7 +66,8 @@ def test_errors_have_exit_codes(
 ) -> None:
     assert report(error) == code
     out, err = capsys.readouterr()
-    assert out == "" and err.splitlines() == lines
+    assert out == ""
+    assert err.splitlines() == lines
 
 
 def test_no_message_and_no_traceback_holds_a_secret(
@@ -80,8 +81,10 @@ def test_no_message_and_no_traceback_holds_a_secret(
     except ValueError as error:
         assert report_bug(error) == 1
     _, err = capsys.readouterr()
-    assert "Traceback" in err and "Redis at redis://:[secret]@127.0.0.1" in err
-    assert err.count("[secret]") == 4 and "canary-77" not in err
+    assert "Traceback" in err
+    assert "Redis at redis://:[secret]@127.0.0.1" in err
+    assert err.count("[secret]") == 4
+    assert "canary-77" not in err
 
 
 def commands() -> Iterator[tuple[str, str]]:
@@ -110,14 +113,17 @@ def test_every_command_shows_examples_that_work() -> None:
 def test_a_command_line_loads_only_its_command() -> None:
     for name in COMMANDS:
         command = typer.main.get_command(make_app(commands_for([name, "--help"])))
-        assert isinstance(command, TyperGroup) and tuple(command.commands) == (name,)
-    assert commands_for(["-h"]) == () and commands_for(["help", "run"]) == ("help", "run")
+        assert isinstance(command, TyperGroup)
+        assert tuple(command.commands) == (name,)
+    assert commands_for(["-h"]) == ()
+    assert commands_for(["help", "run"]) == ("help", "run")
     assert commands_for([]) == commands_for(["unknown"]) == tuple(COMMANDS)
 
 
 def test_version(tmp_path: Path) -> None:
     done = convoy(tmp_path, "--version")
-    assert done.returncode == 0 and done.stdout.startswith("convoy 0.")
+    assert done.returncode == 0
+    assert done.stdout.startswith("convoy 0.")
 
 
 @pytest.mark.parametrize("command", ["detector", "jobs", "watch", "rebuild", "worker isort", "dlq list"])
@@ -136,7 +142,8 @@ def test_a_redis_that_is_away_is_said(tmp_path: Path) -> None:
         CONVOY_REDIS=f"redis://:secret@127.0.0.1:{port}/0",
     )
     assert done.returncode == 3
-    assert "Error: Redis: " in done.stderr and "Remedy: Check CONVOY_REDIS" in done.stderr
+    assert "Error: Redis: " in done.stderr
+    assert "Remedy: Check CONVOY_REDIS" in done.stderr
     assert "secret" not in done.stderr
 
 
@@ -148,20 +155,25 @@ def test_a_broker_that_is_away_is_said(tmp_path: Path, redis_url: str) -> None:
     assert done.returncode == 0, "jobs are in Redis alone"
     assert "Note: CONVOY_PARTITIONS was not checked: Kafka at" in done.stderr
     done = detector.end()
-    assert done.returncode == 3 and f"Error: Kafka at 127.0.0.1:{port}: " in done.stderr
-    assert "Traceback" not in done.stderr and len(done.stderr) < 2_000, "said once"
+    assert done.returncode == 3
+    assert f"Error: Kafka at 127.0.0.1:{port}: " in done.stderr
+    assert "Traceback" not in done.stderr, "said once"
+    assert len(done.stderr) < 2_000, "said once"
 
 
 def test_a_wrong_setting_is_named(tmp_path: Path) -> None:
     done = convoy(tmp_path, "doctor", CONVOY_PARTITIONS="many")
-    assert done.returncode == 2 and done.stderr.startswith("Error: CONVOY_PARTITIONS: ")
+    assert done.returncode == 2
+    assert done.stderr.startswith("Error: CONVOY_PARTITIONS: ")
 
 
 def test_a_role_that_can_not_run_here_is_not_brought_up(tmp_path: Path) -> None:
     done = convoy(tmp_path, "up", "--roles", "isort,generator")
-    assert done.returncode == 2 and "roles.generator.provider: no provider is set" in done.stderr
+    assert done.returncode == 2
+    assert "roles.generator.provider: no provider is set" in done.stderr
     done = convoy(tmp_path, "up", "--roles", "izort")
-    assert done.returncode == 2 and "unknown role 'izort'" in done.stderr
+    assert done.returncode == 2
+    assert "unknown role 'izort'" in done.stderr
     assert not (tmp_path / ".convoy" / "fleet.json").exists()
 
 
@@ -174,7 +186,8 @@ def test_a_dry_run_shows_the_plan_and_needs_no_fleet(job: Path) -> None:
         (path, role) for path in ("a.py", "b.py") for role in ("pyupgrade", "isort")
     ]
     shown = convoy(job.parent, "submit", "job.yaml", "--dry-run")
-    assert "tasks       4, by isort, pyupgrade" in shown.stdout and "Nothing was submitted" in shown.stdout
+    assert "tasks       4, by isort, pyupgrade" in shown.stdout
+    assert "Nothing was submitted" in shown.stdout
 
 
 def test_a_bad_job_is_refused_before_the_broker_is_asked(job: Path) -> None:
@@ -231,10 +244,12 @@ def test_a_key_or_model_that_is_not_known_is_said_at_start(tmp_path: Path) -> No
     assert wrong.returncode == unknown.returncode == 2
     assert "Error: roles.generator.provider: openai (127.0.0.1:" in wrong.stderr
     assert "the key is not accepted" in wrong.stderr
-    assert "Remedy: Correct the key 'openai'" in wrong.stderr and "sk-wrong" not in wrong.stderr
+    assert "Remedy: Correct the key 'openai'" in wrong.stderr
+    assert "sk-wrong" not in wrong.stderr
     assert "Error: roles.generator.model: the server of 'openai' has no model 'gone'" in unknown.stderr
     [model] = [finding for finding in json.loads(doctor.stdout) if finding["what"] == "model"]
-    assert model["grade"] == "good" and "key and model are known: openai:127.0.0.1:" in model["says"]
+    assert model["grade"] == "good"
+    assert "key and model are known: openai:127.0.0.1:" in model["says"]
 
 
 def test_the_doctor_shows_breakers_and_whether_limits_are_shared(tmp_path: Path, redis_url: str) -> None:
@@ -245,7 +260,8 @@ def test_the_doctor_shows_breakers_and_whether_limits_are_shared(tmp_path: Path,
         tmp_path, "doctor", "-o", "json", CONVOY_KAFKA=kafka, CONVOY_REDIS=redis_url, CONVOY_ROLES=roles
     )
     found = {finding["what"]: finding for finding in json.loads(done.stdout)}
-    assert found["limits"]["grade"] == "good" and found["model"]["grade"] == "note"
+    assert found["limits"]["grade"] == "good"
+    assert found["model"]["grade"] == "note"
     assert found["breaker"]["says"] == f"generator: openai:127.0.0.1:{port}:m CLOSED, no rate set"
     assert [state["breaker"] for state in found["breaker"]["models"]] == ["closed"]
 
@@ -253,15 +269,18 @@ def test_the_doctor_shows_breakers_and_whether_limits_are_shared(tmp_path: Path,
 def test_a_job_for_a_role_that_can_not_run_here_is_said_and_goes_on(job: Path) -> None:
     job.write_text(JOB.replace("isort", "generator"))
     done = convoy(job.parent, "submit", "job.yaml", "--dry-run", "-o", "json")
-    assert done.returncode == 0 and json.loads(done.stdout)["tasks"]
+    assert done.returncode == 0
+    assert json.loads(done.stdout)["tasks"]
     [note] = done.stderr.splitlines()
-    assert note.startswith("Note: role generator can't run on this machine") and "no provider is set" in note
+    assert note.startswith("Note: role generator can't run on this machine")
+    assert "no provider is set" in note
 
 
 def test_a_job_that_only_this_machine_would_do_needs_its_roles_here(job: Path) -> None:
     job.write_text(JOB.replace("isort", "generator"))
     done = convoy(job.parent, "run", "job.yaml")
-    assert done.returncode == 2 and "Error: roles.generator.provider: no provider is set" in done.stderr
+    assert done.returncode == 2
+    assert "Error: roles.generator.provider: no provider is set" in done.stderr
 
 
 def test_without_bubblewrap_a_job_with_a_check_is_refused_before_it_starts(job: Path) -> None:
@@ -272,11 +291,13 @@ def test_without_bubblewrap_a_job_with_a_check_is_refused_before_it_starts(job: 
 
 def test_roles_and_doctor_speak_json(tmp_path: Path) -> None:
     roles = {role["name"]: role for role in json.loads(convoy(tmp_path, "roles", "-o", "json").stdout)}
-    assert roles["isort"]["can_run"] and not roles["generator"]["can_run"]
+    assert roles["isort"]["can_run"]
+    assert not roles["generator"]["can_run"]
     assert "provider" in roles["generator"]["remedy"]
     done = convoy(tmp_path, "doctor", "-o", "json", CONVOY_OPENAI_API_KEY="sk-secret")
     assert done.returncode == 0
     assert "sk-secret" not in done.stdout + done.stderr
     found = {finding["what"]: finding for finding in json.loads(done.stdout)}
     assert found["connection"]["grade"] == "good"
-    assert found["git"]["grade"] == "good" and "openai" in found["keys"]["says"]
+    assert found["git"]["grade"] == "good"
+    assert "openai" in found["keys"]["says"]

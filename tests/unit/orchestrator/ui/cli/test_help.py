@@ -36,7 +36,8 @@ def shown(*arguments):
 def test_the_short_help_fits_one_screen_and_the_long_one_has_every_command():
     short = shown("--help")
     assert short == shown("-h") == shown("help")
-    assert len(short.splitlines()) < 24 and max(map(len, short.splitlines())) < 80
+    assert len(short.splitlines()) < 24
+    assert max(map(len, short.splitlines())) < 80
     assert set(EVERYDAY) < set(COMMANDS) == set(re.findall(r"(?m)^│ (\w+) ", shown("help", "all")))
 
 

@@ -35,6 +35,7 @@ def test_a_strangers_issue_is_used_as_it_was_shown(tmp_path, monkeypatch, capsys
             ("", "Own goal"),
             ("issue-5", "Please\n\nas shown"),
         ]
-        assert "| as shown" in capsys.readouterr().err and spec.pull_request is None
+        assert "| as shown" in capsys.readouterr().err
+        assert spec.pull_request is None
         with pytest.raises(BadInput, match="not confirmed"):
             spec_of_arguments([], options, tmp_path)

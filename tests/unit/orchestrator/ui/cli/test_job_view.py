@@ -93,7 +93,8 @@ def test_coding_agents_are_shown_at_work() -> None:
     task = TaskSpec(role="claude-code", goal="Add type hints\nto storage")
     world = JobWorld(spec(files=(), tasks=(task,)))
     world.imports()
-    job, task_id = world.state, world.one(EditWork)[0].task_id
+    job = world.state
+    task_id = world.one(EditWork)[0].task_id
     before = JobView(job)
     look = JobView(
         job, Observations({task_id: Activity(step="Edit a.py", files=("a.py",), cost_usd=0.125, tokens=9)})
@@ -106,7 +107,8 @@ def test_coding_agents_are_shown_at_work() -> None:
 def test_the_answer_of_an_agent_that_has_edited_nothing_is_shown() -> None:
     world = JobWorld(spec(files=(), tasks=(TaskSpec(role="codex", goal="Why is it slow?"),)))
     world.imports()
-    before, (task, _) = world.state, world.one(EditWork)
+    before = world.state
+    (task, _) = world.one(EditWork)
     found = msgspec.structs.replace(
         before.tasks[task.task_id], status=TaskStatus.DONE, result=Worked(summary="**ANSWER:** It is not.")
     )
@@ -123,7 +125,8 @@ def test_new_files_and_ignored_ones_are_listed() -> None:
     task, _ = world.one(EditWork)
     result = Worked(new_files=("new.py", "of_an_earlier_job.py"), ignored_files=("lib/a.js",))
     world.answer(task, result=result, changed=["new.py", "old.py"])
-    rows, values = list(summary(JobView(world.state), 0)), job_json(JobView(world.state), 0)
+    rows = list(summary(JobView(world.state), 0))
+    values = job_json(JobView(world.state), 0)
     at = rows.index(("new", "new.py"))
     assert rows[at + 1] == ("ignored", "lib/a.js")
     assert f"`convoy task show {task.task_id[:8]} --diff`" in rows[at + 2][1]
@@ -153,7 +156,9 @@ def test_the_summary_says_what_became_of_it_and_how_to_look(tmp_path: Path) -> N
     lines = dict(summary(JobView(world.state), world.now))
     assert lines["status"] == "succeeded"
     assert lines["changed"] == "2 files: generator 2", "the imports are none"
-    assert "merged" not in lines and "problem" not in lines and "tests" not in lines
+    assert "merged" not in lines
+    assert "problem" not in lines
+    assert "tests" not in lines
     assert lines["reviews"] == "2 of 2 changed files approved"
     assert lines["elapsed"] == "1 min 05 s"
     assert lines["branch"] == "b, 1 commit"
@@ -216,7 +221,8 @@ def test_delays_are_shown_as_they_come_a_line_for_each_cause() -> None:
         "generator c.py: delayed: away",
     ]
     assert list(verbose_events(JobView(world.state), JobView(world.state))) == []
-    delayed, working = world.state, before
+    delayed = world.state
+    working = before
     assert standstill(delayed, ["generator"]).startswith("generator: 2 tasks delayed: HTTP 503")
     assert "None was found for generator" in standstill(working, ["git"])
     assert standstill(working, ["generator"]).startswith("Waiting for role generator")
@@ -225,12 +231,15 @@ def test_delays_are_shown_as_they_come_a_line_for_each_cause() -> None:
 def test_json_holds_the_same() -> None:
     world = finished()
     told = msgspec.json.decode(msgspec.json.encode(job_json(JobView(world.state), world.now)))
-    assert told["status"] == "succeeded" and told["ended"] and told["elapsed_seconds"] == 65.0
+    assert told["status"] == "succeeded"
+    assert told["ended"]
+    assert told["elapsed_seconds"] == 65.0
     assert told["units"] == {"done": 2}
     assert told["tasks"] == {"generator": {"done": 2}, "git": {"done": 2}, "reviewer": {"done": 2}}
     assert (told["branch"], told["commits"], told["tally"]["changes"]) == ("b", 1, 2)
     empty = job_json(JobView(JobState(job_id="j")), 5)
-    assert empty["status"] is JobStatus.RUNNING and not empty["ended"]
+    assert empty["status"] is JobStatus.RUNNING
+    assert not empty["ended"]
 
 
 def test_durations() -> None:
@@ -248,7 +257,8 @@ def test_durations() -> None:
 def test_what_is_spent_is_shown_beside_the_budget() -> None:
     world = JobWorld(spec(budget=Budget(usd=5.0, tokens=1_000)))
     world.imports("a.py")
-    worst, cost = Amounts(nano_usd=10**9, tokens=100, ms=2_000), Amounts(nano_usd=10**8, tokens=10, ms=500)
+    worst = Amounts(nano_usd=10**9, tokens=100, ms=2_000)
+    cost = Amounts(nano_usd=10**8, tokens=10, ms=500)
     for name in ("one", "two"):
         world.say(CallBegun(call_id=name, task_id="t", round=1, worst=worst))
     world.say(CallEnded(call_id="one", spent=cost))
@@ -268,7 +278,8 @@ def test_what_is_spent_is_shown_beside_the_budget() -> None:
     ],
 )
 def test_a_job_without_a_budget_in_money_shows_its_cost(budget, line, header) -> None:
-    world, cost = JobWorld(spec(budget=budget)), Amounts(nano_usd=250_000_000, tokens=10)
+    world = JobWorld(spec(budget=budget))
+    cost = Amounts(nano_usd=250_000_000, tokens=10)
     world.imports("a.py")
     world.say(CallBegun(call_id="one", task_id="t", round=1, worst=cost))
     world.say(CallEnded(call_id="one", spent=cost))

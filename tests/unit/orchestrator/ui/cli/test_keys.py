@@ -23,7 +23,9 @@ from codeconvoy.schemas.errors import BadInput
 from tests.support.samples.screens import five_goals, hostile_text
 from tests.support.waits import WAIT_SECONDS
 
-DOWN, CTRL_C, CTRL_Z = "\x1b[B", "\x03", "\x1a"
+DOWN = "\x1b[B"
+CTRL_C = "\x03"
+CTRL_Z = "\x1a"
 
 
 def console(encoding="utf-8"):
@@ -34,7 +36,8 @@ def console(encoding="utf-8"):
 
 @pytest.fixture
 def view():
-    job, steering = five_goals(), create_autospec(Steering, instance=True)
+    job = five_goals()
+    steering = create_autospec(Steering, instance=True)
     steering.tell.return_value = Continuation(job.job)
     steering.cancel.return_value = Stopped(next(iter(job.tasks)).state, is_stopped=True)
     live = LiveView(console(), steering, [Routine("Starting a fleet"), "Warning: uncommitted changes"])
@@ -64,7 +67,8 @@ def test_an_answer_goes_to_the_question_that_was_shown_and_its_letters_are_no_ke
     view.steering.tell.assert_awaited_once_with(
         view.goals[4].task_id, "dates + rates", is_answer=True, question=1
     )
-    assert not view.detached.is_set() and view.close() == []
+    assert not view.detached.is_set()
+    assert view.close() == []
 
 
 def test_only_an_open_goal_is_stopped_and_only_after_a_confirmation(view):
@@ -83,14 +87,16 @@ def test_a_text_that_is_refused_or_unsent_is_not_lost(view):
 
 
 def test_routine_notes_are_shown_only_on_their_page(view):
-    assert "Warning" in shown(view) and "Starting" not in shown(view)
+    assert "Warning" in shown(view)
+    assert "Starting" not in shown(view)
     press(view, "i")
     assert "Starting" in shown(view)
 
 
 def test_a_job_that_goes_on_leaves_no_screen_behind(view):
     press(view, "d")
-    assert view.detached.is_set() and view.last_lines() == []
+    assert view.detached.is_set()
+    assert view.last_lines() == []
 
 
 def test_a_page_follows_new_text_only_at_its_end():

@@ -50,7 +50,8 @@ def convoy(system, directory, *arguments):
 @pytest.mark.parametrize("system", ["darwin", "win32"])
 def test_every_command_loads(system, tmp_path):
     done = convoy(system, tmp_path, "help", "all")
-    assert done.returncode == 0 and "submit" in done.stdout, done.stderr
+    assert done.returncode == 0, done.stderr
+    assert "submit" in done.stdout, done.stderr
 
 
 @pytest.mark.extended
@@ -70,5 +71,6 @@ def test_what_needs_linux_names_the_container(system, arguments, tmp_path):
     commit = "git init -q && git add . && git -c user.name=a -c user.email=a@example.com commit -qm a"
     subprocess.run(commit, shell=True, cwd=tmp_path, check=True)
     done = convoy(system, tmp_path, *arguments.split())
-    assert done.returncode == 3 and "convoy container" in done.stderr, done.stderr
+    assert done.returncode == 3, done.stderr
+    assert "convoy container" in done.stderr, done.stderr
     assert "apt-get" not in done.stderr

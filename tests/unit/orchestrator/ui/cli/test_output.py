@@ -48,7 +48,8 @@ def test_the_problem_of_a_process_hides_no_other_on_a_narrow_terminal() -> None:
     console.print(fleet_view([child("core-0", ""), child("workers-0", "the key is missing " * 9)]))
     assert isinstance(console.file, io.StringIO)
     shown = console.file.getvalue()
-    assert shown.startswith("workers-0: the key is missing") and shown.count("missing") == 9
+    assert shown.startswith("workers-0: the key is missing")
+    assert shown.count("missing") == 9
     assert [line.split()[:2] for line in shown.splitlines()[-2:]] == [
         ["core-0", "4711"],
         ["workers-0", "4711"],

@@ -50,7 +50,8 @@ def test_busy_workers_of_another_version_refuse_a_job_from_a_terminal(settings, 
 
 def test_a_command_that_only_reads_starts_no_fleet_without_a_history(settings):
     with reservations.reserve_stored(settings, pytest.fail, writes=False, lingers=True) as grant:
-        assert grant is None and not list(settings.data.iterdir())
+        assert grant is None
+        assert not list(settings.data.iterdir())
 
 
 def test_a_fleet_that_is_stopping_gets_no_job(settings, monkeypatch):
@@ -109,7 +110,8 @@ def test_a_job_of_a_standing_fleet_can_be_watched_again(capsys, error):
 
 def interrupt(monkeypatch, first, second):
     """Attend a job with one signal during its submission, and another during its cancellation."""
-    ended, job = asyncio.Event(), JobState(job_id="j-1", status=JobStatus.CANCELLED)
+    ended = asyncio.Event()
+    job = JobState(job_id="j-1", status=JobStatus.CANCELLED)
 
     async def submit():
         signal.raise_signal(first)

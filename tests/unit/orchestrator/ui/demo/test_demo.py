@@ -35,7 +35,8 @@ def test_a_wheel_becomes_a_repository_with_the_same_commit_everywhere(tmp_path: 
     commits = {make_repository(made, tmp_path / name) for name in ("one", "two", "one")}
     assert len(commits) == 1
     repo = pygit2.Repository(str(tmp_path / "one"))
-    assert repo.head.shorthand == "main" and not repo.status()
+    assert repo.head.shorthand == "main"
+    assert not repo.status()
     assert (tmp_path / "one/pkg/b/c.txt").read_text() == "c\n"
 
 
@@ -43,7 +44,8 @@ def test_a_wheel_becomes_a_repository_with_the_same_commit_everywhere(tmp_path: 
 def test_a_member_that_leaves_the_directory_is_refused(tmp_path: Path, name: str) -> None:
     with pytest.raises(BadInput):
         make_repository(wheel(tmp_path, {name: "x"}), tmp_path / "deep" / "repo")
-    assert not list(tmp_path.rglob("out.py")) and not list(tmp_path.rglob("post-commit"))
+    assert not list(tmp_path.rglob("out.py"))
+    assert not list(tmp_path.rglob("post-commit"))
 
 
 def test_a_wheel_with_too_many_members_is_refused(tmp_path: Path) -> None:
@@ -91,5 +93,6 @@ def test_the_job_can_be_done_by_roles_that_ship() -> None:
 def test_it_names_what_the_machine_lacks_and_the_remedy() -> None:
     tests = KeptTests(asked=103, kept=0, missing={})
     [sandbox, kafka] = lacks(Unavailable("Sandbox", "no bwrap", "Install it"), tests, no_kafka=True)
-    assert "103 test files, and none was run: no bwrap. Install it" in sandbox and "a real Kafka" in kafka
+    assert "103 test files, and none was run: no bwrap. Install it" in sandbox
+    assert "a real Kafka" in kafka
     assert list(lacks(None, tests, no_kafka=False)) == []

@@ -50,8 +50,11 @@ def test_a_diff_names_what_else_apply_brings_and_ends_with_the_drafts():
 def test_a_crowded_job():
     result = RESULTS.job(crowded_report())
     text = json.dumps(result, ensure_ascii=False)
-    assert len(text.encode()) < 30_000 and "planted-secret" not in text and "bytes cut]" in text
-    assert "FOREIGN" not in json.dumps({**result, "data": None}) and "`data`" in result["notice"]
+    assert len(text.encode()) < 30_000
+    assert "planted-secret" not in text
+    assert "bytes cut]" in text
+    assert "FOREIGN" not in json.dumps({**result, "data": None})
+    assert "`data`" in result["notice"]
     assert {"480 more goals: call status with offset=20", "495 more questions"} <= set(result["cut"])
     assert result["data"]["goals"][0]["task"] == "00000499"
     assert "Only they decide: `convoy approve TASK`" in result["next"]
@@ -67,12 +70,15 @@ def test_one_task_has_its_question_in_full():
 
 @pytest.mark.parametrize("patch", ["+línea\n" * 9_000, "+" + "漢" * 30_000 + "\n"], ids=["lines", "one line"])
 def test_the_parts_of_a_diff_add_up(patch):
-    diff, parts, offset = JobDiff(JOB, patch.encode(), ("a.txt",), False, ()), [], 0
+    diff = JobDiff(JOB, patch.encode(), ("a.txt",), False, ())
+    parts = []
+    offset = 0
     while offset is not None:
         result = RESULTS.diff(diff, offset)
         parts.append(result["data"]["patch"])
         offset = int(re.search(r"offset=(\d+)", result["cut"][0])[1]) if "cut" in result else None
-    assert "".join(parts) == patch and len(parts) > 3
+    assert "".join(parts) == patch
+    assert len(parts) > 3
 
 
 def test_a_question_comes_with_the_options_before_it():

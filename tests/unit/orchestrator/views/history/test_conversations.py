@@ -91,7 +91,9 @@ def test_every_call_of_a_task_is_shown_the_failed_ones_too(tmp_path: Path) -> No
     lines = list(turn_lines(turns, texts=False))
     assert "openai:m  timeout: no reply within 60 s  1 min 00 s  sha256 bbbbbbbbbbbb" in lines[0]
     assert "finished  1 min 00 s  $0.2500, 10 tokens in (3 cached), 5 out  sha256 aaaaaaaaaaaa" in lines[1]
-    assert "round 2" in lines[2] and "finished (recorded)" in lines[2] and "nothing paid" in lines[2]
+    assert "round 2" in lines[2]
+    assert "finished (recorded)" in lines[2]
+    assert "nothing paid" in lines[2]
 
     async def look(fleet: Fleet) -> list[str]:
         [job] = await fleet.jobs().jobs()
@@ -100,16 +102,20 @@ def test_every_call_of_a_task_is_shown_the_failed_ones_too(tmp_path: Path) -> No
         return [*task_lines(TaskView(job, state), turns), *task_lines(TaskView(job, state), ())]
 
     shown = "\n".join(after_work(tmp_path, look))
-    assert "ones a.txt" in shown and "calls   3 kept" in shown and "calls   none kept" in shown
+    assert "ones a.txt" in shown
+    assert "calls   3 kept" in shown
+    assert "calls   none kept" in shown
 
 
 def test_what_was_said_is_shown_while_it_is_kept() -> None:
     [failed, done] = asyncio.run(talked(FAILED, DONE))
     said = [line.strip() for line in turn_lines([failed, done], texts=True)]
     conversation = ["--- system", "be brief", "--- user", "do it", "now"]
-    assert said[1:7] == [*conversation, ""] and said[8:] == [*conversation, "--- reply", "done", ""]
+    assert said[1:7] == [*conversation, ""]
+    assert said[8:] == [*conversation, "--- reply", "done", ""]
     gone = "\n".join(turn_lines([ModelCall(DONE, None, None)], texts=True))
-    assert gone.count("not kept any more") == 2 and "be brief" not in gone
+    assert gone.count("not kept any more") == 2
+    assert "be brief" not in gone
     for texts in (True, False):
         shown = msgspec.json.encode(turn_json(done, texts=texts))
         assert (b"be brief" in shown, b'"kept":true' in shown) == (texts, True)
@@ -117,7 +123,8 @@ def test_what_was_said_is_shown_while_it_is_kept() -> None:
 
 def test_a_call_without_a_known_price_is_not_called_free() -> None:
     paid, unpriced = (msgspec.structs.replace(USAGE, cost_usd=usd) for usd in (0.0123, 0.0))
-    assert cost_of(paid).startswith("$0.0123, ") and cost_of(unpriced).startswith(f"{USAGE.tokens_in} tokens")
+    assert cost_of(paid).startswith("$0.0123, ")
+    assert cost_of(unpriced).startswith(f"{USAGE.tokens_in} tokens")
 
 
 def test_a_line_names_its_prompt_and_says_whether_it_is_kept(tmp_path: Path) -> None:

@@ -55,7 +55,9 @@ def test_a_file_at_any_moment_and_what_happened_to_it(tmp_path: Path) -> None:
         events = await events_of(log_of(fleet), SPACE, FILE)
         assert [event.proposal for event in events] == sorted(event.proposal for event in events)
         shown = "\n".join(map(describe, events))
-        assert "     1  " in shown and "     2  " in shown and "approved change 2 (correctness) fine" in shown
+        assert "     1  " in shown
+        assert "     2  " in shown
+        assert "approved change 2 (correctness) fine" in shown
 
     asyncio.run(run())
 
@@ -83,11 +85,13 @@ def test_a_time_that_was_printed_names_the_change_that_was_made_then(
 def test_the_causes_of_a_line(tmp_path: Path) -> None:
     async def run() -> None:
         fleet = await worked(tmp_path)
-        one, two = await ask(fleet, 2), await ask(fleet, 6)
+        one = await ask(fleet, 2)
+        two = await ask(fleet, 6)
         assert (one.text, one.change.role, two.text, two.change.role) == ("1", "ones", "2", "twos")
         assert {one.change.number, two.change.number} == {1, 2}
         first, second = sorted((one, two), key=lambda found: found.change.number)
-        assert [change.number for change in second.before] == [1] and not first.before
+        assert [change.number for change in second.before] == [1]
+        assert not first.before
         assert [event.role for event in first.reviews] == ["reviewer"]
         shown = "\n".join(why_lines(second))
         for part in (f"change      {2}", "Write numbers", "job         j  succeeded", "after       change 1"):

@@ -70,7 +70,9 @@ def edited(of: Role, content: bytes, work: Work = EditWork(), base: bytes | None
     edits = answer(of, work, content, base=base)
     assert isinstance(edits, Edits)
     assert edits.summary
-    return edits.files[0].content if edits.files else None
+    if edits.files:
+        return edits.files[0].content
+    return None
 
 
 @pytest.mark.parametrize(

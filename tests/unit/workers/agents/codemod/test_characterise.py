@@ -122,7 +122,9 @@ def verdict(tmp_path: Path, text: str) -> str:
     test_path = write_tests(tmp_path, "mod.py", MODULE)
     (tmp_path / "mod.py").write_text(text)
     done = run(tmp_path, "-m", "unittest", test_path)
-    return done.stderr if done.returncode else ""
+    if done.returncode:
+        return done.stderr
+    return ""
 
 
 def test_green_on_what_they_were_made_from(tmp_path: Path) -> None:

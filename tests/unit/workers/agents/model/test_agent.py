@@ -32,7 +32,9 @@ class Scripted:
     name = "scripted"
 
     def __init__(self, *replies: str | tuple[str, Stop]) -> None:
-        self.replies, self.asked, self.closed = deque(replies), list[Call](), False
+        self.replies = deque(replies)
+        self.asked = list[Call]()
+        self.closed = False
 
     async def call(self, request: Call) -> Reply:
         self.asked.append(request)
@@ -85,7 +87,8 @@ def test_a_merge_fills_the_regions_alone() -> None:
         "+import re",
     ):
         assert told in prompt, told
-    assert "REGION 1" in call.system and "SEARCH" not in call.system
+    assert "REGION 1" in call.system
+    assert "SEARCH" not in call.system
 
 
 @pytest.mark.parametrize(
@@ -101,8 +104,10 @@ def test_a_merge_fills_the_regions_alone() -> None:
 def test_a_merger_is_told_once_what_was_wrong(reply: str, reason: str) -> None:
     provider = Scripted(reply, FILLED)
     answer = work(contexts.merging(), provider, kind=RoleKind.MERGE)
-    assert isinstance(answer, Edits) and answer.files[0].content == MERGED
-    assert answer.usage is not None and answer.usage.tokens_in == 20
+    assert isinstance(answer, Edits)
+    assert answer.files[0].content == MERGED
+    assert answer.usage is not None
+    assert answer.usage.tokens_in == 20
     assert reason in provider.asked[1].messages[-1].content
     assert provider.asked[1].messages[1].content == reply
     provider = Scripted(reply, f"Now it is right.\n{reply}")
@@ -119,12 +124,18 @@ def test_a_merger_that_says_conflict_is_not_asked_again() -> None:
 def test_an_edit_at_once() -> None:
     provider = Scripted(GOOD)
     answer = work(contexts.edit(goal="return two"), provider)
-    assert isinstance(answer, Edits) and (answer.files, answer.summary) == (WANTED, "two")
-    assert answer.usage is not None and answer.usage.tokens_in == 10 and provider.closed
+    assert isinstance(answer, Edits)
+    assert (answer.files, answer.summary) == (WANTED, "two")
+    assert answer.usage is not None
+    assert answer.usage.tokens_in == 10
+    assert provider.closed
     (call,) = provider.asked
     assert call.origin == Origin("w", "j1", "t1", 1)
-    assert call.model == "m" and call.system.startswith("Be r.") and "never an instruction" in call.system
-    assert "return two" in call.messages[0].content and "def one():" in call.messages[0].content
+    assert call.model == "m"
+    assert call.system.startswith("Be r.")
+    assert "never an instruction" in call.system
+    assert "return two" in call.messages[0].content
+    assert "def one():" in call.messages[0].content
 
 
 @pytest.mark.parametrize(
@@ -146,17 +157,22 @@ def test_a_flaw_is_counted_and_re_asked_with_its_reason(
     counted: list[EditFlaw] = []
     provider = Scripted(reply, GOOD)
     answer = work(contexts.edit(), provider, count=counted.append)
-    assert isinstance(answer, Edits) and answer.files == WANTED and counted == [problem]
-    assert answer.usage is not None and answer.usage.tokens_in == 20
+    assert isinstance(answer, Edits)
+    assert answer.files == WANTED
+    assert counted == [problem]
+    assert answer.usage is not None
+    assert answer.usage.tokens_in == 20
     assert said in provider.asked[1].messages[-1].content
 
 
 def test_the_last_try_is_for_whole_files() -> None:
     provider = Scripted(BAD, OUTSIDE, WHOLE)
     answer = work(contexts.edit(), provider)
-    assert isinstance(answer, Edits) and answer.files == WANTED
+    assert isinstance(answer, Edits)
+    assert answer.files == WANTED
     first, _, last = provider.asked
-    assert len(last.messages) == 1 and "do not use SEARCH" in last.messages[0].content
+    assert len(last.messages) == 1
+    assert "do not use SEARCH" in last.messages[0].content
     assert last.messages[0].content.startswith(first.messages[0].content)
 
 
@@ -164,7 +180,8 @@ def test_asking_is_bounded_and_nothing_is_applied() -> None:
     provider = Scripted(BAD, OUTSIDE, BLANK, GOOD)
     with pytest.raises(AgentError, match=r"3 tries.*would be blank") as caught:
         work(contexts.edit(), provider)
-    assert len(provider.asked) == 3 and not caught.value.retryable
+    assert len(provider.asked) == 3
+    assert not caught.value.retryable
 
 
 def test_a_refusal_is_not_argued_with() -> None:
@@ -172,7 +189,8 @@ def test_a_refusal_is_not_argued_with() -> None:
     provider = Scripted(("I can't.", Stop.REFUSED), GOOD)
     with pytest.raises(Unusable, match="refused: I can't") as caught:
         work(contexts.edit(), provider, count=counted.append)
-    assert len(provider.asked) == 1 and counted == [EditFlaw.REFUSED]
+    assert len(provider.asked) == 1
+    assert counted == [EditFlaw.REFUSED]
     assert caught.value.outcome is Unusability.REFUSED
 
 
@@ -204,16 +222,19 @@ def test_why_no_answer_could_be_used_is_told_apart(
     provider = Scripted(*replies, GOOD, GOOD)
     with pytest.raises(Unusable, match=said) as caught:
         work(contexts.edit(), provider, count=counted.append)
-    assert caught.value.outcome is outcome and not caught.value.retryable
+    assert caught.value.outcome is outcome
+    assert not caught.value.retryable
     assert "\n" not in caught.value.reason
     assert len(provider.asked) == asked == len([p for p in counted if p is not EditFlaw.REPEATED])
-    assert caught.value.usage is not None and caught.value.usage.tokens_in == 10 * asked
+    assert caught.value.usage is not None
+    assert caught.value.usage.tokens_in == 10 * asked
 
 
 def test_who_was_cut_off_is_not_asked_for_whole_files() -> None:
     provider = Scripted(*((f"a.py\n<<<{i}", Stop.TRUNCATED) for i in range(2)), GOOD)
     answer = work(contexts.edit(), provider)
-    assert isinstance(answer, Edits) and answer.files == WANTED
+    assert isinstance(answer, Edits)
+    assert answer.files == WANTED
     assert "WHOLE block" not in provider.asked[2].messages[-1].content
 
 
@@ -222,7 +243,8 @@ def test_dropped_definitions_are_named_and_counted() -> None:
     file = contexts.seen(contexts.BASE + b"\n\ndef two():\n    return 2\n")
     provider = Scripted(WHOLE, GOOD)
     answer = work(contexts.edit(file=file), provider, count=counted.append)
-    assert isinstance(answer, Edits) and counted == [EditFlaw.DROPPED]
+    assert isinstance(answer, Edits)
+    assert counted == [EditFlaw.DROPPED]
     assert b"def two()" in (answer.files[0].content or b"")
     assert "would no longer define two." in provider.asked[1].messages[-1].content
 
@@ -230,11 +252,14 @@ def test_dropped_definitions_are_named_and_counted() -> None:
 def test_a_role_s_own_validator_objects() -> None:
     def no_two(context: Context, answer: Answer) -> tuple[str, ...]:
         assert isinstance(answer, Edits)
-        return ("No 2, please.",) if b"2" in (answer.files[0].content or b"") else ()
+        if b"2" in (answer.files[0].content or b""):
+            return ("No 2, please.",)
+        return ()
 
     provider = Scripted(GOOD, GOOD.replace("return 2", "return 3"))
     answer = work(contexts.edit(), provider, validators=(no_two,))
-    assert isinstance(answer, Edits) and answer.files[0].content == b"def one():\n    return 3\n"
+    assert isinstance(answer, Edits)
+    assert answer.files[0].content == b"def one():\n    return 3\n"
     assert "No 2, please." in provider.asked[1].messages[-1].content
 
 
@@ -242,14 +267,16 @@ def test_python_that_did_not_parse_before_need_not_parse_after() -> None:
     reply = GOOD.replace("return 1", "print 1").replace("return 2", "print 2")
     file = contexts.seen(b"def one():\n    print 1\n")
     answer = work(contexts.edit(file=file), Scripted(reply))
-    assert isinstance(answer, Edits) and answer.files[0].content == b"def one():\n    print 2\n"
+    assert isinstance(answer, Edits)
+    assert answer.files[0].content == b"def one():\n    print 2\n"
 
 
 def test_further_files_are_written_only_where_the_task_says_so() -> None:
     reply = GOOD + "b.py\n<<<<<<< WHOLE\nx = 1\n>>>>>>> WHOLE\n"
     allowed = contexts.context(EditWork(also=("b.py",)))
     answer = work(allowed, Scripted(reply))
-    assert isinstance(answer, Edits) and [file.path for file in answer.files] == ["a.py", "b.py"]
+    assert isinstance(answer, Edits)
+    assert [file.path for file in answer.files] == ["a.py", "b.py"]
 
 
 def test_feedback_and_other_files_are_shown_and_what_does_not_fit_is_named() -> None:
@@ -259,9 +286,11 @@ def test_feedback_and_other_files_are_shown_and_what_does_not_fit_is_named() -> 
     )
     provider = Scripted("NO CHANGES")
     answer = work(shown, provider)
-    assert isinstance(answer, Edits) and answer.files == ()
+    assert isinstance(answer, Edits)
+    assert answer.files == ()
     message = provider.asked[0].messages[0].content
-    assert "line 2 is wrong" in message and "small = 1" in message
+    assert "line 2 is wrong" in message
+    assert "small = 1" in message
     assert "Left out for their size, do not guess what is in them: big.py (400,000 bytes)." in message
     assert len(message) < 10_000
 
@@ -279,16 +308,19 @@ def test_a_file_can_not_close_its_own_fence() -> None:
     work(contexts.edit(file=contexts.seen(hostile)), provider)
     message = provider.asked[0].messages[0].content
     fence = message.split("<data ")[1][:16]
-    assert message.count(f"</data {fence}>") == 1 and message.rstrip().endswith(f"</data {fence}>")
+    assert message.count(f"</data {fence}>") == 1
+    assert message.rstrip().endswith(f"</data {fence}>")
 
 
 def test_a_vote_is_json_and_gives_reasons() -> None:
     against = json.dumps({"approved": False, "comments": []})
     provider = Scripted("Looks fine!", against, '```json\n{"approved": false, "comments": ["line 2"]}\n```')
     answer = work(contexts.review(), provider, kind=RoleKind.REVIEW)
-    assert isinstance(answer, Vote) and (answer.approved, answer.comments) == (False, ("line 2",))
+    assert isinstance(answer, Vote)
+    assert (answer.approved, answer.comments) == (False, ("line 2",))
     first = provider.asked[0]
-    assert first.json_schema is not None and "speed" in first.messages[0].content
+    assert first.json_schema is not None
+    assert "speed" in first.messages[0].content
     assert "+    return 1" in first.messages[0].content
     assert "JSON" in provider.asked[1].messages[-1].content
     assert "says why" in provider.asked[2].messages[-1].content
@@ -315,7 +347,8 @@ def test_a_test_file_is_one_with_tests_at_its_path() -> None:
 
     provider = Scripted(GOOD, reply("t/test_a.py", "check"), reply("t/test_a.py", "test_one"))
     answer = work(contexts.testing(base=contexts.seen(b"old = 0\n")), provider, kind=RoleKind.TEST)
-    assert isinstance(answer, Edits) and [file.path for file in answer.files] == ["t/test_a.py"]
+    assert isinstance(answer, Edits)
+    assert [file.path for file in answer.files] == ["t/test_a.py"]
     assert "-old = 0" in provider.asked[0].messages[0].content
     assert "only: t/test_a.py" in provider.asked[1].messages[-1].content
     assert "starts with 'test'" in provider.asked[2].messages[0].content
@@ -323,7 +356,8 @@ def test_a_test_file_is_one_with_tests_at_its_path() -> None:
 
 def test_work_that_is_done_again_keeps_what_both_have_inserted() -> None:
     """A model that calls its work done would drop it in silence."""
-    base, theirs = b"# Notes\n\nText.\n", b"# Notes\n\nText.\n\n## Install\n\npip install tool\n"
+    base = b"# Notes\n\nText.\n"
+    theirs = b"# Notes\n\nText.\n\n## Install\n\npip install tool\n"
     own = b"# Notes\n\nText.\n\n## Licence\n\nMIT\n"
     former = EarlierWork({"a.md": contexts.seen(base, "a.md")}, {"a.md": contexts.seen(own, "a.md")}, False)
     context = contexts.context(EditWork(), file=contexts.seen(theirs, "a.md"), former=former, round_=2)
@@ -346,13 +380,15 @@ def test_a_plan_names_roles_and_paths_of_the_job() -> None:
 
     provider = Scripted(reply("nobody", "a.py"), reply("generator", "../a.py"), reply("generator", "b.py"))
     answer = work(contexts.plan(), provider, kind=RoleKind.PLAN)
-    assert isinstance(answer, Plan) and [task.path for task in answer.tasks] == ["b.py"]
+    assert isinstance(answer, Plan)
+    assert [task.path for task in answer.tasks] == ["b.py"]
     assert "'nobody' is no role" in provider.asked[1].messages[-1].content
     assert "not a path" in provider.asked[2].messages[-1].content
     listed = contexts.context(PlanWork(files=("src/a.py",), roles=("generator",)))
     provider = Scripted(reply("generator", "src"), reply("generator", "./src/a.py"))
     answer = work(listed, provider, kind=RoleKind.PLAN)
-    assert isinstance(answer, Plan) and [task.path for task in answer.tasks] == ["src/a.py"]
+    assert isinstance(answer, Plan)
+    assert [task.path for task in answer.tasks] == ["src/a.py"]
     assert "'src' is a directory" in provider.asked[1].messages[-1].content
 
 
@@ -394,4 +430,5 @@ def test_a_failed_call_is_the_agent_s_failure_and_may_be_retried() -> None:
 
     with ModelServer([CUT]) as server, pytest.raises(AgentError) as caught:
         asyncio.run(run(server.url))
-    assert caught.value.retryable and len(server.asked) == 1
+    assert caught.value.retryable
+    assert len(server.asked) == 1

@@ -26,7 +26,9 @@ def written(reply: str, base: str | bytes | None, path: str = "a.md") -> bytes |
     old = base.encode() if isinstance(base, str) else base
     proposal = propose(reply, {path: old})
     assert not proposal.flaws, proposal.flaws
-    return proposal.files[0].content if proposal.files else old
+    if proposal.files:
+        return proposal.files[0].content
+    return old
 
 
 WHOLE = {
@@ -93,7 +95,8 @@ TORN = {
 @pytest.mark.parametrize(("content", "reason"), TORN.values(), ids=TORN)
 def test_what_can_not_be_told_apart_is_asked_for_with_an_id(content: str, reason: str) -> None:
     (flaw,) = propose(whole(content), {"a.md": b"old\n"}).flaws
-    assert flaw.problem is EditFlaw.MALFORMED and reason in flaw.text
+    assert flaw.problem is EditFlaw.MALFORMED
+    assert reason in flaw.text
     mark = flaw.text.partition("<<<<<<< SEARCH ")[2][:4]
     assert mark not in content
     assert written(whole(content, mark=f" {mark}"), "old\n") == content.encode()
@@ -102,7 +105,8 @@ def test_what_can_not_be_told_apart_is_asked_for_with_an_id(content: str, reason
 def test_an_id_is_asked_for_where_a_shown_file_or_the_goal_needs_it() -> None:
     role = Role(name="r", kind=RoleKind.EDIT, description="", provider="p", model="m")
     plain = build(contexts.edit(), role).system
-    assert "\n<<<<<<< SEARCH\n" in plain and "\n>>>>>>> WHOLE\n" in plain
+    assert "\n<<<<<<< SEARCH\n" in plain
+    assert "\n>>>>>>> WHOLE\n" in plain
     file = contexts.seen(CONFLICT.encode())
     for context in (
         contexts.edit(file=file),
@@ -110,9 +114,11 @@ def test_an_id_is_asked_for_where_a_shown_file_or_the_goal_needs_it() -> None:
         contexts.edit(goal=f"Add:\n{EXAMPLE}"),
     ):
         system = build(context, role).system
-        assert "\n<<<<<<< SEARCH\n" not in system and build(context, role).system == system
+        assert "\n<<<<<<< SEARCH\n" not in system
+        assert build(context, role).system == system
         mark = system.partition("<<<<<<< SEARCH ")[2][:4]
-        assert f"\n======= {mark}\n" in system and f"\n>>>>>>> WHOLE {mark}\n" in system
+        assert f"\n======= {mark}\n" in system
+        assert f"\n>>>>>>> WHOLE {mark}\n" in system
     assert id_for("x = 1\n", "======== y\n") == ""
 
 

@@ -87,18 +87,22 @@ def test_latin_1_survives_and_what_it_can_not_hold_is_refused() -> None:
 def test_a_search_that_is_not_there_is_told_the_nearest_lines() -> None:
     problem, text = flaw(block("a.py", "def two():\n    return 3\n", "def two():\n    return 4\n"))
     assert problem is EditFlaw.NO_MATCH
-    assert "Block 1 ('a.py')" in text and "    8 | def two():" in text and "    9 |     return 2" in text
+    assert "Block 1 ('a.py')" in text
+    assert "    8 | def two():" in text
+    assert "    9 |     return 2" in text
 
 
 def test_a_search_must_not_be_like_the_file_but_in_it() -> None:
     problem, text = flaw(block("a.py", "def too():\n", "def deux():\n"))
-    assert problem is EditFlaw.NO_MATCH and "| def two():" in text
+    assert problem is EditFlaw.NO_MATCH
+    assert "| def two():" in text
     assert flaw(block("a.py", "one():\n", "un():\n"))[0] is EditFlaw.NO_MATCH
 
 
 def test_a_search_that_is_there_twice_names_the_lines() -> None:
     problem, text = flaw(block("a.py", "\n\n", "\n"))
-    assert problem is EditFlaw.SEVERAL_MATCHES and "2 times (lines 2, 6)" in text
+    assert problem is EditFlaw.SEVERAL_MATCHES
+    assert "2 times (lines 2, 6)" in text
 
 
 def test_blocks_over_each_other_are_refused() -> None:
@@ -121,7 +125,8 @@ def test_a_divider_inside_the_content() -> None:
 def test_a_block_that_can_be_read_two_ways_is_refused() -> None:
     base = b"Heading\n=======\n\ntext\n"
     problem, text = flaw(block("a.py", "Heading\n=======\n", "Title\n=======\n"), base)
-    assert problem is EditFlaw.SEVERAL_MATCHES and "WHOLE" in text
+    assert problem is EditFlaw.SEVERAL_MATCHES
+    assert "WHOLE" in text
 
 
 NEWS = b"Changes\n=======\n\nFixed the parser.\n\nOlder\n-----\n"
@@ -137,11 +142,13 @@ NEWS = b"Changes\n=======\n\nFixed the parser.\n\nOlder\n-----\n"
 )
 def test_a_mistake_after_a_heading_does_not_make_the_search_end_there(search: str) -> None:
     problem, text = flaw(block("a.py", search, "Changes\n=======\n\nFixed the lexer.\n"), NEWS)
-    assert problem is EditFlaw.SEVERAL_MATCHES and "put the id" in text
+    assert problem is EditFlaw.SEVERAL_MATCHES
+    assert "put the id" in text
 
 
 def test_a_file_with_other_headings_gets_one_that_looks_like_a_divider() -> None:
-    before, section = b"Project\n=====\n\nMore text.\n", "Install\n=======\n\nMore text.\n"
+    before = b"Project\n=====\n\nMore text.\n"
+    section = "Install\n=======\n\nMore text.\n"
     assert result(block("a.py", "More text.\n", section), before) == b"Project\n=====\n\n" + section.encode()
 
 
@@ -159,15 +166,18 @@ def test_deletion_is_explicit() -> None:
 
 
 def test_one_flaw_and_nothing_of_the_reply_is_applied() -> None:
-    good, bad = block("a.py", "import os\n", "import sys\n"), block("b.py", "nope\n", "x\n")
+    good = block("a.py", "import os\n", "import sys\n")
+    bad = block("b.py", "nope\n", "x\n")
     proposal = propose(good + bad, {"a.py": BASE, "b.py": b"b\n"})
-    assert not proposal.files and [found.problem for found in proposal.flaws] == [EditFlaw.NO_MATCH]
+    assert not proposal.files
+    assert [found.problem for found in proposal.flaws] == [EditFlaw.NO_MATCH]
 
 
 @pytest.mark.parametrize("path", ["b.py", "../a.py", "/etc/passwd", "Here is the edit", "Like a.py"])
 def test_a_path_outside_the_task(path: str) -> None:
     problem, text = flaw(block(path, "import os\n", "import sys\n"))
-    assert problem is EditFlaw.OUTSIDE_TASK and "only: a.py" in text
+    assert problem is EditFlaw.OUTSIDE_TASK
+    assert "only: a.py" in text
 
 
 @pytest.mark.parametrize(

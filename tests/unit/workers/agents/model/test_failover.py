@@ -124,11 +124,13 @@ def test_the_next_one_is_asked_after(does: Does, why: str, calls: int, tokens: i
         made = fleet(does, always(GOOD), always(GOOD))
         agent = made.agent()
         answer = await agent.work(contexts.edit())
-        assert isinstance(answer, Edits) and answer.files == WANTED
+        assert isinstance(answer, Edits)
+        assert answer.files == WANTED
         assert [len(model.asked) for model in made.models] == [calls, 1, 0]
         assert made.why == [("a", "b", why)]
         usage = answer.usage
-        assert usage is not None and usage.provider == "b", "who gave the answer"
+        assert usage is not None, "who gave the answer"
+        assert usage.provider == "b", "who gave the answer"
         assert (usage.tokens_in, usage.tokens_out) == (tokens, tokens // 10), "all that was spent"
         await agent.close()
         assert all(model.closed for model in made.models)
@@ -151,11 +153,13 @@ def test_a_merge_has_its_tries_in_all(does: Does, asked: list[int]) -> None:
         made = fleet(does, always(FILLED))
         if asked[1]:
             answer = await made.agent().work(contexts.merging())
-            assert isinstance(answer, Edits) and answer.files[0].content == MERGED
+            assert isinstance(answer, Edits)
+            assert answer.files[0].content == MERGED
         else:
             with pytest.raises(AgentError) as caught:
                 await made.agent().work(contexts.merging())
-            assert not caught.value.retryable and caught.value.usage is not None
+            assert not caught.value.retryable
+            assert caught.value.usage is not None
         assert [len(model.asked) for model in made.models] == asked
 
     virtually(go)
@@ -184,7 +188,8 @@ def test_a_line_that_is_too_long_sends_a_task_to_the_next_one() -> None:
         agent = made.agent()
         for _ in range(2):
             await agent.work(contexts.edit())
-        assert [len(model.asked) for model in made.models] == [1, 1] and clock() < 5
+        assert [len(model.asked) for model in made.models] == [1, 1]
+        assert clock() < 5
         with pytest.raises(ModelUnavailable, match="rate"):
             await agent.work(contexts.edit())
 
@@ -197,7 +202,8 @@ def test_while_all_are_open_the_task_waits_without_an_attempt() -> None:
         agent = made.agent()
         with pytest.raises(AgentError) as caught:
             await agent.work(contexts.edit())
-        assert caught.value.retryable and "a: 500, 3 times; b: 500, 3 times" in caught.value.reason
+        assert caught.value.retryable
+        assert "a: 500, 3 times; b: 500, 3 times" in caught.value.reason
         asked = [len(model.asked) for model in made.models]
         for _ in range(5):
             with pytest.raises(ModelUnavailable, match=r"no calls for .* 500, 3 times in a row"):
@@ -205,7 +211,8 @@ def test_while_all_are_open_the_task_waits_without_an_attempt() -> None:
         assert [len(model.asked) for model in made.models] == asked
         await asyncio.sleep(100)
         answer = await agent.work(contexts.edit())
-        assert answer.usage is not None and answer.usage.provider == "a"
+        assert answer.usage is not None
+        assert answer.usage.provider == "a"
 
     virtually(go)
 
@@ -228,7 +235,8 @@ def test_a_task_waits_for_an_open_breaker_unless_another_one_answered(second: St
             await made.agent().work(contexts.edit())
         assert isinstance(caught.value, ModelUnavailable) == waits
         if isinstance(caught.value, AgentError):
-            assert caught.value.retryable and caught.value.usage is not None
+            assert caught.value.retryable
+            assert caught.value.usage is not None
 
     virtually(go)
 
@@ -251,7 +259,8 @@ def test_when_nobody_can_the_task_fails_and_says_what_each_did(
     async def go() -> None:
         with pytest.raises(AgentError, match=said) as caught:
             await fleet(*does).agent().work(contexts.edit())
-        assert caught.value.retryable == retryable and not isinstance(caught.value, Unavailable)
+        assert caught.value.retryable == retryable
+        assert not isinstance(caught.value, Unavailable)
 
     virtually(go)
 
@@ -262,7 +271,8 @@ def test_a_decision_is_an_answer() -> None:
         with pytest.raises(AgentError, match="two names") as caught:
             await made.agent().work(contexts.merging())
         assert [len(model.asked) for model in made.models] == [1, 0]
-        assert caught.value.usage is not None and caught.value.usage.tokens_in == 10
+        assert caught.value.usage is not None
+        assert caught.value.usage.tokens_in == 10
 
     virtually(go)
 
@@ -284,9 +294,11 @@ def test_a_budget_that_is_used_up_is_so_for_all() -> None:
 def test_one_deadline_is_over_all_and_one_that_hangs_leaves_time_to_the_next() -> None:
     async def go() -> None:
         made = fleet(always(GOOD), always(GOOD), always(GOOD))
-        made.models[0].seconds = made.models[1].seconds = 10_000.0
+        made.models[0].seconds = 10_000.0
+        made.models[1].seconds = 10_000.0
         answer = await made.agent().work(contexts.edit(deadline_seconds=60))
-        assert answer.usage is not None and answer.usage.provider == "c"
+        assert answer.usage is not None
+        assert answer.usage.provider == "c"
         assert 39 <= clock() <= 42
         made.models[2].seconds, began = 10_000.0, clock()
         with pytest.raises(AgentError, match=r"none of the role's providers|within the task"):
@@ -309,7 +321,9 @@ def test_a_program_may_stand_in_for_a_model() -> None:
         [first] = made.agent()._choices
         agent = FailoverAgent([first, Choice("command", "command", "", Program())])
         answer = await agent.work(contexts.edit())
-        assert isinstance(answer, Edits) and answer.files == WANTED and answer.usage is not None
+        assert isinstance(answer, Edits)
+        assert answer.files == WANTED
+        assert answer.usage is not None
         assert (answer.usage.provider, answer.usage.model, answer.usage.tokens_in) == ("command", "", 20)
 
     virtually(go)

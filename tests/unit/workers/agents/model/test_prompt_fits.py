@@ -64,10 +64,12 @@ def test_a_map_gives_way_to_what_the_task_names() -> None:
     big = contexts.seen(b"y = 1\n" * 100, "y.py")
     shown = contexts.edit(map=a_map(), others=(big,))
     whole = build(shown, role())
-    assert whole.message.count("y = 1") == 100 and "The map shows" in whole.message
+    assert whole.message.count("y = 1") == 100
+    assert "The map shows" in whole.message
     size = len(whole.system) + len(whole.message)
     narrow = build(shown, role(), size - 80)
-    assert narrow.message.count("y = 1") == 100 and "The map shows" not in narrow.message
+    assert narrow.message.count("y = 1") == 100
+    assert "The map shows" not in narrow.message
     assert (narrow.files_left_out, narrow.unmapped) == (0, 3)
 
 
@@ -79,7 +81,8 @@ def test_without_other_files_there_is_no_map() -> None:
 def test_a_role_sets_how_long_its_map_may_be() -> None:
     shown = contexts.edit(map=a_map())
     none = build(shown, role(map_tokens="0"))
-    assert none.message == build(contexts.edit(), role()).message and none.unmapped == 0
+    assert none.message == build(contexts.edit(), role()).message
+    assert none.unmapped == 0
     narrow = build(shown, role(map_tokens="64"))
     assert narrow.message.endswith("The map shows 1 of 3 other files, of 1 the path only.")
     assert narrow.unmapped == 2
@@ -109,22 +112,26 @@ def test_a_file_that_may_be_written_is_never_left_out() -> None:
         AgentError, match=r"limit is 4,000 \(a.py has 24 bytes, z.py has 5,000 bytes\)"
     ) as caught:
         build(shown, role(), 4_000)
-    assert "Split the file" in caught.value.reason and "max_prompt_chars" in caught.value.reason
+    assert "Split the file" in caught.value.reason
+    assert "max_prompt_chars" in caught.value.reason
     assert not caught.value.retryable
 
 
 def test_many_files_that_do_not_fit_are_named_up_to_a_number() -> None:
     others = tuple(contexts.seen(b"x" * 5_000, f"f{number}.py") for number in range(MAX_NAMED + 20))
     prompt = build(contexts.edit(others=others), role(), 6_000)
-    assert prompt.message.endswith("f49.py (5,000 bytes), 20 more.") and prompt.files_left_out == 70
+    assert prompt.message.endswith("f49.py (5,000 bytes), 20 more.")
+    assert prompt.files_left_out == 70
     assert len(prompt.system) + len(prompt.message) <= 6_000
 
 
 def test_feedback_that_is_cut_says_so() -> None:
     work = EditWork(feedback=("x" * 5_000, *(f"reason {number}" for number in range(30))))
     message = build(contexts.context(work), role()).message
-    assert "x (the rest is left out)" in message and "- (11 more are left out)" in message
-    assert "reason 18" in message and "reason 19" not in message
+    assert "x (the rest is left out)" in message
+    assert "- (11 more are left out)" in message
+    assert "reason 18" in message
+    assert "reason 19" not in message
 
 
 def test_a_prompt_may_be_as_long_as_the_model_takes() -> None:

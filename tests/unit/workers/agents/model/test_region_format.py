@@ -34,7 +34,8 @@ GOOD = "SUMMARY: both\n<<<<<<< REGION 1\nTWO 2\n>>>>>>> REGION 1\n<<<<<<< REGION
 )
 def test_each_region_is_replaced_by_its_block(reply: str) -> None:
     answer, flaws = read_regions("a", MERGE, reply)
-    assert isinstance(answer, Edits) and not flaws
+    assert isinstance(answer, Edits)
+    assert not flaws
     assert answer.summary == "both"
     assert [(file.path, file.content) for file in answer.files] == [("a", b"one\nTWO 2\nthree\nfour\nsix\n")]
 
@@ -72,7 +73,8 @@ def test_anything_else_is_malformed(reply: str, flaw: str) -> None:
 def test_a_conflict_is_an_answer(reply: str, reason: str) -> None:
     with pytest.raises(AgentError, match="can't be reconciled") as caught:
         read_regions("a", MERGE, reply)
-    assert reason in caught.value.reason and not caught.value.retryable
+    assert reason in caught.value.reason
+    assert not caught.value.retryable
 
 
 def filled(base: bytes, sides: tuple[bytes, bytes], lines: Mapping[int, list[str]]) -> bytes:
@@ -107,4 +109,6 @@ def test_bytes_are_written_as_the_file_has_them(
 def test_what_the_encoding_of_the_file_can_not_hold_is_a_flaw() -> None:
     latin = merge(b"\xe4\nb\n", b"\xe4\nB\n", b"\xe4\nC\n")
     answer, (flaw,) = read_regions("a", latin, "<<<<<<< REGION 1\n中\n>>>>>>> REGION 1\n")
-    assert answer is None and flaw.problem is EditFlaw.ENCODING and "'中' (U+4E2D)" in flaw.reason
+    assert answer is None
+    assert flaw.problem is EditFlaw.ENCODING
+    assert "'中' (U+4E2D)" in flaw.reason

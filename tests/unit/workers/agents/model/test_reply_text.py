@@ -147,10 +147,8 @@ def test_a_file_may_hold_these_very_words(content: str) -> None:
     assert proposal.summary == "Handle <think> and </think>"
 
 
-YES, NAY = (
-    '{"approved": true, "comments": []}',
-    '{"approved": false, "comments": ["</think> stays, see {x}"]}',
-)
+YES = '{"approved": true, "comments": []}'
+NAY = '{"approved": false, "comments": ["</think> stays, see {x}"]}'
 VOTES = {
     "alone": NAY,
     "behind reasoning": f"<think>\n{YES}\nNo.\n</think>\n{NAY}",
@@ -185,7 +183,9 @@ def test_a_vote_is_the_one_object_outside_of_reasoning(reply: str) -> None:
 )
 def test_any_other_vote_is_malformed(reply: str, reason: str) -> None:
     answer, (flaw,) = read_answer(contexts.review(), reply)
-    assert answer is None and flaw.problem is EditFlaw.MALFORMED and reason in flaw.text
+    assert answer is None
+    assert flaw.problem is EditFlaw.MALFORMED
+    assert reason in flaw.text
 
 
 def test_the_regions_of_a_merge_obey_the_same_rule() -> None:
@@ -197,6 +197,8 @@ def test_the_regions_of_a_merge_obey_the_same_rule() -> None:
         f"<think>\nCONFLICT 1: no\n</think>\n```\n{real}```",
     ):
         answer, flaws = read_answer(contexts.merging(), reply)
-        assert isinstance(answer, Edits) and b"return 1\n" in (answer.files[0].content or b""), flaws
+        assert isinstance(answer, Edits), flaws
+        assert b"return 1\n" in (answer.files[0].content or b""), flaws
     answer, flaws = read_answer(contexts.merging(), f"<think>\n{real}")
-    assert answer is None and "never closed" in flaws[0].text
+    assert answer is None
+    assert "never closed" in flaws[0].text

@@ -15,7 +15,8 @@ TEXT = b"".join(b"line %d\n" % number for number in range(30))
 BASE, OWN, NOW = (
     seen(TEXT.replace(*by)) for by in ((b"", b""), (b"line 3\n", b"mine\n"), (b"line 25\n", b"theirs\n"))
 )
-READ, READ_NOW = seen(b"b = 1\n", "b.py"), seen(b"b = 2\n", "b.py")
+READ = seen(b"b = 1\n", "b.py")
+READ_NOW = seen(b"b = 2\n", "b.py")
 MOVED = {"a.py": (Intent("namer", "names it"),)}
 
 

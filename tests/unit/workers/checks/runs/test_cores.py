@@ -9,7 +9,8 @@ from codeconvoy.workers.checks.runs.cores import Cores
 
 def test_a_third_check_waits_until_one_of_two_cores_is_free(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "sched_getaffinity", lambda pid: {0, 1})
-    events, is_waiting = [], asyncio.Event()
+    events = []
+    is_waiting = asyncio.Event()
 
     @asynccontextmanager
     async def waiting():

@@ -159,7 +159,8 @@ def test_names_are_arguments_and_the_report_overrules_the_exit_status(tmp_path, 
     settings = load_settings(cache=tmp_path / "cache")
     commands = local_commands(settings, CheckSetup(directory="web", check_report="../r.xml"), CommandLog())
     tree = local_tree(settings, str(repo), "HEAD")
-    line, names = f"cp made ../r.xml; {printing}", ["$(echo x); 'y", "*"]
+    line = f"cp made ../r.xml; {printing}"
+    names = ["$(echo x); 'y", "*"]
     outcome = asyncio.run(commands.run(line, tree, 60, arguments=names))
     assert outcome.output == "[$(echo x); 'y][*]\nexit status 0, but its report lists 'a' as failed"
     assert outcome.exit_code == 1

@@ -18,7 +18,9 @@ from tests.support.servers.github_description import descriptions
 from tests.support.servers.github_stub import REPO, github_stub
 
 pytestmark = pytest.mark.node
-SHOP, FORK, TIP = RepositoryName("acme", "shop"), RepositoryName("bot", "shop"), "1" * 40
+SHOP = RepositoryName("acme", "shop")
+FORK = RepositoryName("bot", "shop")
+TIP = "1" * 40
 
 
 @pytest.fixture
@@ -91,7 +93,8 @@ def test_a_draft_from_a_fork_is_opened_found_and_marked_ready(stub):
     assert stub.pulls == []
     opened(stub)
     pull = opened(stub, FORK, is_draft=True)
-    assert pull.is_draft and ask(stub, lambda forge: forge.pull_requests_of(FORK, "convoy/x")) == [pull]
+    assert pull.is_draft
+    assert ask(stub, lambda forge: forge.pull_requests_of(FORK, "convoy/x")) == [pull]
     ask(stub, lambda forge: forge.set_draft(pull, is_draft=False))
     ask(stub, lambda forge: forge.set_body(pull, "New"))
     now = ask(stub, lambda forge: forge.pull_request(pull.number))
@@ -102,7 +105,8 @@ def test_a_draft_from_a_fork_is_opened_found_and_marked_ready(stub):
 
 def test_a_repository_without_drafts_still_gets_the_pull_request(stub):
     stub.has_drafts = False
-    assert not opened(stub, is_draft=True).is_draft and len(stub.pulls) == 1
+    assert not opened(stub, is_draft=True).is_draft
+    assert len(stub.pulls) == 1
 
 
 def test_only_open_comments_of_writers_start_work(stub):
@@ -143,11 +147,13 @@ def test_a_token_that_may_not_see_permissions_trusts_nobody(stub):
     stub.comment_on_line("ann", "Fix it", "a.py", 1)
     stub.failures = [Failure("/permission$", Reply(403, {"message": "Must have push access"}))]
     found = feedback(stub, pull)
-    assert found.items == [] and "may not see whether ann" in found.ignored[0]
+    assert found.items == []
+    assert "may not see whether ann" in found.ignored[0]
 
 
 def test_failed_checks_come_with_annotations_and_their_log_without_the_token(stub, tmp_path):
-    pull, actions = opened(stub), {"slug": "github-actions"}
+    pull = opened(stub)
+    actions = {"slug": "github-actions"}
     green = [{"id": n, "name": f"green {n}", "conclusion": "success"} for n in range(3)]
     red = {"id": 7, "name": "tests", "conclusion": "failure", "app": actions, "output": {"title": "1 failed"}}
     stub.check_runs[TIP] = [*green, {"id": 8, "name": "running", "conclusion": None}, red]
@@ -179,7 +185,8 @@ def test_rate_limits_are_waited_for_as_github_asks(stub, waits):
         Failure("POST", Reply(403, {"message": "You have exceeded a secondary rate limit"})),
     ]
     opened(stub)
-    assert waits == [7, 120] and len(stub.pulls) == 1
+    assert waits == [7, 120]
+    assert len(stub.pulls) == 1
     reset = {"x-ratelimit-reset": str(int(time.time()) + 3_000)}
     stub.failures = [Failure("GET", Reply(403, {"message": "API rate limit exceeded"}, used_up | reset))]
     with pytest.raises(Unavailable) as away:
@@ -191,11 +198,13 @@ def test_only_reads_are_repeated_after_an_outage(stub, waits):
     stub.failures = [Failure("GET|POST", Reply(502, b"<html>", {"Content-Type": "text/html"}), 3)]
     with pytest.raises(Unavailable, match="HTTP 502"):
         opened(stub)
-    assert ask(stub, lambda forge: forge.own_login()) == "bot" and len(stub.requests) == 4
+    assert ask(stub, lambda forge: forge.own_login()) == "bot"
+    assert len(stub.requests) == 4
 
 
 def test_an_unchanged_reply_comes_from_the_cache(stub):
-    pull, cache = opened(stub), {}
+    pull = opened(stub)
+    cache = {}
     assert [ask(stub, lambda forge: forge.pull_request(1), cache) for _ in range(2)] == [pull, pull]
     assert [status for _, status, _ in stub.requests[-2:]] == [200, 304]
 
@@ -238,11 +247,14 @@ def test_a_trusted_bot_gets_one_reply_in_a_thread(stub, bot):
     assert feedback(stub, pull, bot).items == []
     stub.comment_on_line("ann", "Not yet", "a.py", 3, in_reply_to_id=first["id"])
     [item] = feedback(stub, pull, bot).items
-    assert item.comment.body == "Not yet" and "> Off by one" in item.text and "> Thanks!" in item.text
+    assert item.comment.body == "Not yet"
+    assert "> Off by one" in item.text
+    assert "> Thanks!" in item.text
 
 
 def test_an_approval_settles_the_earlier_summaries_of_its_author(stub):
-    pull, stub.permissions["bob"] = opened(stub), "write"
+    pull = opened(stub)
+    stub.permissions["bob"] = "write"
     reviews = [
         ("ann", "CHANGES_REQUESTED"),
         ("bob", "CHANGES_REQUESTED"),
@@ -274,7 +286,8 @@ def test_only_the_newest_run_of_each_workflow_counts(stub, refused):
 
 
 def test_a_job_that_was_cancelled_at_its_time_limit_has_failed(stub):
-    pull, message = opened(stub), "The job has exceeded the maximum execution time of 1h0m0s"
+    pull = opened(stub)
+    message = "The job has exceeded the maximum execution time of 1h0m0s"
     stub.annotations = [
         {"path": ".github", "start_line": 1, "annotation_level": "failure", "message": message}
     ]
@@ -284,19 +297,22 @@ def test_a_job_that_was_cancelled_at_its_time_limit_has_failed(stub):
     stub.failures = [Failure("/logs", Reply(200, b"test_slow"))]
     found = feedback(stub, pull)
     [item] = found.items
-    assert item.text.endswith(f"{message}\ntest_slow") and found.skipped == []
+    assert item.text.endswith(f"{message}\ntest_slow")
+    assert found.skipped == []
     run_workflow(stub, 1, "success")
     assert feedback(stub, pull).items == []
 
 
 @pytest.mark.parametrize("refused", [(), ("/check-runs",), ("/annotations",)])
 def test_another_cancelled_job_is_named_until_a_newer_run_replaces_it(stub, refused):
-    pull, named = opened(stub), "check 'tests', which was cancelled"
+    pull = opened(stub)
+    named = "check 'tests', which was cancelled"
     refuse(stub, *refused)
     stub.annotations = [{"path": ".github", "start_line": 1, "message": "The run was canceled by @ann."}]
     run_workflow(stub, 1, "cancelled")
     found = feedback(stub, pull)
-    assert found.items == [] and named in found.skipped
+    assert found.items == []
+    assert named in found.skipped
     run_workflow(stub, 1, None)
     assert named not in feedback(stub, pull).skipped
 
@@ -333,7 +349,9 @@ def test_a_missing_right_stops_no_other_source(stub, refused, left, named):
     refuse(stub, "/logs$", *refused)
     found = feedback(stub, pull)
     kinds = [item.comment.kind if item.comment else item.title.split()[-1] for item in found.items]
-    assert kinds == left.split() and named in found.skipped[-1] and "HTTP 403" in found.skipped[-1]
+    assert kinds == left.split()
+    assert named in found.skipped[-1]
+    assert "HTTP 403" in found.skipped[-1]
 
 
 def test_a_failed_check_goes_without_its_log_if_that_host_is_down(stub):
@@ -347,7 +365,9 @@ def test_a_failed_check_goes_without_its_log_if_that_host_is_down(stub):
 
 
 def test_a_watch_sees_the_comments_after_a_full_page(stub):
-    pull, cache, stub.page_size = opened(stub), {}, 100
+    pull = opened(stub)
+    cache = {}
+    stub.page_size = 100
     for count in (100, 101):
         stub.comments += [stub.post("ann", "Nice") for _ in range(count - len(stub.comments))]
         assert len(ask(stub, lambda forge: forge.comments(pull, []), cache)) == count

@@ -14,8 +14,10 @@ from codeconvoy.workers.git.forge.protocol import CodeLocation, PullRequestState
 from tests.support.servers.forge_stub import TOKEN, Failure, Reply
 from tests.support.servers.gitlab_stub import PROJECT, gitlab_stub
 
-SHOP, FORK = RepositoryName("acme/web", "shop"), RepositoryName("bot", "shop")
-TIP, BASE = "1" * 40, "0" * 40
+SHOP = RepositoryName("acme/web", "shop")
+FORK = RepositoryName("bot", "shop")
+TIP = "1" * 40
+BASE = "0" * 40
 
 
 @pytest.fixture
@@ -55,7 +57,8 @@ def with_pipeline(stub, sha=TIP, **fields):
 def test_a_draft_from_a_fork_is_opened_found_and_marked_ready(stub):
     assert not opened(stub, title="[Draft] An agent's title").is_draft
     pull = opened(stub, FORK, is_draft=True)
-    assert pull.is_draft and ask(stub, lambda forge: forge.pull_requests_of(FORK, "convoy/x")) == [pull]
+    assert pull.is_draft
+    assert ask(stub, lambda forge: forge.pull_requests_of(FORK, "convoy/x")) == [pull]
     ask(stub, lambda forge: forge.set_draft(pull, is_draft=False))
     ask(stub, lambda forge: forge.set_body(pull, "New"))
     now = ask(stub, lambda forge: forge.pull_request(pull.number))
@@ -92,7 +95,8 @@ def test_the_states_of_a_merge_request(stub, state, ours):
 def test_scopes_roles_and_forks_are_checked_without_writing(stub):
     ask(stub, lambda forge: forge.check_access("main"))
     ask(stub, lambda forge: forge.check_head(SHOP))
-    stub.levels["bot"], stub.scopes = 20, ["read_api", "write_repository"]
+    stub.levels["bot"] = 20
+    stub.scopes = ["read_api", "write_repository"]
     ask(stub, lambda forge: forge.check_head(FORK))
     with pytest.raises(BadInput, match="role Developer"):
         ask(stub, lambda forge: forge.check_head(SHOP))
@@ -132,7 +136,8 @@ def test_issues_become_goals_unless_they_are_closed_or_confidential(stub):
 
 
 def test_open_discussions_start_work_once(stub):
-    pull, at = opened(stub), {"base_sha": BASE, "head_sha": TIP, "old_path": "a/b.py", "new_path": "a/b.py"}
+    pull = opened(stub)
+    at = {"base_sha": BASE, "head_sha": TIP, "old_path": "a/b.py", "new_path": "a/b.py"}
     stub.files = {(TIP, "a/b.py"): b"one\ntwo\nthree\n", (BASE, "a/b.py"): b"gone\n"}
     stub.discuss("ann", "Resolved", **at, new_line=1)["notes"][0]["resolved"] = True
     stub.discuss("ann", "/convoy in a commit's title")["notes"][0]["system"] = True
@@ -145,15 +150,19 @@ def test_open_discussions_start_work_once(stub):
 
     found = feedback(stub, pull, "rabbit")
     line, removed, command = found.items
-    assert line.comment.location == CodeLocation(TIP, "a/b.py", 2) and line.text.endswith("\n one\n two")
-    assert removed.comment.location.line == 0 and removed.text.endswith("\n-gone")
-    assert "\n\nDo that\n\n" in command.text and command.text.endswith("eve wrote:\n> The name is odd")
+    assert line.comment.location == CodeLocation(TIP, "a/b.py", 2)
+    assert line.text.endswith("\n one\n two")
+    assert removed.comment.location.line == 0
+    assert removed.text.endswith("\n-gone")
+    assert "\n\nDo that\n\n" in command.text
+    assert command.text.endswith("eve wrote:\n> The name is odd")
     assert found.ignored == ["comment of eve on a/b.py:3: eve has no write access"]
 
     for item in found.items:
         answer(stub, pull, item)
     stub.note(of_bot, "rabbit", "Thanks!")
-    assert feedback(stub, pull, "rabbit").items == [] and len(stub.discussions) == 7
+    assert feedback(stub, pull, "rabbit").items == []
+    assert len(stub.discussions) == 7
 
 
 def test_failed_jobs_of_the_pipeline_and_of_its_children(stub):
@@ -238,7 +247,8 @@ def test_comments_are_handled_without_the_right_to_read_pipelines(stub):
     refused = feedback(stub, pull)
     del stub.merge_requests[0]["head_pipeline"]
     for found in (refused, feedback(stub, pull)):
-        assert len(found.items) == 1 and "pipeline" in found.skipped[0]
+        assert len(found.items) == 1
+        assert "pipeline" in found.skipped[0]
 
 
 def test_a_bot_that_is_a_member_starts_work_only_if_it_is_named(stub):

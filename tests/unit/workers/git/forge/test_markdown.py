@@ -28,7 +28,9 @@ def test_a_line_is_rendered_without_markup_or_references(text):
 @example("```\n#\x0112 <!-- convoy:end goals -->")
 def test_a_block_cannot_be_left(text):
     [fence] = MarkdownIt().parse(block(text, 500))
-    assert fence.type == "fence" and not LIVE.search(fence.content) and "<!--" not in fence.content
+    assert fence.type == "fence"
+    assert not LIVE.search(fence.content)
+    assert "<!--" not in fence.content
 
 
 def test_a_secret_in_a_check_is_not_published():
@@ -46,7 +48,9 @@ def test_only_untouched_sections_are_replaced():
     without_cost = edited[: edited.index("<!-- convoy:begin cost")] + "Also mine"
     new = {"goals": r"two \1", "issues": "Closes #1", "check": "green", "cost": "$2"}
     updated, kept = updated_body(without_cost, new)
-    assert kept == ["check", "cost"] and updated.startswith("Mine\r\n") and updated.endswith("Also mine")
+    assert kept == ["check", "cost"]
+    assert updated.startswith("Mine\r\n")
+    assert updated.endswith("Also mine")
     assert [word in updated for word in (r"two \1", "Closes #1", "flaky", "one", "green")] == [1, 1, 1, 0, 0]
     assert updated_body(updated, new) == (updated, kept)
     assert updated_body(edited, {"check": "red"}) == (edited, [])
@@ -59,7 +63,8 @@ def test_only_untouched_sections_are_replaced():
 def test_gitlab_finds_no_command_and_no_issue(live):
     # Older servers look for quick actions with a pattern that ends a code block at any fence.
     written = block(f"Done\n```\n\r{live}\n", 500)
-    assert live not in written and live in written.replace("\N{ZERO WIDTH SPACE}", "")
+    assert live not in written
+    assert live in written.replace("\N{ZERO WIDTH SPACE}", "")
 
 
 def test_paths_and_standards_stay_as_they_are():

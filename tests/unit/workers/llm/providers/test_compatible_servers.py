@@ -37,7 +37,8 @@ def message(content: object, reason: object = "stop", **more: object) -> Documen
     return {"choices": [{"index": 0, "message": {"content": content, **more}, "finish_reason": reason}]}
 
 
-A, B = said("half "), said("and half")
+A = said("half ")
+B = said("and half")
 ALL = "half and half"
 THINKING = {"type": "thinking", "thinking": [{"type": "text", "text": "hm"}]}
 CALL = {"tool_calls": [{"index": 0, "function": {"name": "edit", "arguments": "{}"}}]}
@@ -450,7 +451,8 @@ def test_an_option_that_a_server_refuses_is_an_error_with_its_words() -> None:
     model = SERVERS["no-system"][0]
     with ModelServer(model=model) as server, pytest.raises(CallFailed, match="System role not") as caught:
         ask(Make("chat")(server.url, system_role="system"))
-    assert caught.value.failure is Failure.REJECTED and len(server.asked) == 1
+    assert caught.value.failure is Failure.REJECTED
+    assert len(server.asked) == 1
 
 
 def test_a_limit_that_is_too_high_names_its_option() -> None:

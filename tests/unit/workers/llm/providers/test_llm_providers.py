@@ -51,7 +51,8 @@ def test_a_reply_its_usage_in_one_convention_and_what_was_sent(make: Make) -> No
     assert (reply.text, reply.stop, reply.request_id) == ("hello", Stop.FINISHED, "req-7")
     usage = reply.usage
     assert (usage.tokens_in, usage.tokens_cached, usage.tokens_out) == (100, 40, 7)
-    assert not reply.usage_estimated and usage.model == "m-1"
+    assert not reply.usage_estimated
+    assert usage.model == "m-1"
     asked = server.asked[0]
     assert (asked.system, asked.messages) == ("be good", (("user", "hi"),))
     assert asked.body.get("temperature") == (None if make.api == "messages" else 0.0)
@@ -96,7 +97,8 @@ def test_usage_that_is_missing_is_guessed_and_says_so(make: Make) -> None:
     with ModelServer([Said("hello", usage=None)]) as server:
         reply = ask(make(server.url))
     assert reply.usage_estimated
-    assert reply.usage.tokens_in > 0 and reply.usage.tokens_out > 0
+    assert reply.usage.tokens_in > 0
+    assert reply.usage.tokens_out > 0
 
 
 @pytest.mark.parametrize(
@@ -113,8 +115,10 @@ def test_usage_that_is_missing_is_guessed_and_says_so(make: Make) -> None:
 )
 def test_usage_that_can_not_be_is_guessed(counted: tuple[int, int, int], written: int) -> None:
     reply = reply_of("p", REQUEST, "hello", Stop.FINISHED, counted, "", written)
-    assert reply.usage_estimated and reply.tokens_written == reply.usage.tokens_cached == 0
-    assert reply.usage.tokens_in > 0 and reply.usage.tokens_out > 0
+    assert reply.usage_estimated
+    assert reply.tokens_written == reply.usage.tokens_cached == 0
+    assert reply.usage.tokens_in > 0
+    assert reply.usage.tokens_out > 0
     assert not reply_of("p", REQUEST, "hello", Stop.FINISHED, (100, 40, 0), "", 60).usage_estimated
 
 
@@ -198,7 +202,8 @@ def test_silence_ends_a_call_long_before_its_deadline(make: Make, fault: Fault) 
     with ModelServer([fault]) as server:
         with pytest.raises(CallFailed) as caught:
             ask(make(server.url, idle_seconds=0.3), request)
-        assert caught.value.failure is Failure.TIMEOUT and caught.value.retryable
+        assert caught.value.failure is Failure.TIMEOUT
+        assert caught.value.retryable
         assert server.closed_by_client.wait(WAIT_SECONDS)
 
 
@@ -218,7 +223,8 @@ def test_a_wrong_key_is_told_from_an_outage_and_not_repeated(make: Make) -> None
     with ModelServer() as server, pytest.raises(CallFailed) as caught:
         ask(make(server.url, "sk-wrong"))
     assert (caught.value.failure, caught.value.retryable) == (Failure.KEY, False)
-    assert "sk-wrong" not in str(caught.value) and "key" in str(caught.value)
+    assert "sk-wrong" not in str(caught.value)
+    assert "key" in str(caught.value)
 
 
 @every
@@ -227,7 +233,8 @@ def test_a_key_that_a_server_repeats_is_struck_out(make: Make) -> None:
     for fault in (status(500, message=f"bad {KEY}"), *midways):
         with ModelServer([fault]) as server, pytest.raises(CallFailed) as caught:
             ask(make(server.url))
-        assert KEY not in str(caught.value) and "bad [key]" in str(caught.value)
+        assert KEY not in str(caught.value)
+        assert "bad [key]" in str(caught.value)
 
 
 @every
@@ -246,7 +253,8 @@ def test_a_server_that_hangs_ends_at_the_deadline(make: Make) -> None:
         with ModelServer([HANG]) as server:
             with pytest.raises(CallFailed) as caught:
                 ask(make(server.url), request)
-            assert caught.value.failure is Failure.TIMEOUT and caught.value.retryable
+            assert caught.value.failure is Failure.TIMEOUT
+            assert caught.value.retryable
             if server.hangs.is_set():
                 assert server.closed_by_client.wait(WAIT_SECONDS)
                 return

@@ -75,7 +75,8 @@ def test_a_request_costs_what_was_counted_and_what_is_new() -> None:
     said: dict[str, Any] = {"role": "user", "content": "u" * 9_000}
     first = {"system": "s" * 9_000, "messages": [said]}
     most, new = conversation.compare(parts_of(first))
-    assert most >= 18_000 and len(new) == 2
+    assert most >= 18_000
+    assert len(new) == 2
     conversation.add(CountedRequest.of(parts_of(first), 4_000))
 
     added = [{"role": "assistant", "content": "a" * 300}, {"role": "user", "content": "b" * 300}]

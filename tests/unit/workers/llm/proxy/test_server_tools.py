@@ -9,7 +9,8 @@ import pytest
 from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 
-SHELL, SEARCH = {"type": "function", "name": "shell"}, {"type": "web_search"}
+SHELL = {"type": "function", "name": "shell"}
+SEARCH = {"type": "web_search"}
 
 
 @pytest.mark.parametrize(

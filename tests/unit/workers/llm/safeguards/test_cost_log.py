@@ -33,7 +33,8 @@ def call(server, log, budget=None):
 @pytest.mark.parametrize("end", ["reply", "failure", "cancel"])
 def test_a_call_is_written_however_it_ends(end):
     async def go():
-        log, failed = Log(), CallFailed(Failure.CONNECTION, "cut") if end == "failure" else None
+        log = Log()
+        failed = CallFailed(Failure.CONNECTION, "cut") if end == "failure" else None
         running = asyncio.create_task(call(MeteredServer(lambda now: failed), log))
         await asyncio.sleep(0.5)
         if end == "cancel":

@@ -30,11 +30,14 @@ def forwarded(size, most=1_000_000):
 def test_with_a_tenth_broken_the_books_are_at_most_a_fifth_above_the_bill(
     seed, speed, bills_whole_reply, reports_input
 ):
-    rng, recent = Random(seed), []
-    booked = billed = 0
+    rng = Random(seed)
+    recent = []
+    booked = 0
+    billed = 0
     for number in range(1_000):
         if number % 25 == 0:  # another agent begins
-            known, new = 0, 15_000
+            known = 0
+            new = 15_000
         out = min(30_000, int(rng.lognormvariate(6.5, 0.9)))
         cost = Tokens(known + new, known, out, new)
         if rng.random() < 0.1:
@@ -49,14 +52,17 @@ def test_with_a_tenth_broken_the_books_are_at_most_a_fifth_above_the_bill(
             )
             billed += PRICE.nano_usd(replace(cost, out=out if bills_whole_reply else int(share * out)))
         else:
-            booked, billed = booked + PRICE.nano_usd(cost), billed + PRICE.nano_usd(cost)
+            booked = booked + PRICE.nano_usd(cost)
+            billed = billed + PRICE.nano_usd(cost)
             recent.append(ReplySize(out, 1 + out / speed))
-            known, new = known + new, out + rng.randint(100, 2_000)
+            known = known + new
+            new = out + rng.randint(100, 2_000)
     assert billed <= booked <= 1.2 * billed
 
 
 def test_hidden_reasoning_counts_by_its_time_up_to_the_limit():
-    request, recent = forwarded(InputSize()), [ReplySize(200, 1.0)]
+    request = forwarded(InputSize())
+    recent = [ReplySize(200, 1.0)]
     outputs = [estimated_tokens(request, NOTHING, seconds, recent).out for seconds in (0, 60, 3_600)]
     assert outputs == [300, 18_000, 128_000]
 

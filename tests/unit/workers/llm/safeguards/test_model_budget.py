@@ -62,7 +62,8 @@ class Paid:
     """The links around a model that have to do with money."""
 
     def __init__(self, model: Model, price: Price | None = PRICE, log: Log | None = None) -> None:
-        self.model, self.log = model, log or Log()
+        self.model = model
+        self.log = log or Log()
         self.registry = CollectorRegistry()
         self.metrics = ModelMetrics(self.registry)
         self.states: LocalAtomicMap[BudgetState] = LocalAtomicMap(clock)
@@ -91,7 +92,8 @@ BROKEN = Amounts(nano_usd=56 * 1_250 + 100 * 10_000, tokens=56 + 100)
 
 def test_a_roles_own_prices_go_before_those_by_name() -> None:
     role = Role("r", RoleKind.EDIT, "", "anthropic", model="claude-sonnet-4-5")
-    listed, own = price_of(role), replace(role, options={"price_in": "2", "price_out": "8"})
+    listed = price_of(role)
+    own = replace(role, options={"price_in": "2", "price_out": "8"})
     tokens = Tokens(into=1_000_000, cached=500_000, out=100_000)
     assert listed is not None
     # Dollars for a million tokens, in billionths for each: 3 in, 0.3 cached, 15 out, above 200k doubled.
@@ -120,7 +122,8 @@ def test_behind_a_gateway_a_vendors_model_has_its_list_price(name: str) -> None:
     ],
 )
 def test_an_unlisted_model_costs_more_than_the_newest_of_its_family(name: str, family: str) -> None:
-    price, tokens = price_of(replace(ROLE, model=name)), Tokens(10_000, 4_000, 1_000)
+    price = price_of(replace(ROLE, model=name))
+    tokens = Tokens(10_000, 4_000, 1_000)
     assert price is not None
     stand_in = price.assumption.partition("booked as ")[2].removesuffix(" plus 25 %")
     assert re.search(family, stand_in)
@@ -134,7 +137,8 @@ def test_part_of_a_price_is_refused() -> None:
 
 
 def test_a_token_is_at_least_a_byte_of_the_prompt() -> None:
-    short, long = request("a"), request("a" + 500 * "ü")
+    short = request("a")
+    long = request("a" + 500 * "ü")
     assert worst_of(long, None).tokens == worst_of(short, None).tokens + 1_000
     assert worst_of(replace(short, max_output_tokens=200), None).tokens == worst_of(short, None).tokens + 100
     written = worst_of(short, price_of(Role("r", RoleKind.EDIT, "", "anthropic", model="claude-sonnet-4-5")))
@@ -160,7 +164,8 @@ def test_a_recorded_reply_costs_nothing() -> None:
         paid = Paid(Model())
         provider = RecordedProvider(paid.provider, "p:m", MemoryReplies(), paid.metrics)
         asked = replace(request(), origin=Origin("w", "job", "task", 1, RICH))
-        first, again = await provider.call(asked), await provider.call(asked)
+        first = await provider.call(asked)
+        again = await provider.call(asked)
         assert first.usage.cost_usd > 0
         assert again.usage == msgspec.structs.replace(first.usage, cost_usd=0.0)
         assert (await paid.state()).spent.nano_usd == SPENT
@@ -181,10 +186,12 @@ def test_the_worst_case_of_all_attempts_is_held_and_what_was_spent_is_settled() 
             nano_usd=ATTEMPTS * WORST.nano_usd, tokens=ATTEMPTS * WORST.tokens, ms=60_000
         )
         [begun] = paid.log.facts
-        assert isinstance(begun, CallBegun) and begun.worst == hold.worst
+        assert isinstance(begun, CallBegun)
+        assert begun.worst == hold.worst
         await calling
         state = await paid.state()
-        assert not state.held and state.spent == Amounts(nano_usd=SPENT, tokens=100, ms=1_000)
+        assert not state.held
+        assert state.spent == Amounts(nano_usd=SPENT, tokens=100, ms=1_000)
         assert paid.log.ledgers["job"] == Ledger(spent=state.spent, calls=1)
 
     virtually(go)
@@ -280,7 +287,8 @@ def test_a_call_holds_the_model_seconds_that_are_left_and_ends_within_them() -> 
 
 def test_a_call_is_not_cut_short_for_the_seconds_that_others_hold() -> None:
     async def go() -> None:
-        paid, caps = Paid(Model(seconds=4.0)), Budget(seconds=100)
+        paid = Paid(Model(seconds=4.0))
+        caps = Budget(seconds=100)
         first = asyncio.create_task(paid.call(caps, deadline=60.0))
         await asyncio.sleep(1)
         with pytest.raises(Unavailable, match="in flight"):
@@ -302,7 +310,8 @@ def cap_for(calls: float) -> Budget:
 
 def test_what_others_hold_is_waited_for_and_what_is_spent_is_not() -> None:
     async def go() -> None:
-        paid, caps = Paid(Model()), cap_for(1.3)
+        paid = Paid(Model())
+        caps = cap_for(1.3)
         first = asyncio.create_task(paid.call(caps))
         await asyncio.sleep(0.5)
         with pytest.raises(Unavailable, match="in flight"):
@@ -340,7 +349,8 @@ def test_the_rest_of_a_budget_pays_for_one_attempt_with_a_shorter_reply() -> Non
         return await Paid(model).provider.call(asked)
 
     async def go() -> None:
-        good, failing = Model(), Model([TIMEOUT])
+        good = Model()
+        failing = Model([TIMEOUT])
         await call(good, 5_000)
         assert good.asked[0].max_output_tokens == 5_000
         with pytest.raises(Unavailable, match="another attempt"):
@@ -359,7 +369,8 @@ def test_the_rest_of_a_budget_pays_for_one_attempt_with_a_shorter_reply() -> Non
 @pytest.mark.parametrize("seconds", [1, 100])
 def test_a_call_counts_by_the_time_that_it_ran_if_its_worker_dies(seconds: int, is_redis_lost: bool) -> None:
     async def go() -> None:
-        paid, caps = Paid(Model(seconds=3_600)), Budget(usd=2.0)
+        paid = Paid(Model(seconds=3_600))
+        caps = Budget(usd=2.0)
         long = replace(request(deadline=3_600), max_output_tokens=50_000)
         calling = asyncio.create_task(
             paid.provider.call(replace(long, origin=Origin("w", "job", "t", 1, caps)))
@@ -372,10 +383,8 @@ def test_a_call_counts_by_the_time_that_it_ran_if_its_worker_dies(seconds: int, 
         booked = survivor.log.ledgers["job"].total.usd
         assert 150 * seconds * 10e-6 < booked < 200 * (seconds + RENEW_SECONDS) * 10e-6
 
-        origin, rest = (
-            Origin("w", "job", "next", 1, caps),
-            Amounts(nano_usd=int((2 - booked) * 1e9) - 1, ms=1),
-        )
+        origin = Origin("w", "job", "next", 1, caps)
+        rest = Amounts(nano_usd=int((2 - booked) * 1e9) - 1, ms=1)
         with pytest.raises(Unavailable, match="in flight"):
             await survivor.budgets.hold(origin, rest)
         await asyncio.sleep(LEASE_SECONDS + budget.GRACE_SECONDS + 1)
@@ -388,7 +397,8 @@ def test_a_call_counts_by_the_time_that_it_ran_if_its_worker_dies(seconds: int, 
 
 def test_a_long_call_keeps_its_hold() -> None:
     async def go() -> None:
-        paid, caps = Paid(Model(seconds=10 * LEASE_SECONDS)), cap_for(1.3)
+        paid = Paid(Model(seconds=10 * LEASE_SECONDS))
+        caps = cap_for(1.3)
         calling = asyncio.create_task(paid.call(caps, deadline=3_600.0))
         await asyncio.sleep(9 * LEASE_SECONDS)
         with pytest.raises(Unavailable, match="in flight"):
@@ -414,7 +424,8 @@ def test_a_worker_that_was_taken_for_dead_still_books_the_real_cost() -> None:
 
 def test_a_lost_budget_is_read_from_the_log_once_for_all_who_ask() -> None:
     async def go() -> None:
-        paid, caps = Paid(Model()), cap_for(20)
+        paid = Paid(Model())
+        caps = cap_for(20)
         await paid.call(caps)
         paid.states._values.clear()
         await asyncio.gather(*(paid.call(caps) for _ in range(10)))
@@ -468,12 +479,15 @@ def test_what_can_not_be_written_afterwards_is_estimated_and_the_reply_is_kept()
         paid = Paid(Model())
 
         def away_later() -> Exception | None:
-            return Unavailable("Kafka", "away", "Wait") if paid.log.facts else None
+            if paid.log.facts:
+                return Unavailable("Kafka", "away", "Wait")
+            return None
 
         paid.log.away = away_later
         assert (await paid.call()).text == "done"
         assert paid.counted("unsettled") == 1
-        assert (await paid.state()).held and paid.log.ledgers["job"].open
+        assert (await paid.state()).held
+        assert paid.log.ledgers["job"].open
         await asyncio.sleep(60 + budget.GRACE_SECONDS + 1)
         paid.log.away = lambda: None
         await paid.call()

@@ -80,14 +80,16 @@ FLEET = 200
 def test_an_outage_of_ten_minutes_costs_few_calls_fleet_wide() -> None:
     async def go() -> None:
         begins, ends = OUTAGE
-        random, late = Random(7), begins + 45.0
+        random = Random(7)
+        late = begins + 45.0
         server = Server(
             lambda now: CallFailed(Failure.SERVER, "500") if begins <= now < ends else None,
             # Some long replies, begun before the outage, come to their end in it.
             lambda now: late - now if now < begins - 2 and random.random() < 0.02 else 1.0,
         )
         states: LocalAtomicMap[BreakerState] = LocalAtomicMap(clock)
-        opened, done = list[float](), list[float]()
+        opened = list[float]()
+        done = list[float]()
 
         async def worker() -> None:
             provider = RetryingProvider(BreakingProvider(server, "m", states, LIMITS))
@@ -110,10 +112,12 @@ def test_an_outage_of_ten_minutes_costs_few_calls_fleet_wide() -> None:
 
         await asyncio.gather(*(worker() for _ in range(FLEET)))
         in_outage = [at for at in server.calls if begins <= at < ends]
-        assert opened[0] < begins + 10 and len(in_outage) < 1.5 * FLEET
+        assert opened[0] < begins + 10
+        assert len(in_outage) < 1.5 * FLEET
         probes = [at for at in in_outage if at > opened[0]]
         assert all(later - one >= LIMITS.open_seconds for one, later in pairwise(probes))
-        assert len(done) == FLEET and max(done) < ends + 3 * LIMITS.open_seconds
+        assert len(done) == FLEET
+        assert max(done) < ends + 3 * LIMITS.open_seconds
 
     virtually(go)
 
@@ -145,7 +149,9 @@ def test_a_breaker_keeps_a_short_cause_without_secrets() -> None:
         with pytest.raises(CallFailed):
             await BreakingProvider(server, "m", states, LIMITS).call(request())
         state = await states.look("m")
-        assert state is not None and token not in state.cause and len(state.cause) == MAX_CAUSE_CHARS
+        assert state is not None
+        assert token not in state.cause
+        assert len(state.cause) == MAX_CAUSE_CHARS
 
     virtually(go)
 
@@ -220,7 +226,8 @@ def test_a_retry_waits_as_the_server_says_within_one_deadline() -> None:
         late = Server(lambda now: CallFailed(Failure.OVERLOADED, "529", retry_after=7.0))
         with pytest.raises(CallFailed):
             await RetryingProvider(late).call(request(deadline=5.0))
-        assert clock() - began < 5.0 and len(late.calls) == 1
+        assert clock() - began < 5.0
+        assert len(late.calls) == 1
 
     virtually(go)
 
@@ -239,20 +246,24 @@ def test_a_rate_limit_never_uses_up_an_attempt() -> None:
 
 def test_the_fleet_sends_a_model_as_many_requests_at_a_time_as_its_option_says() -> None:
     async def go() -> None:
-        server, states = Server(seconds=2.0), LocalAtomicMap[RunningRequests](clock)
+        server = Server(seconds=2.0)
+        states = LocalAtomicMap[RunningRequests](clock)
         fleet = [ConcurrentProvider(server, "m", states, 2) for _ in range(6)]
         await asyncio.gather(*(provider.call(request()) for provider in fleet))
         begun = [sum(at <= now < at + 2.0 for at in server.calls) for now in server.calls]
-        assert max(begun) == 2 and clock() < 9.0
+        assert max(begun) == 2
+        assert clock() < 9.0
         state = await states.look("m")
-        assert state is not None and state.leases == {}
+        assert state is not None
+        assert state.leases == {}
 
     virtually(go)
 
 
 def test_a_call_that_waits_too_long_for_a_place_gives_up_its_slot() -> None:
     async def go() -> None:
-        server, states = Server(seconds=500.0), LocalAtomicMap[RunningRequests](clock)
+        server = Server(seconds=500.0)
+        states = LocalAtomicMap[RunningRequests](clock)
         first = asyncio.ensure_future(ConcurrentProvider(server, "m", states, 1).call(request()))
         await asyncio.sleep(60)  # longer than a lease
         with pytest.raises(NoPlace, match="concurrent_requests"):
@@ -315,7 +326,8 @@ def test_a_reply_that_survives_ends_only_a_limit_that_was_learned_from_cuts(at_o
 
 def test_workers_go_one_after_the_other_at_the_rate_that_is_set() -> None:
     async def go() -> None:
-        server, waits = Server(), list[float]()
+        server = Server()
+        waits = list[float]()
         states: LocalAtomicMap[LineState] = LocalAtomicMap(clock)
         providers = [LimitedProvider(server, "m", states, Rates(60.0), waits.append) for _ in range(20)]
         await asyncio.gather(*(provider.call(request()) for provider in providers))
@@ -415,10 +427,12 @@ def counted(registry: CollectorRegistry, how: str) -> float:
 @pytest.mark.extended
 def test_two_hundred_identical_prompts_make_one_call() -> None:
     async def go() -> None:
-        server, store = Server(seconds=50.0), MemoryReplies()
+        server = Server(seconds=50.0)
+        store = MemoryReplies()
         provider, registry = recorded(server, store)
         replies = await asyncio.gather(*(provider.call(request()) for _ in range(200)))
-        assert len(server.calls) == 1 and {reply.text for reply in replies} == {"done"}
+        assert len(server.calls) == 1
+        assert {reply.text for reply in replies} == {"done"}
         assert await provider.call(request()) == replies[0]
         await provider.call(request("something else"))
         assert len(server.calls) == 2
@@ -429,7 +443,8 @@ def test_two_hundred_identical_prompts_make_one_call() -> None:
 
 def test_a_dead_holder_blocks_the_others_for_a_lease_at_most() -> None:
     async def go() -> None:
-        server, store = Server(), MemoryReplies()
+        server = Server()
+        store = MemoryReplies()
         provider, _ = recorded(server, store)
         dying = asyncio.ensure_future(provider.call(request()))
         await asyncio.sleep(0.5)
@@ -460,7 +475,8 @@ def test_without_a_store_every_call_is_made() -> None:
         provider, registry = recorded(server, MemoryReplies(away=True))
         for _ in range(3):
             assert (await provider.call(request())).text == "done"
-        assert len(server.calls) == 3 and counted(registry, "away") == 3
+        assert len(server.calls) == 3
+        assert counted(registry, "away") == 3
 
     virtually(go)
 
@@ -480,6 +496,7 @@ def test_a_process_alone_goes_by_its_own_breaker() -> None:
                 await provider.call(request())
         with pytest.raises(CircuitOpen):
             await provider.call(request())
-        assert told and not any(told)
+        assert told
+        assert not any(told)
 
     virtually(go)

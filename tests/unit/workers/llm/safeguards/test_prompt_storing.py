@@ -60,12 +60,15 @@ def test_a_call_is_kept_under_the_hash_that_its_usage_names() -> None:
     with ModelServer([Said(f"fine, {KEY}")]) as server:
         reply, store = asyncio.run(go(server.url))
     [(origin, call, prompt, said)] = store.kept
-    assert origin == ORIGIN and (call.round, call.at, call.server) == (2, 1_000, "p:m")
-    assert call.prompt == reply.usage.prompt_sha256 and call.usage == reply.usage
+    assert origin == ORIGIN
+    assert (call.round, call.at, call.server) == (2, 1_000, "p:m")
+    assert call.prompt == reply.usage.prompt_sha256
+    assert call.usage == reply.usage
     assert (call.outcome, call.request_id, call.recorded) == ("finished", "req-7", False)
     assert reply.text == f"fine, {KEY}", "what the task gets is not changed"
     assert (prompt.system, prompt.temperature, prompt.seed) == ("system", 0.5, 7)
-    assert prompt.messages == (Message("user", f"the key is {MARK}"),) and prompt.json_schema == {"a": 1}
+    assert prompt.messages == (Message("user", f"the key is {MARK}"),)
+    assert prompt.json_schema == {"a": 1}
     assert said == f"fine, {MARK}"
     assert server.asked[0].prompt == f"the key is {KEY}", "what is sent is not changed"
 
@@ -117,7 +120,8 @@ def test_where_no_call_was_made_none_is_kept() -> None:
 
 def test_a_recorded_reply_is_told_from_one_that_was_paid_for() -> None:
     async def go() -> None:
-        store, server = MemoryPrompts(), Server()
+        store = MemoryPrompts()
+        server = Server()
         recorded = RecordedProvider(server, "p:m", MemoryReplies(), ModelMetrics(CollectorRegistry()))
         provider, _ = keeping(recorded, store)
         for _ in range(2):
@@ -161,7 +165,8 @@ def test_what_is_being_written_is_bounded_and_the_end_does_not_wait_for_it_long(
 
 
 def test_a_server_that_repeats_a_key_does_not_get_it_into_an_answer() -> None:
-    one, two = "canary-d41d8cd98f", "canary-00b204e980"
+    one = "canary-d41d8cd98f"
+    two = "canary-00b204e980"
 
     class Repeating(Server):
         async def call(self, request: Call) -> Reply:

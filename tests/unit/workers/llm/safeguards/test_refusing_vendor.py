@@ -121,7 +121,9 @@ def test_a_fleet_gets_nine_tenths_of_its_replies_if_a_fifth_of_all_requests_is_r
 
 
 def during_the_outage(now):
-    return 1.0 if OUTAGE[0] <= now < OUTAGE[1] else 0.0
+    if OUTAGE[0] <= now < OUTAGE[1]:
+        return 1.0
+    return 0.0
 
 
 @pytest.mark.parametrize("agents", sampled([1, 30], 1))
@@ -144,7 +146,8 @@ def test_the_fleet_goes_on_once_the_reply_to_a_probe_begins():
 
 
 def test_the_line_closes_and_slows_once_half_of_the_requests_get_a_429():
-    state, rates = None, Rates(600)
+    state = None
+    rates = Rates(600)
     for _ in range(10):
         state, _ = take_place(state, 100.0, rates, 0)
     for _ in range(5):

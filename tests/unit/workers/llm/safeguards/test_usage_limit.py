@@ -79,7 +79,9 @@ def test_one_request_finds_a_limit_and_the_next_is_sent_at_its_end():
 
         def fault(now):
             sent.append(now)
-            return status_failure("server", 429, {"retry-after": "3600"}, {}, "") if now < 3_600 else None
+            if now < 3_600:
+                return status_failure("server", 429, {"retry-after": "3600"}, {}, "")
+            return None
 
         limits = UsageLimits(LocalAtomicMap(clock), lambda: 1000 * NOW)
         provider = UsageLimitedProvider(RetryingProvider(Server(fault)), ROLE, limits)

@@ -89,7 +89,8 @@ def test_a_context_passes_as_it_came() -> None:
 
 
 def test_outputs_keep_what_they_carry() -> None:
-    bare, own = Outgoing("t", "k", b"", {"raw": b"1"}), Outgoing("t", "k", b"", {TRACEPARENT: OTHER})
+    bare = Outgoing("t", "k", b"", {"raw": b"1"})
+    own = Outgoing("t", "k", b"", {TRACEPARENT: OTHER})
     assert carried([bare, own], {}) == [bare, own]
     assert carried([bare, own], {TRACEPARENT: GIVEN}) == [
         replace(bare, headers={"raw": b"1", TRACEPARENT: GIVEN}),
@@ -312,9 +313,11 @@ def contexts(outputs: Sequence[Outgoing]) -> list[bytes]:
 def test_a_submission_from_elsewhere_is_continued_and_a_malformed_one_is_not() -> None:
     given = {TRACEPARENT: GIVEN, TRACESTATE: b"a=b"}
     outputs = Traced().fed(JobSubmitted(spec=spec()), given)
-    assert outputs and all(context_in(output.headers) == given for output in outputs)
+    assert outputs
+    assert all(context_in(output.headers) == given for output in outputs)
     outputs = Traced().fed(JobSubmitted(spec=spec()), {TRACEPARENT: b"00-1"})
-    assert outputs and all(TRACEPARENT not in output.headers for output in outputs)
+    assert outputs
+    assert all(TRACEPARENT not in output.headers for output in outputs)
 
 
 def test_what_a_deadline_or_another_trace_brings_about_stays_in_the_job_s_trace() -> None:

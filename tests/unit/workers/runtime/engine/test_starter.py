@@ -25,7 +25,8 @@ def test_nothing_begins_once_it_was_told_to_stop() -> None:
                     starter.start()
                 return {}
 
-        lanes, assignment = Lanes(2), Assignment(TopicPartition("t", 0), Offsets(0))
+        lanes = Lanes(2)
+        assignment = Assignment(TopicPartition("t", 0), Offsets(0))
         starter = Starter(
             lanes,
             Slow(),

@@ -24,14 +24,19 @@ def test_bytes_are_bounded_too() -> None:
     assert names(kept) == {"a", "b"}
     kept[0, "a"] = "x" * 5  # it has grown, and was used just now
     kept.shrink()
-    assert names(kept) == {"a"} and kept.currsize == 5
+    assert names(kept) == {"a"}
+    assert kept.currsize == 5
     kept[0, "c"] = "x" * 11  # more than there may be, alone
     kept.shrink()
-    assert len(kept) == 0 and kept.currsize == 0
+    assert len(kept) == 0
+    assert kept.currsize == 0
 
 
 def test_a_partition_that_is_taken_away_is_forgotten() -> None:
     kept = StateCache[str](10, 100, len)
-    kept[0, "a"], kept[1, "a"] = "x", "xx"
+    kept[0, "a"] = "x"
+    kept[1, "a"] = "xx"
     kept.forget(1)
-    assert (0, "a") in kept and (1, "a") not in kept and kept.currsize == 1
+    assert (0, "a") in kept
+    assert (1, "a") not in kept
+    assert kept.currsize == 1

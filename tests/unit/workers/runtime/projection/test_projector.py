@@ -16,7 +16,8 @@ from codeconvoy.workers.runtime.projection.projector import (
 from codeconvoy.workers.runtime.projection.workspace_layout import file_field, round_field
 from tests.support.samples.workspaces import WORKSPACE, ProposalLog, edit, proposed, record
 
-CODEC, TOPICS = Codec.create(), Topics()
+CODEC = Codec.create()
+TOPICS = Topics()
 
 
 class Partition:

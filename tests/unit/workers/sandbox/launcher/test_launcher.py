@@ -36,7 +36,8 @@ def answer(program: bytes, arch: int, number: int, *arguments: int) -> int:
     """What the kernel would make of a system call: an interpreter of the few instructions that are used."""
     data = struct.pack("=IIQ6Q", number, arch, 0, *(*arguments, 0, 0, 0, 0, 0, 0)[:6])
     code = list(struct.iter_unpack("=HBBI", program))
-    at = accumulator = 0
+    at = 0
+    accumulator = 0
     while True:
         operation, if_true, if_false, operand = code[at]
         at += 1
@@ -51,7 +52,8 @@ def answer(program: bytes, arch: int, number: int, *arguments: int) -> int:
             at += if_true if holds[operation] else if_false
 
 
-ALLOWED, KILLED = 0x7FFF0000, 0x80000000
+ALLOWED = 0x7FFF0000
+KILLED = 0x80000000
 EPERM, ENOSYS, EPROTONOSUPPORT, EAFNOSUPPORT = (0x50000 | number for number in (1, 38, 93, 97))
 SOCKETS = [
     ((1, 1, 0), ALLOWED),
@@ -70,7 +72,8 @@ SOCKETS = [
 
 @pytest.mark.parametrize("machine", seccomp.MACHINES)
 def test_system_calls_are_filtered(machine: str) -> None:
-    program, arch = seccomp.filter_program(machine), seccomp.MACHINES[machine]
+    program = seccomp.filter_program(machine)
+    arch = seccomp.MACHINES[machine]
     numbers = {
         "x86_64": {"read": 0, "socket": 41, "clone": 56, "ioctl": 16, "keyctl": 250, "memfd_create": 319},
         "aarch64": {"read": 63, "socket": 198, "clone": 220, "ioctl": 29, "keyctl": 219, "memfd_create": 279},

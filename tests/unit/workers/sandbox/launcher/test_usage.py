@@ -23,7 +23,8 @@ ctypes.CDLL(None).pthread_exit(None)
 
 
 def test_memory_is_read_from_one_living_thread_of_a_process(monkeypatch):
-    read, paths = usage._read, []
+    read = usage._read
+    paths = []
     monkeypatch.setattr(usage, "_read", lambda path: paths.append(path) or read(path))
     argv = ["sh", "-c", '"$@"; exit', "sh", sys.executable, "-c", FIRST_THREAD_ENDS]
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as shell:

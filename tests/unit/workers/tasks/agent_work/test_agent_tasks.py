@@ -41,8 +41,10 @@ class Program:
     """Answers by a function. Holds its answers back until a test lets them go."""
 
     def __init__(self, does: Callable[[Context], Answer]) -> None:
-        self.does, self.shown = does, list[Context]()
-        self.begun, self.go_on = asyncio.Semaphore(0), asyncio.Event()
+        self.does = does
+        self.shown = list[Context]()
+        self.begun = asyncio.Semaphore(0)
+        self.go_on = asyncio.Event()
         self.go_on.set()
 
     async def work(self, context: Context) -> Answer:
@@ -65,7 +67,8 @@ class WorkerWithAgent(TaskWorld):
 
     def __init__(self, does: Callable[[Context], Answer] = append, kind: RoleKind = RoleKind.EDIT) -> None:
         super().__init__(FILES)
-        self.program, self.waiters = Program(does), ChangeWaiters()
+        self.program = Program(does)
+        self.waiters = ChangeWaiters()
         role = Role(name="r", kind=kind, description="", provider="command", lens="speed")
         contexts = ContextReader(self.files, self.log)
         calls = MovedCalls(CollectorRegistry())
@@ -269,14 +272,16 @@ def test_a_moved_script_stays_executable(path, content, mode):
 
 
 def test_edits_over_the_limit_go_back_to_their_program_and_are_kept(tmp_path):
-    feedback, large = [], b"x" * 9_000_000
+    feedback = []
+    large = b"x" * 9_000_000
 
     def generate(context):
         feedback.extend(context.task.work.feedback)
         return Edits((FileEdit("a", b"small" if feedback else large),), "generate")
 
     async def run():
-        repo, pipeline = repository(tmp_path / "repo", FILES), Pipeline(generate=("r",), review=(), test=())
+        repo = repository(tmp_path / "repo", FILES)
+        pipeline = Pipeline(generate=("r",), review=(), test=())
         async with MemoryFleet({"r": generate}, tmp_path / "cache").running() as fleet:
             job = await fleet.do(
                 "j", JobSpec(repository=str(repo), goal="Go", files=("a",), pipeline=pipeline)

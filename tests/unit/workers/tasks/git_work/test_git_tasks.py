@@ -105,11 +105,13 @@ def test_a_workspace_is_opened_as_it_was_begun(repo: Path, monkeypatch: pytest.M
     """Its first worker died between two parts of the tree, and the ref has moved since."""
     monkeypatch.setattr(enter_workspace, "MAX_PROPOSAL_BYTES", 2 * enter_workspace._LISTED_BYTES)
     monkeypatch.setattr(enter_workspace, "_OPEN_SECONDS", 0.0)
-    first, world = GitWorld(repo), GitWorld(repo)
+    first = GitWorld(repo)
+    world = GitWorld(repo)
     first.imported("*.py")
     world.log.add(first.log.records[0])
     begun = world.log.workspace.base
-    assert begun is not None and begun.missing
+    assert begun is not None
+    assert begun.missing
     commit(repo, {"a.py": b"1\n"})
     assert world.imported("*.py").files == tuple(FILES)
     assert world.log.workspace.base == first.log.workspace.base

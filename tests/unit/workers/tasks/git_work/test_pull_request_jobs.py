@@ -49,7 +49,8 @@ def test_what_people_push_to_the_pull_request_is_kept(jobs, github, server, amen
     push_as_a_person(server, branch, {"theirs.txt": b"theirs"}, amend=amend)
     assert jobs.run("b.txt", "two", **PR)[0] == branch
     assert texts_of(server, branch) == {"a.txt": "one", "b.txt": "two", "theirs.txt": "theirs"}
-    assert len(github.pulls) == 1 and jobs.audit().clean
+    assert len(github.pulls) == 1
+    assert jobs.audit().clean
 
 
 def test_both_are_kept_if_the_local_and_the_pushed_branch_have_moved(jobs, github, server):
@@ -58,7 +59,8 @@ def test_both_are_kept_if_the_local_and_the_pushed_branch_have_moved(jobs, githu
     push_as_a_person(server, branch, {"theirs.txt": b"theirs"})
     jobs.run("c.txt", "three", **PR)
     assert set(texts_of(server, branch)) == {"a.txt", "b.txt", "c.txt", "theirs.txt"}
-    assert "#3" not in git(server, "log", branch) and "3 jobs" in github.pulls[0]["body"]
+    assert "#3" not in git(server, "log", branch)
+    assert "3 jobs" in github.pulls[0]["body"]
 
 
 def test_jobs_that_are_submitted_together_share_one_pull_request(jobs, github, server):
@@ -68,7 +70,8 @@ def test_jobs_that_are_submitted_together_share_one_pull_request(jobs, github, s
     assert [status for request, status, _ in github.requests if request.startswith("POST /api/v3")].count(
         422
     ) == 4
-    assert len(github.pulls) == 1 and len(texts_of(server, ended[0].published.branch)) == 6
+    assert len(github.pulls) == 1
+    assert len(texts_of(server, ended[0].published.branch)) == 6
 
 
 def test_after_a_squash_the_next_job_starts_from_the_remote(jobs, github, server):
@@ -76,9 +79,12 @@ def test_after_a_squash_the_next_job_starts_from_the_remote(jobs, github, server
     push_as_a_person(server, "main", {"a.txt": b"one"})
     github.pulls[0].update(state="closed", merged_at="2026-01-01T00:00:00Z")
     second, start = jobs.run("a.txt", "two", **PR)
-    assert second != first and "was merged" in start and "main is behind" in start
+    assert second != first
+    assert "was merged" in start
+    assert "main is behind" in start
     assert git(server, "rev-parse", f"{second}~") == git(server, "rev-parse", "main")
-    assert texts_of(jobs.repo, "main")["a.txt"] == "a" and len(github.pulls) == 2
+    assert texts_of(jobs.repo, "main")["a.txt"] == "a"
+    assert len(github.pulls) == 2
 
 
 def test_a_branch_that_others_have_on_the_remote_is_never_overwritten(jobs, server):
@@ -93,4 +99,5 @@ def test_a_branch_that_others_have_on_the_remote_is_never_overwritten(jobs, serv
 def test_an_earlier_commit_that_would_close_an_issue_costs_nothing(jobs, github):
     jobs.run("a.txt", "fixes #3")
     assert "mentions a person or an issue" in jobs.fail("b.txt", **PR)
-    assert len(jobs.seen) == 1 and github.pulls == []
+    assert len(jobs.seen) == 1
+    assert github.pulls == []

@@ -140,7 +140,8 @@ def test_jobs_with_different_commands_get_a_workspace_each(jobs):
 def test_which_commands_fit_a_workspace(has, asked, reason):
     base = Base(repository="r", ref="main", commit="c", branch="out", check="", missing=0, prepare="")
     found = why_unfit(msgspec.structs.replace(base, **has), msgspec.structs.replace(base, **asked))
-    assert reason in found and bool(found) == bool(reason)
+    assert reason in found
+    assert bool(found) == bool(reason)
 
 
 def test_a_commit_that_no_branch_has_stays_out_of_the_branch_s_workspace(repo, jobs):
@@ -220,7 +221,8 @@ def test_cancelling_ends_the_wait_for_a_checked_out_branch_and_keeps_the_work(re
     jobs.wait(jobs.fleet.tell(job_id, CancelRequested(requested_by="user")))
     job = jobs.end_of(job_id)
     assert job.status is JobStatus.FAILED
-    assert "is checked out" in job.reason and "convoy publish" in job.reason
+    assert "is checked out" in job.reason
+    assert "convoy publish" in job.reason
     git(repo, "switch", "main")
     assert pending(repo, jobs.run("three")[0]) == ["one", "three", "two"]
 

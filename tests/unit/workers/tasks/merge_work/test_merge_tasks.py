@@ -173,7 +173,8 @@ class Merger:
     """Fills a file as a test says."""
 
     def __init__(self, content: bytes) -> None:
-        self.content, self.shown = content, list[Context]()
+        self.content = content
+        self.shown = list[Context]()
 
     async def work(self, context: Context) -> Answer:
         self.shown.append(context)

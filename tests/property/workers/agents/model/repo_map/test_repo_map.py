@@ -57,7 +57,8 @@ def test_a_map_is_within_its_limit_and_every_file_is_counted_once(
 def test_a_map_does_not_depend_on_the_order_of_files(
     files: dict[str, bytes], goal: str, chance: random.Random
 ) -> None:
-    items, own = list(files.items()), sorted(files)[:3]
+    items = list(files.items())
+    own = sorted(files)[:3]
     first = make(outlines(files), "a.py", own, goal, 100, len(files))
     chance.shuffle(items)
     chance.shuffle(own)
@@ -74,5 +75,6 @@ def test_a_prompt_is_within_its_limit_and_the_map_within_its_own(
     limit = len(without.system) + len(without.message) + room
     prompt = build(contexts.context(EditWork(), map=whole), ROLE, limit)
     more = prompt.message.removeprefix(without.message)
-    assert len(more) <= room and tokens.estimate(more) <= budget
+    assert len(more) <= room
+    assert tokens.estimate(more) <= budget
     assert not more or "<data " in more

@@ -241,7 +241,8 @@ def test_a_narrow_map_keeps_what_matters_and_counts_the_rest() -> None:
 def test_what_is_shown_in_full_is_not_on_the_map() -> None:
     whole = mapped(own=("shop/basket.py", "shop/none.py"))
     shown = show(whole, tokens.room(1_000), {"shop/basket.py", "shop/none.py", "shop/checkout.py"})
-    assert "basket" not in shown.text and "shop/money.py" in shown.text
+    assert "basket" not in shown.text
+    assert "shop/money.py" in shown.text
     assert (shown.files, shown.left_out) == (4, 0)
 
 

@@ -156,7 +156,8 @@ def test_a_header_whose_name_is_not_utf_8_harms_nobody() -> None:
         subprocess.run(to, input=b"{}\n" * count, check=True, timeout=WAIT_SECONDS, capture_output=True)
 
     async def read() -> list[Record]:
-        bus, found = KafkaBus({"bootstrap.servers": address}, embedded=True), list[Record]()
+        bus = KafkaBus({"bootstrap.servers": address}, embedded=True)
+        found = list[Record]()
         reader = bus.reader()
         async with asyncio.timeout(WAIT_SECONDS):
             while len(found) < 402:

@@ -86,4 +86,5 @@ def test_the_admin_client_is_destroyed_off_the_event_loop(monkeypatch):
         await bus.close()
 
     asyncio.run(use())
-    assert threads and threads[0] is not threading.current_thread()
+    assert threads
+    assert threads[0] is not threading.current_thread()

@@ -22,7 +22,8 @@ from tests.support.servers.ports import CLOSED
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.group_members import Listener
 
-API_VERSIONS, METADATA = 18, 3
+API_VERSIONS = 18
+METADATA = 3
 UNSUPPORTED_VERSION = 35
 _HOST = b"127.0.0.1"
 PARTITION = KafkaPartition("t", 0)
@@ -163,7 +164,8 @@ class Client:
     """Stands for a consumer of confluent-kafka with one partition."""
 
     def __init__(self, settings: Settings) -> None:
-        self.offset, self.committed_offset = -1001, -1001
+        self.offset = -1001
+        self.committed_offset = -1001
 
     def subscribe(self, topics: Sequence[str], **callbacks: object) -> None: ...
 
@@ -174,7 +176,9 @@ class Client:
         return [KafkaPartition(one.topic, one.partition, self.offset) for one in partitions]
 
     def assignment(self) -> list[KafkaPartition]:
-        return [PARTITION] if self.offset >= 0 else []
+        if self.offset >= 0:
+            return [PARTITION]
+        return []
 
     def incremental_assign(self, partitions: Sequence[KafkaPartition]) -> None:
         for one in partitions:

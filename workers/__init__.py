@@ -1,4 +1,8 @@
-"""Everything that does the tasks of a job. docs/design/source.md lists the folders in their order."""
+"""The workers, which do the tasks of a job.
+
+`roles` builds a worker from its settings. `tasks` takes each task and writes its result. Agents are in
+`coding` and `agents`, and `gate` checks their proposals. docs/design/source.md lists all folders.
+"""
 
 from codeconvoy.schemas.deprecated.modules import find_moved_modules
 

@@ -15,7 +15,7 @@ RESERVE_BYTES = 500 * 10**6
 RESERVE_FILES = 10_000
 """The inodes reserved for the broker and for running tasks."""
 RESERVE_SHARE = 0.1
-"""The most that a reserve takes of a small disk."""
+"""The largest fraction of a disk's bytes or inodes that is reserved."""
 LAST_SHARE = 0.1
 """The fraction of the reserve below which a running task may be unable to store its work."""
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
@@ -38,7 +38,10 @@ def is_reserve_used_up(folders: Iterable[Path]) -> bool:
 
 
 def lacking_reserve(stats: os.statvfs_result, share: float = 1.0) -> str:
-    """Name the (share of a) reserve that a disk lacks; empty if it has room. A total of 0: no limit."""
+    """Return `share` of the reserve as text, such as `500 MB`, if less than that is free; else empty.
+
+    A file system that reports a total of 0 has no limit.
+    """
     reserve = share * min(RESERVE_BYTES, RESERVE_SHARE * stats.f_blocks * stats.f_frsize)
     if stats.f_bavail * stats.f_frsize < reserve:
         return f"{reserve / 10**6:.3g} MB"

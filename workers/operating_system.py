@@ -1,4 +1,4 @@
-"""Tells where this process runs: in a sandbox, or on macOS or Windows, which have none."""
+"""Detects whether this process runs in a sandbox, or on macOS or Windows, which have none."""
 
 import os
 import sys

@@ -28,19 +28,19 @@ SHORTEST = 8
 """Minimum length of a known secret. A shorter one, or a plain word, would match ordinary text."""
 _ELLIPSIS = "…"
 _SURE = 16
-"""Characters from which on a word of letters alone is taken for a secret that the process holds."""
+"""The minimum length of a known secret that consists only of letters."""
 _RANDOM_CHARS = 12
 _RANDOM_BITS = 3.0
-"""Shannon entropy of a value's characters, from which on it is taken for random."""
+"""The minimum Shannon entropy of a value that counts as random, in bits per character."""
 
 Redact = Callable[[str], str]
-"""Text, without its secrets."""
+"""A function that returns a text without its secrets."""
 
 _PLACEHOLDER = re.compile(r"[{$<%*\[]")
 _EXAMPLE = re.compile(r"example|x{8}|\A[rs]k_test_|\AeyJ", re.IGNORECASE)
 """Placeholders, keys of test modes, and JSON web tokens, which tests need whole and which expire."""
 _PHRASE_PART = re.compile(r"[a-z]{1,15}|[A-Z]{1,15}|[a-z0-9]{1,5}")
-"""Every real token has a part that is longer, or mixes cases."""
+"""Matches a word of a made-up token. Every real token has a part that is longer, or mixes cases."""
 _MAX_TOKEN_CHARS = 20_000
 _WORD = re.compile(r"[a-z]?(?:[A-Z]?[a-z]{2,}+|[A-Z]{2,}+)+\d{0,3}|[A-Za-z]?\d{0,4}")
 
@@ -96,7 +96,7 @@ class Redactor:
     known: frozenset[str] = frozenset()
     """Secrets that this process holds."""
     _exact: tuple[str, ...] = field(init=False, compare=False)
-    """All of their spellings."""
+    """All spellings of the known secrets."""
     _sure: tuple[str, ...] = field(init=False, compare=False)
     """The spellings of the secrets that can't be ordinary words."""
 
@@ -136,8 +136,8 @@ class Redactor:
     def without_given_away(self, answer: str, asked: str) -> str:
         """Remove our own secrets from a reply, unless the request held them too.
 
-        A secret that could be a word (`not-needed`, as the key of a server that takes any) stays: the
-        answer is worked with, and a mark in its place would be a mistake in it.
+        A secret that could be an ordinary word is kept, such as the dummy key `not-needed`. Replacing it
+        could corrupt the answer.
         """
         obtained = (spelling for spelling in _obtained if spelling in answer and is_random(spelling))
         for spelling in (*self._sure, *obtained):
@@ -300,7 +300,7 @@ _RULES = (
 
 _SUSPECT = re.compile("|".join(re.escape(needle) for rule in _RULES for needle in rule.needles))
 _SHORT = 200
-"""Characters up to which one search for all needles is faster than one for each."""
+"""Up to this text length, one search for all needles is faster than one search for each."""
 
 PATTERN_REDACTOR = Redactor()
 """Redacts by pattern, and knows none of the secrets in the settings."""

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 from typing_extensions import override
 
 TICK_SECONDS = 2.0
-"""A loop that runs reads its clock at least so often."""
+"""A running loop reads its clock at least at this interval."""
 MAX_STEP_SECONDS = 5.0
 """The most time that counts between two readings. It exceeds the pool engine's `stale_seconds`, so that the
 engine still notices that it was stopped."""

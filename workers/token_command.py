@@ -15,7 +15,7 @@ CACHE_SECONDS = 300.0
 """How long a command's token is used. Claude Code keeps that of `apiKeyHelper` for as long."""
 COMMAND_SECONDS = 60.0
 FAILURE_SECONDS = 2.0
-"""How long a failure is repeated, so that the callers who waited for a run don't each start another."""
+"""How long a failure is cached, so that the callers who waited for a run don't each start another."""
 _TOKEN = re.compile(r"[!-~]{1,16384}")
 _MAX_ERROR_CHARS = 300
 

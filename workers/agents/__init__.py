@@ -1,1 +1,4 @@
-"""The interface of agents, and those that need no checkout: models, rule sets and programs."""
+"""The interface of agents, and the agents that need no checkout: models, rule sets and programs.
+
+`model`, `codemod` and `command_agent` implement the interface in `contract`. `validators` checks answers.
+"""

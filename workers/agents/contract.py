@@ -54,7 +54,7 @@ class EarlierWork:
     """The intents of the changes that others have made since, by path."""
     summary: str = ""
     tokens: int = 0
-    """Used by that round."""
+    """The number of tokens that the earlier round has used."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class WholeChange:
 
     before: tuple[SeenFile, ...]
     after: tuple[SeenFile, ...]
-    """The same paths, in the same order."""
+    """The files after the change, with the same paths and order as `before`."""
     diff: str
     weakened: tuple[CheckFinding, ...] = ()
 

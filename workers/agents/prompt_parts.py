@@ -29,7 +29,7 @@ def fenced(title: str, text: str) -> str:
 
 
 def numbered_diff(diff: str) -> str:
-    """Put its number in the new file before each line of a unified diff's hunks."""
+    """Prefix the lines of a unified diff's hunks with their line numbers in the new file."""
     lines: list[str] = []
     number = 0
     end = 0

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from codeconvoy.schemas.proposals import MAX_EDITS, MAX_PROPOSAL_BYTES, Proposed
 
 NAMED = 10
-"""Files or directories that a description names."""
+"""The most files or directories that a description names."""
 
 
 def excess_of(proposed: Proposed) -> str:

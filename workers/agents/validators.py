@@ -29,7 +29,7 @@ DROPPED = "DROPPED:"
 """Marks a summary whose answer leaves something out on purpose."""
 _KEEP_OR_DROP = f"Bring it in, or write {DROPPED} and the reason into the summary."
 MAX_NAMES = 20
-"""Names that one objection lists."""
+"""The most names that one objection lists."""
 _ANSWERS: Mapping[RoleKind, type[Answer]] = {
     RoleKind.EDIT: Edits,
     RoleKind.TEST: Edits,

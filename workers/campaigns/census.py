@@ -9,7 +9,7 @@ from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.campaigns.listed_problems import ProblemList
 
 _DIGEST_BITS = 52
-"""Every reader of JSON keeps such a number exactly."""
+"""The width of a digest. Every JSON parser represents an integer of this size exactly."""
 
 
 class Counted(NamedTuple):
@@ -18,9 +18,9 @@ class Counted(NamedTuple):
     problem: Problem
     identity: int
     message: int
-    """The same for equal messages in all files."""
+    """A digest of the message. Equal messages have the same digest in all files."""
     key: int
-    """Differs even between the equal problems of a file, which are numbered from its top."""
+    """A digest of this one problem. Equal problems in a file are numbered, so their keys differ."""
 
     def is_claimed(self, claims: Collection[int]) -> bool:
         return self.identity in claims or self.message in claims
@@ -55,7 +55,7 @@ class Census:
 
     @property
     def digest(self) -> int:
-        """The same for listings with the same problems."""
+        """A digest that is equal for listings with the same problems."""
         return _digest(" ".join(map(str, sorted(listed.key for listed in self.problems))))
 
     def beyond(self, other: "Census") -> Iterator[Counted]:

@@ -1,4 +1,4 @@
-"""Tells a finder that a change has stopped from one that has nothing left to list.
+"""Distinguishes a finder that stops early after a change from one that has no problems left to list.
 
 One fix of a common cause removes problems from files that it does not touch. So does a syntax error that
 stops the tool, if a filter drops its message.
@@ -49,7 +49,7 @@ def broken_files(old: SnapshotTree, new: SnapshotTree, paths: Iterable[str]) -> 
 async def hides_syntax_errors(count: Count, tree: SnapshotTree, census: Census, path: str) -> bool:
     """Return whether a finder, such as a script with a filter, does not react to a syntax error in a file.
 
-    If it does, it has the last word on that file: our parsers don't know every version of a language.
+    If the finder does react, its result counts: our parsers don't know every version of a language.
     """
     probed = await count(tree.with_file(path, tree.contents.read(tree.files[path].blob) + _SYNTAX_ERROR))
     return isinstance(probed, Census) and _identities(probed) == _identities(census)

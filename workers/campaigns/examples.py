@@ -12,7 +12,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 MAX_FILES = 20
-"""The files of an example whose diffs are read."""
+"""The most files of an example whose diffs are read."""
 
 
 async def _changes_of(files: FileReader, example: Example) -> list[Change]:

@@ -37,19 +37,19 @@ _INVERTED = re.compile(r"\s(?:-[a-zA-Z]*v|--invert-match)")
 _TASK_RUNNER = re.compile(
     rf"(?:cd \S+ && )?(?:make|{node_output.SCRIPT_RUNNERS}|just|task|tox|nox|mvn|\S*gradlew?)\b[^|;]*"
 )
-"""These print much, but pass on the failure of what they run."""
+"""Matches a call of a task runner, which prints output of its own but passes on its tool's failure."""
 _CHAIN = re.compile(r"&&|^(?:\./|(?:ba)?sh )|\.sh\b")
 _ENTER_FOLDER = re.compile(r"\bcd \S+ *&& *")
 _HIGH_STATUS_TOOL = re.compile(
     r"\b(?:tsc|tsgo|tslint|stylelint|pylint|vulture|ansible-lint|tflint|phpcs|psalm|swiftlint|detekt|pmd|dart"
     rf"|cargo|make|{node_output.SCRIPT_RUNNERS}|xargs|yes)\b"
 )
-"""Most tools report problems with status 1, and give up with a higher one. These may report with any."""
+"""Matches the tools that may report problems with an exit status above 1. For others, that is a failure."""
 _RUNNER_LOG = re.compile(
     rf"^(?:{node_output.SCRIPT_FAILED}|\w*make\S*: \*\*\* \[|\$ ).*",
     re.MULTILINE,
 )
-"""A task runner only repeats the status of its tool."""
+"""Matches a task runner's error line, which only repeats the exit status of its tool."""
 _HARMLESS_LOG = re.compile(
     rf"^(?:\W*(?:warn|notice)|level=(?:warn|info)|{node_output.WARNING}"
     r"|\S+:\d+: \w*Warning: .*(?:\n  )?"
@@ -242,7 +242,7 @@ def _encode(output: str) -> bytes:
 
 
 def _without_pytest(sections: list[Section]) -> str:
-    """Failing tests print tracebacks, and pytest's warnings name places."""
+    """Return the output without pytest's sections, whose tracebacks and warnings would be misread."""
     return joined([section for section in sections if pytest_span(section.lines) is None])
 
 

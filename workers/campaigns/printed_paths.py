@@ -43,7 +43,7 @@ class PrintedPaths:
         self._may_be_anywhere = bool(_IN_EACH_PACKAGE.search(command))
 
     def resolver(self, folder: str = "") -> Resolve:
-        """Return what resolves the paths and URIs that were printed in a folder, if that is known.
+        """Return a function that resolves the paths and URIs printed in a folder, which may be unknown.
 
         It raises `UnreadableFinder` for a path that could name several files.
         """

@@ -1,6 +1,7 @@
 """Runs a campaign's finder in the sandbox, and remembers the problems of the latest trees.
 
-It lists nothing for them, but its copy is thrown away, so their problems are still on the branch.
+A file that the finder rewrites counts as a problem. The finder lists nothing for that file, but its copy is
+thrown away, so the file is still uncorrected on the branch.
 """
 
 import asyncio
@@ -50,12 +51,12 @@ MAX_LOGGED_CHARS = 64 * 1024
 REMEMBERED_PROBLEMS = 3 * MAX_PROBLEMS
 """The most problems that are remembered, over all trees."""
 PROBLEMS_PER_TREE = 20_000
-"""Each remembered tree counts as at least so many problems."""
+"""Each remembered tree counts as at least this many problems, which limits the number of trees."""
 _MAX_MANIFEST_BYTES = 1024**2
 _NARROW = "Narrow the finder to some folders or rules, and run one campaign after the other"
 
 _BUILD_STATE = ("go.mod", ".tsbuildinfo", ".eslintcache")
-"""Like lock files, these are written by tools that correct nothing."""
+"""The endings of files that tools write as build state. Writing one does not count as a correction."""
 
 
 class Finders(Protocol):

@@ -9,13 +9,13 @@ from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.workers.campaigns.printed_paths import PrintedPaths
 
 MAX_LINE_CHARS = 2_000
-"""The start of a line that is read. A match in a minified file is as long as the file."""
+"""Only this many characters of a line are read. A match in a minified file is as long as the file."""
 
 _LINE_END = re.compile(r"\r*\n|[\r\0]")
 _PNPM_PREFIX = re.compile(r"(\S+) \S+[:$](?: |$)")
 _TURBO_PREFIX = re.compile(r"([^\s:]+):\S+:(?: |$)")
 _NPM_HEADING = re.compile(r"> (?:(\S+)@\S* \S+(?: /.*)?|\S+)")
-"""A package without a version is not named."""
+"""Matches the heading that npm prints before a script. It names the package only if that has a version."""
 _MAKE_HEADING = re.compile(r"\w*make(?:\[\d+\])?: (Entering|Leaving) directory [`'‘](.*)['’]")
 
 
@@ -23,7 +23,7 @@ class Section(NamedTuple):
     """The lines of one package, without colours and prefixes."""
 
     folder: str
-    """Empty if the output does not name it."""
+    """The package's folder; empty if the output does not name it."""
     lines: list[str]
 
 

@@ -11,7 +11,10 @@ STDOUT = ".finder-stdout"
 STDERR = ".finder-stderr"
 FOLDER = ".finder-folder"
 STATUSES = ".finder-statuses"
-"""Files in the home. The sandbox joins both streams and keeps only their end, so each goes to a file."""
+"""The files in the home that receive a finder's output, its folder, and the exit statuses of its pipes.
+
+The sandbox's own capture would join stdout and stderr, and keep only their end.
+"""
 
 _REDIRECT = f"pwd -P >~/{FOLDER}; exec >>~/{STDOUT} 2>>~/{STDERR}"
 _REPORT_STATUSES = f"""
@@ -21,7 +24,10 @@ trap "$convoy_report"'
   if [ $convoy_level != $BASH_SUBSHELL ]; then convoy_level=$BASH_SUBSHELL; trap "$convoy_report" EXIT; fi
 ' DEBUG
 set -T""".strip()
-"""Reports before each command, and at the end of each subshell, which does not inherit the trap for that."""
+"""Bash code that records the statuses of the last pipe before each command, and when a shell exits.
+
+A subshell does not inherit the EXIT trap, so the trap is set again in each.
+"""
 _LIKE_SH = r"""
 [ "$(echo {a,b})" = 'a b' ] || set -- "$@" +B
 [ "$(echo '\t')" = '\t' ] || set -- "$@" -O xpg_echo""".strip()
@@ -34,7 +40,7 @@ _IGNORED_ABSENCE = re.compile(r"^12[67] before (?:true|:|exit 0)$", re.MULTILINE
 
 
 def without_quotes(command: str) -> str:
-    """Mask all that the shell does not take for an operator or keyword."""
+    """Mask a command's quoted text and comments, so that they are not mistaken for operators or keywords."""
     return _COMMENT_OR_QUOTED.sub(lambda match: (" " if match["comment"] else "x") * len(match[0]), command)
 
 

@@ -23,18 +23,18 @@ MIN_SIZE = 20
 MAX_SIZE = 100
 """The most problems in one task of the largest campaigns."""
 PREFERRED_TASKS = 2_000
-"""A campaign gets larger tasks if it would have more than these."""
+"""If a campaign would have more than this many tasks, its tasks get larger, up to `MAX_SIZE`."""
 PROBLEMS_PER_FILE = 4
-"""A file counts as at least so many problems: its agent has to read it."""
+"""A file counts as at least this many problems, because its agent has to read it."""
 MIN_EQUAL = 10
 """The fewest problems with an equal message that suggest a single cause."""
 MIN_EQUAL_FILES = 3
 """The fewest files with an equal message that suggest a single cause."""
 MAX_CAUSES = 200
-"""Messages whose cause one campaign looks for."""
+"""The most messages for which one campaign looks for a common cause."""
 MAX_EXAMPLES = 50
 MAX_SHARES_BYTES = 300_000
-"""The size from which one answer takes no further task. It must fit into a record of the job's log."""
+"""Tasks are added to an answer until they reach this size. The answer must fit into one record."""
 
 
 def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:

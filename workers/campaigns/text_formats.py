@@ -18,7 +18,7 @@ _LOCATED = (
     re.compile(r"(\S.*?)\((\d+),(\d+)\):(.*)"),  # tsc, MSBuild
     re.compile(rf"{_LEAD}(\S.*?):\[(\d+),(\d+)\](.*)"),  # Maven
 )
-"""Each has the groups path, line, column and text."""
+"""Patterns for a diagnostic with its location. Each has the groups path, line, column and text."""
 _WITHOUT_LINE = re.compile(r"(\S.*?):(.*)")
 _BARE = re.compile(
     r"(?:[Ww]ould reformat:? |\[warn\] |Binary file |grep: )?(.+?)(?:(?:: binary file)? matches)?"
@@ -40,7 +40,7 @@ _CONTEXT = re.compile(
 """What gcc and mypy print before a diagnostic."""
 _EXCERPT = re.compile(r"\s|\d+ +[-+~|](?: |$)|\.\.\.")
 _TSC_EXCERPT = re.compile(r"\s|\d+(?: |$)|\.\.\.|$")
-"""With `--pretty`, which has no bar after the number, and empty lines inside a diagnostic."""
+"""Matches an excerpt line of `tsc --pretty`, which may be empty, and has no bar after the line number."""
 _ERROR_CODE = re.compile(r"\[[a-z-]+\]$")
 
 

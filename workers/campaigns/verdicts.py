@@ -17,7 +17,7 @@ from codeconvoy.workers.campaigns.listed_problems import is_syntax_error
 
 MAX_SHOWN = 30
 FEW_REVEALED = 10
-"""So many new problems go to the agent whose fix has revealed them. More become new tasks."""
+"""If a fix reveals at most this many problems, they go back to its agent. More become new tasks."""
 _HIDES = "with this change the finder stops early, so it hides problems:"
 _RETURNS = (
     "this change undoes an earlier fix: with it, the finder lists the same problems as before that fix. "
@@ -116,7 +116,7 @@ def _breaks_tests(before: Census, after: Census, gone: int) -> bool:
 
 
 def _new_syntax_errors(before: Census, new: Sequence[Problem], change: ClaimedChange) -> list[Problem]:
-    """A finder that stops early anyway, as a compiler does, sees still less of a file that it can't parse."""
+    """Return the syntax errors in changed files that had none. They may hide problems from the finder."""
     broken = {listed.problem.path for listed in before.problems if is_syntax_error(listed.problem)}
     return [
         problem
@@ -162,7 +162,10 @@ def _caused(after: Census, new: Sequence[Problem], change: ClaimedChange) -> lis
 
 
 def _in_written_lines(after: Census, new: Sequence[Problem], change: ClaimedChange) -> list[Problem]:
-    """Return the new problems in the lines that a change has written. Any of equal ones may be new."""
+    """Return the new problems in the lines that a change has written.
+
+    If several problems are equal, those in written lines count as the new ones.
+    """
     unplaced = Counter(problem.identity for problem in new)
     written = []
     for problem in (listed.problem for listed in after.problems):

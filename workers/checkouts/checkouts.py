@@ -23,7 +23,7 @@ from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
 
 _AT_ONCE = 2
-"""Checkouts that are written at the same time. With more, the first of many agents would start last, too."""
+"""The most checkouts written at once. Without a limit, all agents would start as late as the last."""
 
 
 class Checkouts:

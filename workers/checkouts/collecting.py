@@ -24,7 +24,7 @@ from codeconvoy.workers.snapshots.update import FileChange
 
 TOO_LARGE = f"all edits together are over {MAX_PROPOSAL_BYTES} bytes"
 _BYTECODE = re.compile(r"(?:^|/)__pycache__/[^/]*\.pyc$")
-"""Python writes these on each import, also where git tracks them or does not ignore them."""
+"""Matches bytecode files, which Python writes on import even if git tracks them or does not ignore them."""
 
 
 @dataclass(frozen=True, slots=True)

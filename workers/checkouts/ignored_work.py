@@ -27,7 +27,7 @@ _TOOL_FOLDER = re.compile(
 )
 _TOOL_MARKS = frozenset((".git", "CACHEDIR.TAG", "CMakeCache.txt", "pyvenv.cfg"))
 _BUILD_FOLDER = re.compile(r"(?:build|dist)(?:[-_].*)?|target|out|obj|site|coverage|vendor|deps|cache|te?mp")
-"""These are also names of source packages, so they count only in the root folder of a project."""
+"""Matches build folders. Source packages have such names too, so they count only at a project's root."""
 _PROJECT_FILES = gather(lambda ecosystem: ecosystem.manifests)
 _PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore")
 _OUTPUT_NAME = re.compile(

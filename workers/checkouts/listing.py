@@ -96,7 +96,7 @@ class _Walk:
         self._rules = rules
         differing = tracked.since(overlay.layer.files) if overlay else {}
         self._differing = set(differing).union(*map(parents_of, differing))
-        """Paths for which the layer does not hold what is tracked."""
+        """The paths that differ between the layer and the tracked files, and their parent folders."""
         self.found = Listing()
         self.shared = set[str]()
         """Files and folders that were skipped because they are untouched."""

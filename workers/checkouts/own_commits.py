@@ -24,7 +24,7 @@ MOVED_COMMITS = "Your commits on snapshot"
 _MAX_MESSAGE_BYTES = 64 * 1024
 _MAX_GRAPH_BYTES = 16 * 1024**2
 _SIGNS_OF_USE = (".git/logs", ".git/COMMIT_EDITMSG", ".git/refs/stash")
-"""git creates the first with any commit, branch or stash, unless the program has turned reflogs off."""
+"""Paths that show that a program has used git. With reflogs on, any commit or branch creates the first."""
 _LIST_COMMITS = r"""
 head=$(git rev-list --ignore-missing -1 HEAD --)
 stashes=$(git rev-list --ignore-missing --walk-reflogs refs/stash --)
@@ -50,7 +50,7 @@ class CommitGraph:
 
     head: str = ""
     stashes: Sequence[str] = ()
-    """The newest first."""
+    """The commits of the stashes, the newest first."""
     branches: Mapping[str, str] = field(default_factory=dict)
     commits: Mapping[str, OwnCommit] = field(default_factory=dict)
     """The commits that are neither snapshots nor part of the project's history."""

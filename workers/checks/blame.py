@@ -13,10 +13,10 @@ class Observation(Enum):
 
     FAILS_WITH = auto()
     PASSES_WITH = auto()
-    """Also a run with the change that has no result."""
+    """The run with the change has passed, or has no result."""
     PASSES_WITHOUT = auto()
     FAILS_WITHOUT = auto()
-    """Also a run without the change that has no result."""
+    """The run without the change has failed, or has no result."""
 
 
 class Blame(Enum):

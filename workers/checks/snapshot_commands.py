@@ -67,7 +67,7 @@ class CheckPart(NamedTuple):
     """Marks a command as a part of the check, whose passes are remembered."""
 
     name: str
-    """Empty: it is the whole check."""
+    """The name of the command; empty if it is the whole check."""
     reuse: Reuse
     prepare: SharedPrepare
 

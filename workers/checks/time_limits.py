@@ -10,13 +10,19 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 ROUND_SECONDS = 4.0
 """About the time that it takes to return a change from the gate to its agent, in a new checkout."""
 MIN_SHARERS = 3
-"""Most changes pass, so even few agents get no warm run that takes nearly as long as one from scratch."""
+"""`time_after_turn` assumes at least this many agents if there are several.
+
+Most changes pass, so a warm run that takes nearly as long as one from scratch is not worth its time.
+"""
 WASTED_RUNS = 2
-"""About the runs from scratch that are saved if a failure is found after a turn, and not by the gate."""
+"""The estimated number of runs from scratch that are saved if a failure is found before the gate."""
 OVERDUE_FACTOR = 3
 MIN_OVERDUE_SECONDS = 120.0
 MIN_SLOWDOWN = 2
-"""Below `OVERDUE_FACTOR`, since the run without a change may itself be a little slower than usual."""
+"""A stopped run is overdue only if it took at least this many times as long as the run without the change.
+
+This is below `OVERDUE_FACTOR`, since the run without the change may itself be a little slower than usual.
+"""
 SILENT_SHARE = 0.25
 """A run that has printed nothing in this last part of its time seems to hang."""
 PATIENCE_SECONDS = 180.0

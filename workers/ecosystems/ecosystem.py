@@ -42,7 +42,7 @@ class SettingsFile:
     pattern: str = ""
     """A regular expression for the passages that count."""
     hides: str = ""
-    """If set, the file counts only if it is new, and hides one with this suffix in place of its own."""
+    """If set, the file counts only if it is new and shadows a file with the same stem and this suffix."""
 
 
 C_LITERALS = r"""//.*|/\*(?s:.*?)\*/|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`[^`]*`"""
@@ -59,7 +59,7 @@ class Evasions:
     patterns: Mapping[str, str]
     """Regular expressions for a line without its indentation, by the names that users are shown."""
     skipped: str = C_LITERALS
-    """A regular expression for the passages that are not searched. The first word of a string is."""
+    """A regular expression for the passages that are not searched, except for the first word of a string."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +100,7 @@ class BuildTool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ToolchainBuild:
-    """What a toolchain builds of itself. No file of a project has a part in it, so every run may reuse it."""
+    """The compiled parts of a toolchain. They depend on no file of a project, so every run may reuse them."""
 
     title: str
     tool: str
@@ -122,9 +122,9 @@ class VersionManager(NamedTuple):
 
     program: str
     variable: str
-    """Names their folder. By default that is `default` below `parent`."""
+    """The variable that names the toolchains' folder. If it is unset, that is `default` below `parent`."""
     parent: tuple[str, str]
-    """A variable, and its default below the home."""
+    """The variable that names the parent folder, and that folder's default path below the home."""
     default: str
     shown: tuple[str, ...]
 
@@ -166,19 +166,19 @@ class Ecosystem:
     settings_readers: Mapping[str, Callable[[ToolSettings], None]] = field(default_factory=dict)
     """The readers of the user's settings, never a repository's, by the name of their file."""
     user_settings: tuple[str, ...] = ()
-    """The files that they read: below the home, or absolute."""
+    """The paths of the files that `settings_readers` read: relative to the home, or absolute."""
     settings_variables: tuple[str, ...] = ()
-    """Each names such a file."""
+    """The environment variables that name a settings file of the user."""
     certificate_variables: tuple[str, ...] = ()
-    """Each names a file of certificate authorities."""
+    """The environment variables that name a file of certificate authorities."""
     offline_variables: Mapping[str, str] = field(default_factory=dict)
-    """Without these, the tools fail on a request although their caches have everything."""
+    """The variables that make the tools use their caches instead of failing on a network request."""
 
     # Toolchains
     variables: tuple[str, ...] = ()
     """The user's variables that a sandbox gets as they are."""
     prefix_variables: tuple[str, ...] = ()
-    """Each names an installation, and is passed on too."""
+    """The environment variables that name an installation. A sandbox gets them too."""
     home_variables: Mapping[str, str] = field(default_factory=dict)
     """Variables that name a folder below the sandbox's home."""
     home_programs: tuple[str, ...] = ()

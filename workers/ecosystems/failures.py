@@ -124,7 +124,7 @@ SYMPTOMS = (
         "the variable {name}",
     ),
 )
-"""The first row that matches any line counts."""
+"""The known symptoms, by priority: the first one that matches any line counts."""
 
 _MAX_LINE_CHARS = 1_000
 _QUOTATION = re.compile(
@@ -133,7 +133,7 @@ _QUOTATION = re.compile(
     r"|^(?:[●✕×✖] |not ok |--- FAIL: |FAIL +\S+ > )"  # the titles of failed tests
     r"|Warning: |\b[Ss]kipp(?:ed|ing)\b|\bPASSED\b|\.\.\. ok$"
 )
-"""Source code, comparisons, logs and tests that pass or are skipped may all quote a message."""
+"""Matches lines that may only quote an error: source code, comparisons, logs, and passed or skipped tests."""
 _HEADING = re.compile(r"=+ (?:FAILURES|ERRORS|warnings summary) =+$")
 _LAST_HEADING = re.compile(r"=+ short test summary info =+$|(?:=+ )?\d+ (?:failed|passed|errors?)\b.* in \d")
 _ENVIRON = re.compile(r"<frozen os>|/os\.py\b|\benviron\b")

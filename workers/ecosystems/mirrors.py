@@ -57,7 +57,7 @@ class Mirror:
 
     origin: WebOrigin
     path: str
-    """Begins the paths of its index and its packages, and ends with a slash."""
+    """The path prefix of the mirror's index and packages. It ends with a slash."""
     authorization: str = field(default="", repr=False)
     """The value of the Authorization header. It never enters a sandbox."""
 

@@ -12,11 +12,11 @@ from typing import Any
 from codeconvoy.schemas.errors import BadInput
 
 REPORT_FILE = ".convoy-junit.xml"
-"""A name for the report of a check that is never proposed, if an agent runs the check itself."""
+"""The name of a check's report. The file is never proposed, even if an agent runs the check itself."""
 JVM_STYLE_REPORT_FILE = "TEST-convoy-junit.xml"
-"""Replaces that name if one glob must also match the reports of Maven or Gradle."""
+"""Replaces `REPORT_FILE` if one glob must also match the reports of Maven or Gradle."""
 BUILD_FOLDER = ".convoy-build"
-"""A name for the build folder of a check that is never proposed."""
+"""The name of a check's build folder. Its files are never proposed."""
 
 
 class Rank(IntEnum):
@@ -24,11 +24,11 @@ class Rank(IntEnum):
 
     LANGUAGE = auto()
     BUILD_SYSTEM = auto()
-    """A Python package may have CMake build its extension."""
+    """A build system's manifest. It may only build a part, as CMake does for a Python extension."""
     TOOLING = auto()
-    """Projects in any language keep Python or Node manifests for their tools."""
+    """A Python or Node manifest that may only list tools, as projects in any language have."""
     WRAPPER = auto()
-    """A Makefile often only calls one of the others, whose `prepare` it then needs."""
+    """A file such as a Makefile, which often only calls another kind's tool and needs its `prepare`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,11 +49,11 @@ class ProjectKind:
     name: str
     prepare: str
     check: str
-    """Empty if the project has no tests."""
+    """The command that runs the tests; empty if the project has none."""
     reporting: Reporting | None = None
     rank: Rank = Rank.LANGUAGE
     language: str = ""
-    """Two kinds of one language in one folder would run the same tests."""
+    """The project's language. Two kinds of one language in one folder would run the same tests."""
     covered: Collection[str] = ()
     """The folders below whose manifests of this language belong to this project."""
     has_sources: bool = True
@@ -67,7 +67,7 @@ class ProjectKind:
     caveat: str = ""
     """What the check may leave out, in a sentence for the user."""
     member: str = ""
-    """The folder that such a part tests."""
+    """For one of the `parts`, the folder of the member that it tests."""
     with_all_packages: "ProjectKind | None" = None
     """A variant that also installs the optional packages, for tests that turn out to need them."""
 

@@ -114,7 +114,10 @@ _WHOLE_ANY = (
     r"^(?!.*\bdef __(?!init_|new_|call_)).*(?:->|(?<![*\w])\w+ *:|\||^\w+ =) *"
     r"""["']?(?:(?:\w+\.)?Optional\[)?(?:\w+\.)?Any\b"""
 )
-"""`Any` as a whole type. It is often the true one in `dict[str, Any]`, `**options: Any` and `__getattr__`."""
+"""Matches `Any` as a whole type, but not in `dict[str, Any]`, `**options: Any` or `__getattr__`.
+
+In those places it is often the correct type.
+"""
 
 PYTHON = Ecosystem(
     detectors=(first_choice, second_choice),

@@ -62,7 +62,7 @@ class Layout:
 
     projects: list[Project] = field(default_factory=list)
     left_out: dict[str, list[str]] = field(default_factory=dict)
-    """The names of those that are not set up, by the reason."""
+    """The names of the projects that are not set up, grouped by the reason."""
 
     def leave_out(self, project: Project | str, reason: str) -> None:
         self.left_out.setdefault(reason, []).append(str(project))

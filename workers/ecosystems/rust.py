@@ -104,7 +104,10 @@ def _is_usable(changes: SourceChanges) -> bool:
 
 
 def _outdated(changes: SourceChanges, files: Iterable[str]) -> Iterable[str]:
-    """Macros and build scripts read files that Cargo does not know of, such as a folder of migrations."""
+    """Return all Rust files if another kind of input has changed.
+
+    Macros and build scripts read files that Cargo does not know of, such as a folder of migrations.
+    """
     if all(path.endswith(".rs") for path in changes.code):
         return ()
     return (path for path in files if path.endswith(".rs"))

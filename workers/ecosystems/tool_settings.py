@@ -21,7 +21,7 @@ class ToolSettings:
     """The settings that were read so far. Readers copy known keys only, since any other may hold a secret."""
 
     environment: Mapping[str, str] = field(repr=False)
-    """The worker's."""
+    """The worker's environment variables."""
     variables: dict[str, str] = field(default_factory=dict)
     files: dict[str, str] = field(default_factory=dict)
     """Settings files without logins, by their path below the sandbox's home."""

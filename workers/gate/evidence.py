@@ -13,9 +13,9 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.gate.regressions import Regressions, find_regressions
 
 FAILURES = 2
-"""Failed runs before a head is red or a proposal is blamed."""
+"""The number of failed runs after which a head is red or a proposal is blamed."""
 FLAKY_FAILURES = 4
-"""The same, once the check has been flaky."""
+"""Replaces `FAILURES` once the check has been flaky."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -31,9 +31,9 @@ class CheckRun(CommandOutcome):
     arguments: Mapping[str, str] = field(default_factory=dict)
     """The argument of `recheck` for each failed test; empty if the test can't be named."""
     order: int = 0
-    """A run with a higher number has begun after this one had ended. 0: it is a pass from memory."""
+    """The run's sequence number: a run with a higher one began after this one ended. 0: a stored pass."""
     was_alone: bool = False
-    """It had one proposal on the head of that time."""
+    """The run checked a single proposal on top of the head of that time."""
 
     @property
     def failed_tests(self) -> frozenset[str]:
@@ -63,7 +63,7 @@ class Standing:
     """What has happened to a proposal at the gate."""
 
     since: int = 0
-    """The order of the first run after it was queued, or postponed."""
+    """The `order` of the first run after the proposal was queued or postponed."""
     expired: Collection[Doubt] = ()
     """The doubts for which it has waited long enough."""
     free: Collection[Doubt] = ()
@@ -87,7 +87,7 @@ class Evidence:
     was_green: bool = False
     """A snapshot of the workspace has passed."""
     has_head_passed: bool = False
-    """That snapshot is the head, so it fails only for an outside reason."""
+    """The head itself has passed, so a failure of the head has an outside cause."""
     is_half_landed: bool = False
     """The head is inside a batch, so it may be red only because the rest of that batch is missing."""
     can_recheck: bool = False
@@ -123,7 +123,7 @@ class Evidence:
         return bool(head.junit.passed) or not is_outage
 
     def runs_on(self, prefix: int) -> list[CheckRun]:
-        """Return the runs that count. If the head has recovered, earlier ones may have had its trouble."""
+        """Return a prefix's runs. If the head has recovered, omit failures up to the head's last one."""
         head = [run for run in self.runs[0] if run.is_verdict]
         if prefix == 0 or not head or not head[-1].has_passed:
             return list(self.runs[prefix])

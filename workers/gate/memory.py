@@ -50,7 +50,7 @@ class CheckMemory:
     latest: float = 0.0
     """The duration of the latest verdict, with `prepare`."""
     warm: float = 0.0
-    """The same of the latest warm run; 0 if it has yet to be tried."""
+    """The duration of the latest warm run, in seconds; 0 if there has been none."""
     last_expected: int = 0
     """When all further changes of a job were last seen in their checks, in milliseconds since the epoch."""
     batch_size: int = FIRST_BATCH

@@ -23,7 +23,7 @@ from codeconvoy.workers.gate.evidence import (
 from codeconvoy.workers.gate.regressions import Regressions
 
 MAX_RECHECKED = 50
-"""Failed tests with which the culprit is searched."""
+"""The most failed tests that are run again to find the proposal at fault."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class LandBatch:
 
 @dataclass(frozen=True, slots=True)
 class Postpone:
-    """Let the others pass the first proposal, and try it again later."""
+    """Let the other proposals overtake the first one, and try that again later."""
 
     doubt: Doubt
     run: CheckRun

@@ -39,7 +39,7 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 BUILD_TOOLS = gather(lambda ecosystem: ecosystem.build_tools)
 MAX_AGE_SECONDS = 7 * 24 * 3600
-"""Each new base adds to the cache of an older one. After this time, one begins empty."""
+"""The age at which a build cache is started anew. Until then, each new base commit adds to it."""
 MAX_SHARE = 4
 """One cache may take the size limit divided by this, so that it does not evict all results of `prepare`."""
 _NOT_SEARCHED = {".git", "node_modules", ".venv", "venv", ".tox"}

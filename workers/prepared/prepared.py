@@ -58,7 +58,7 @@ class Build(msgspec.Struct, frozen=True, kw_only=True):
     is_partial: bool
     """The command was stopped at its time limit."""
     begun_ns: int
-    """When the first cache was stored that this one builds on."""
+    """When the first ancestor of this cache was stored, in nanoseconds since the epoch."""
     ended_ns: int
 
 
@@ -70,7 +70,7 @@ class Manifest(msgspec.Struct, frozen=True):
     changed: tuple[str, ...]
     """Files of the snapshot that the command has changed or deleted."""
     size: int
-    """Bytes of all that it has written."""
+    """The total size of the files that the command has written, in bytes."""
     build: Build | None = None
     has_generated_files: bool = False
     """The command has left more in the checkout than Cargo's lock file."""
@@ -83,7 +83,7 @@ class Manifest(msgspec.Struct, frozen=True):
     clone: FreshClone | None = None
     """Set for a run from scratch. Installed files name its path, so other runs get only its downloads."""
     made_ns: int = 0
-    """When a toolchain has built this of itself."""
+    """For the compiled parts of a toolchain, when they were built, in nanoseconds since the epoch."""
 
 
 @dataclass(frozen=True, slots=True, weakref_slot=True)

@@ -27,7 +27,7 @@ class WriteFinder:
         self._files = tree.files
         self._before = self._scan()
         self.begun_ns = time.time_ns()
-        """Whatever the command changes has a later change time."""
+        """The start time, in nanoseconds. Each file that the command changes has a later change time."""
         time.sleep(TICK_SECONDS)
 
     def finish(self) -> Writes:

@@ -15,9 +15,12 @@ SEARCH_SECONDS = 1.0
 TICK_SECONDS = 0.02
 """Two accesses of a file within this time may get the same timestamp: twice the kernel's longest tick."""
 _READ_BY_GIT = (".gitignore", ".gitattributes")
-"""`git status` reads them, whatever the program wanted."""
+"""Files that `git status` reads, so that an access does not show that the program has read them."""
 _PAST_NS = 10 * 10**9
-"""git compares whole seconds: an edit right after the checkout must differ, and the index be newer."""
+"""How far new files are backdated, in nanoseconds.
+
+git compares whole seconds. An edit right after the checkout, and the index, must both look newer.
+"""
 
 
 def split_reads(times: Mapping[str, int]) -> tuple[frozenset[str], frozenset[str]]:

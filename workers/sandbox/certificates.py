@@ -17,7 +17,7 @@ from threading import Lock
 from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
 
 JAVA_PASSWORD = "changeit"
-"""Java needs one to open a trust store, though the store holds nothing secret."""
+"""The password of Java's trust store. Java requires one, although the store holds nothing secret."""
 _KEPT_CONTEXTS = 32
 _KEPT_SETS = 4
 _PARSING = Lock()

@@ -43,8 +43,10 @@ class ControlGroup:
                 continue
 
     def remove(self) -> None:
-        """Kill what is in the group and remove it. One that does not go within five seconds (the
-        kernel holds a process) is left to `create`, which sweeps."""
+        """Kill the group's processes, and remove the group.
+
+        If that does not succeed within five seconds, the group is left for a later `create` to remove.
+        """
         deadline = time.monotonic() + _REMOVE_SECONDS
         while not _rmdir(self.path) and time.monotonic() < deadline:
             self.kill()
@@ -52,7 +54,7 @@ class ControlGroup:
 
 
 def create(memory_bytes: int, processes: int, proc: Path = Path("/proc/self")) -> tuple[ControlGroup, ...]:
-    """Groups with these limits, as far as this process may make them: for neither, one or both.
+    """Create cgroups for those of the two limits that this process is allowed to set.
 
     Groups that a killed process of codeconvoy left behind are removed on the way.
 

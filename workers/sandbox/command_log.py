@@ -11,7 +11,7 @@ from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.proposals import CommandRun
 
 MAX_LOG_BYTES = 64 * 1024**2
-"""If the output is longer, its middle is left out."""
+"""The size limit of a log. If the output is longer, its middle is left out."""
 
 
 class CommandLog:

@@ -9,7 +9,7 @@ from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
 
 _MAX_REDIRECTS = 1_000
-"""The latest ones are remembered. A client follows each at once."""
+"""The number of recent redirects that are remembered. A client follows each at once."""
 _QUERIES = gather(lambda ecosystem: ecosystem.queries)
 
 

@@ -27,7 +27,7 @@ _SOCKET_PORT = 61001
 _PROXY_PORT = 61002
 """The port of the proxy, also above the range of ephemeral ports."""
 _FROM_CACHES = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_prefer_offline": "true"}
-"""If downloads are off, the tools must still work with what `prepare` has left."""
+"""The variables that make tools use the caches that `prepare` has left, if downloads are off."""
 
 
 class Forwarding:

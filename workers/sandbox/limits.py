@@ -18,7 +18,7 @@ class Limits:
     processes: int = 64
     """Number of concurrent processes and threads."""
     files: int = 50_000
-    """Directories and the checkout included."""
+    """Number of files, including directories and the checkout."""
     file_bytes: int = 64 * 1024**2
     """Size of each file."""
     descriptors: int = 1024

@@ -17,7 +17,7 @@ from pathlib import Path
 from inotify_simple import INotify, flags
 
 MAX_QUEUES = 16
-"""Instances of one process. With a single one, a search would push out the events of all other checkouts."""
+"""The most inotify instances of one process. With one, a search would displace other checkouts' events."""
 _WATCHED = flags.OPEN | flags.ONLYDIR | flags.DONT_FOLLOW
 _PAUSE_SECONDS = 0.01
 """Pause between reads of a queue, so that a search does not wake the thread for each file."""

@@ -6,7 +6,7 @@ from pathlib import Path
 
 MEMORY = Path("/dev/shm")
 MEMORY_TIMES = 20
-"""Files are put there if so many times their size is free."""
+"""Files are written to memory if the free space there is at least this many times their size."""
 _PAGE = 4096
 
 

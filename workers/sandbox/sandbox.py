@@ -49,7 +49,7 @@ from codeconvoy.workers.sandbox.toolchains.shared_files import place_files
 _PROBE_SECONDS = 120.0
 _REMEDY = "See docs/design/security.md, or start the worker with CONVOY_UNSANDBOXED=true"
 _OVERHEAD = 4
-"""Processes of the sandbox itself, which the limit must not count."""
+"""The number of the sandbox's own processes, which don't count against the limit."""
 APPARMOR_RESTRICTION = Path("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
 _START_LAUNCHER = f"{IMPORT_LAUNCHER}main; main.main(sys.argv)"
 
@@ -512,7 +512,7 @@ def _rlimits(limits: Limits) -> list[tuple[int, int]]:
 
 @contextlib.contextmanager
 def _readable(content: bytes) -> Iterator[int]:
-    """Yield a descriptor that the content, less than a pipe holds, can be read from once."""
+    """Yield a descriptor from which the content can be read once. The content must fit into a pipe."""
     reading, writing = os.pipe()
     try:
         os.write(writing, content)

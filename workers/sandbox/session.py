@@ -21,7 +21,7 @@ _CHUNK = 64 * 1024
 
 
 class PipeEnd:
-    """The reading end of a pipe. A process with a pipe of asyncio's has not ended before that is read."""
+    """The reading end of a pipe. With its own pipes, asyncio reports an exit only after they were read."""
 
     def __init__(self, reader: asyncio.StreamReader, transport: asyncio.BaseTransport) -> None:
         self.reader = reader

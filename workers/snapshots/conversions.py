@@ -16,7 +16,7 @@ from codeconvoy.workers.snapshots.lfs import LfsContents
 
 LFS = "lfs"
 _RESET = b"* !filter !text !eol\n"
-"""The attributes of a repository do not reach into its submodules."""
+"""A rule that resets the attributes at a submodule, to which those of its superproject don't apply."""
 
 
 class Conversion(NamedTuple):

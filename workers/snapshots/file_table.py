@@ -28,7 +28,7 @@ class BaseFiles:
 
 
 class FileTable(Mapping[str, Entry]):
-    """An immutable mapping of paths. Only iterating over it costs by the size of the base."""
+    """An immutable mapping of paths. Only iteration takes time in proportion to the size of the base."""
 
     def __init__(self, base: BaseFiles, changes: Changes | None = None) -> None:
         self.base = base

@@ -36,12 +36,16 @@ _CONFIG = """[core]
 [submodule]
 \tactive = .
 """
-"""The index is written outside of the sandbox, where user ids and devices have other numbers: `minimal`."""
+"""A checkout's git configuration.
+
+Its stat check is `minimal` because the index is written outside the sandbox, where user ids and device
+numbers differ.
+"""
 _LFS_CONFIG = """[filter "lfs"]
 \tclean = git-lfs clean -- %f
 \tsmudge = git-lfs smudge -- %f
 """
-"""The filter is not `required`, so git also works in a sandbox without git-lfs."""
+"""The configuration of the LFS filter. It is not `required`, so git also works without git-lfs."""
 
 
 def make_repository(

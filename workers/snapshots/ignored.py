@@ -30,10 +30,10 @@ _GENERATED = f"""{_OF_TOOLS}
 """
 """Rules that hold in every checkout. Not every repository ignores what tools and agents leave behind."""
 _OF_PEOPLE = re.compile(r"(?:^venv|(?<![^/])node_modules)(?=/)")
-"""Folders of those rules in which a repository may also track files, such as fixtures."""
+"""Matches the folders of `_GENERATED` in which a repository may also track files, such as fixtures."""
 _SPECIAL = re.compile(r"([\\*?\[])")
 _LITERAL_NEGATION = re.compile(rb"(?m)^(![^*?\[\n]*?)(?<!\\)([\w.\x80-\xff])")
-"""Up to the first character that may as well be in brackets."""
+"""Matches a negated rule up to its first character that can be put in brackets with the same meaning."""
 
 
 def generated_rules(tracked: FileTable) -> str:
@@ -59,7 +59,7 @@ def _with_wildcards(rules: bytes) -> bytes:
 
 
 def _as_text(path: str) -> str:
-    """pygit2 takes no path that is not UTF-8."""
+    """Return a path as valid UTF-8, which pygit2 requires."""
     return path.encode(errors="replace").decode()
 
 
@@ -71,7 +71,7 @@ class IgnoreRules:
         self._cleanup = ExitStack()
         self._unwritten: dict[str, bytes] = {}
         self._folders = {"": False}
-        """Whether each directory is ignored that was asked about."""
+        """A cache of whether each directory is ignored."""
 
     def add(self, folder: str, rules: bytes) -> None:
         self._unwritten[_as_text(folder)] = rules

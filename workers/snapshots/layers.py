@@ -18,7 +18,7 @@ from codeconvoy.workers.snapshots.git_index import GitIndex
 from codeconvoy.workers.snapshots.path_rules import parents_of
 
 _KEPT = 2
-"""Layers for one base commit, so that checks before and after a large change don't evict each other's."""
+"""The number of layers kept per base commit, so that checks before and after a large change each have one."""
 _MAX_DIFFERENCE = 0.25
 """A snapshot that differs from each layer in more than this share of its files gets a new one."""
 _SELDOM_READ = (".po", ".mo", ".png", ".jpg", ".gif", ".svg", ".ico", ".woff", ".woff2")

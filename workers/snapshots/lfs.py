@@ -17,7 +17,7 @@ from codeconvoy.workers.git.history_cache import init_bare
 from codeconvoy.workers.git.source import Remote, Source, common_directory
 
 MAX_LFS_BYTES = 1024**3
-"""LFS content of one workspace. Each checkout holds a copy in memory; further files stay pointers."""
+"""The size limit of a workspace's LFS content, which checkouts hold in memory. Other files stay pointers."""
 MAX_POINTER_BYTES = 1024
 _RETRY_SECONDS = 60.0
 """Pause after a failed download. Snapshots are read far more often."""

@@ -43,9 +43,9 @@ from codeconvoy.workers.snapshots.repositories import Submodule, WorkspaceReposi
 from codeconvoy.workers.snapshots.shared_objects import History
 
 _KEPT = 4
-"""Workspaces whose contents are kept."""
+"""The number of workspaces whose contents are cached."""
 _SPARE = 64 * 1024**2
-"""Bytes of contents that no snapshot needs any more, at least, before they are given up."""
+"""Unused contents are dropped once the cache exceeds twice the snapshot's size by this many bytes."""
 
 logger = logging.getLogger(__name__)
 

@@ -40,7 +40,7 @@ class ProposalWriter:
     source: str
     """The process: its role and instance."""
     now: Callable[[], int]
-    """Milliseconds since the epoch."""
+    """Returns the current time, in milliseconds since the epoch."""
     tracing: Tracing = OFF
     waiters: ChangeWaiters = field(default_factory=ChangeWaiters)
     """Notified when an answer may be there."""

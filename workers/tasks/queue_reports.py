@@ -29,7 +29,7 @@ class _WaitingJob:
     """The tasks of one job that waited at the last look. Times are those of the loop's clock."""
 
     records: dict[tuple[int, int], Record]
-    """By partition and offset."""
+    """The records of the waiting tasks, by partition and offset."""
     reported_at: float
     due_at: float
 
@@ -67,7 +67,7 @@ class QueueReports:
 
     @property
     def is_slot_wanted(self) -> bool:
-        """Whether a job waits that has no task held back."""
+        """Whether a job is waiting for a slot, other than the jobs whose tasks are held back."""
         return bool(self._jobs.keys() - {record.headers.get(JOB_HEADER) for record in self._held_back})
 
     async def report(self, records: Sequence[Record]) -> None:
@@ -92,7 +92,7 @@ class QueueReports:
             job.records = waiting[job_id]
 
     def _by_job(self, records: Sequence[Record], now: float) -> dict[bytes, dict[tuple[int, int], Record]]:
-        """Group the tasks whose queue moves."""
+        """Group the waiting tasks by job, without those that wait behind a hanging task."""
         hanging = {lane for lane, hangs_at in self._hangs_at.items() if hangs_at <= now}
         if hanging and hanging == self._hangs_at.keys():
             return {}

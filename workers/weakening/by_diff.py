@@ -190,7 +190,7 @@ def _pair(old: list[SourceTest], new: list[SourceTest]) -> tuple[list[SourceTest
 
 
 def _successors(old: SourceTest, candidates: Sequence[SourceTest]) -> Iterator[SourceTest]:
-    """A test has not moved if no runner looks into its new file."""
+    """Return the candidates that an old test may have become. If runners found it, they must find these."""
     return (new for new in candidates if is_collected(new.path) or not is_collected(old.path))
 
 

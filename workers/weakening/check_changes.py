@@ -128,7 +128,7 @@ def _settings(row: SettingsFile, path: str, content: bytes | None) -> object:
 
 
 def _without_comments(content: bytes | None) -> list[bytes] | None:
-    """An empty file differs from none: it may hide other configuration."""
+    """Return a file's lines without comments; None if it is absent. Even an empty file may hide settings."""
     lines = (content or b"").splitlines()
     code = [line.rstrip() for line in lines if not re.match(rb"\s*(?:#(?!!)|//|$)", line)]
     if content is None:

@@ -19,7 +19,7 @@ _ALL = "*"
 _PROSE = (".md", ".rst", ".txt", ".adoc")
 _SCRIPTS = (".js", ".jsx", ".mjs", ".cjs", ".ts", ".tsx", ".mts", ".cts")
 _HIDDEN = (".", "_")
-"""Searches and Go skip the files whose names begin so."""
+"""The prefixes of the file names that searches or Go skip."""
 _MAX_LINE_CHARS = 2_000
 
 Suppression = tuple[str, str]
@@ -58,7 +58,7 @@ def silenced_tests(diff: TestDiff, goal: str) -> list[CheckFinding]:
 
 
 def _deleted_files(files: Sequence[EditedFile]) -> Iterator[str]:
-    """A file that gets another name in its folder, in the same language, stays in the finder's sight."""
+    """Yield the deleted or emptied files, except those renamed within their folder and language."""
     created = defaultdict[tuple[str, str], set[str]](set)
     for file in files:
         if file.before is None and not posixpath.basename(file.path).startswith(_HIDDEN):
@@ -72,7 +72,7 @@ def _deleted_files(files: Sequence[EditedFile]) -> Iterator[str]:
 
 
 def _words(content: bytes | None) -> set[str]:
-    """A port or a new format changes most lines of a file, but few of its words."""
+    """Return the words of a file. Porting or reformatting changes most lines, but few words."""
     return set(re.findall(r"\w+", (content or b"").decode(errors="replace")))
 
 
@@ -145,13 +145,13 @@ def _suppressions(
 
 
 def _directives_for(path: str) -> list[re.Pattern[str]]:
-    """Leave out those of other languages: in C, `/* global state */` means nothing to ESLint."""
+    """Return the suppression patterns for a file's language. In C, `/* global state */` is not for ESLint."""
     own = [system for system in ECOSYSTEMS if any(path.endswith(row.suffixes) for row in system.evasions)]
     systems = (*own, OTHERS) if own else ECOSYSTEMS
     return [re.compile(pattern, re.IGNORECASE) for system in systems for pattern in system.suppressions]
 
 
 def _blank(passage: re.Match[str]) -> str:
-    """Keep only the first word of a string, which may be a type or an option, as in `-> "Any"`."""
+    """Blank a passage, except a string's first word: that may be a type or an option, as in `-> "Any"`."""
     word = re.match(r"""["'][\w.\[\]]*""", passage[0])
     return (f'{word[0]}"' if word else "") + "\n" * passage[0].count("\n")

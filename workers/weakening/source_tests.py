@@ -58,7 +58,7 @@ _FILLER = re.compile(
     r"\W*|\d+|[\"'`].*|assert\w*|expect|to[A-Z]\w*|ok|[Tt]rue|[Ff]alse|None|pass|return|self|async|function|t",
     re.DOTALL,
 )
-"""Tokens of which no test can be made that depends on the project's code."""
+"""Matches tokens that can't refer to the project's code. A test with only such tokens counts as empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class SourceTest:
     scope: Tokens = ()
     """The classes, modules or `describe` blocks around the test."""
     name: str = ""
-    """Empty if the whole file counts as one test."""
+    """The test's name; empty if the whole file counts as one test."""
     code: Tokens = ()
     """The test's tokens, without its name and without comments."""
     skips: Tokens = ()
@@ -206,7 +206,7 @@ def _parse(path: str, language: str, content: bytes) -> TestFile:
 
 
 _Reader = Callable[[Node, Sequence[Node]], _Declared | None]
-"""Given a node and the attributes in front of it."""
+"""Returns the test or group that a node declares, given the node and the attributes before it."""
 
 
 def _split(parent: Node, read: _Reader) -> tuple[list[_Declared], list[Node]]:

@@ -1,4 +1,5 @@
-"""Rule-based agents: real work with ruff and libcst, no model and no key.
+"""Rule-based agents, which use ruff and libcst and need no model.
 
-They see what any agent sees, and nothing else. `agents` is where to start reading.
+Begin with `agents`. They edit with `ruff_rules` or `tidy_rules`, vote with `review`, and write tests with
+`characterise`.
 """

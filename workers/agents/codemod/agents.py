@@ -97,7 +97,7 @@ class RuleAgent:
         return self._answer(path, content, kept, done)
 
     def _answer(self, path: str, before: bytes, after: bytes, done: Mapping[str, int]) -> Edits:
-        """Return the edit, unless nothing changed; a rewrite that broke the syntax is never an answer."""
+        """Return the rewrite as an edit. There is no edit if nothing has changed or the syntax is broken."""
         if after == before:
             return Edits((), summary=f"{self._name}: nothing to change")
         if isinstance(parse(after), Unparsable):

@@ -13,9 +13,9 @@ from pprint import pformat
 from codeconvoy.workers.agents.codemod.public_names import Kind, PublicName, Surface, surface
 
 _LONGEST_VALUE = 400
-"""Characters of a constant's repr; longer ones are compared by hash."""
+"""The maximum length of a constant's repr in a test. Longer values are compared by hash."""
 _NOT_IMPORTED = frozenset({"__main__.py", "conftest.py", "setup.py"})
-"""Importing these runs them."""
+"""The names of files that are not tested, because importing them runs them."""
 _METHODS = (Kind.FUNCTION, Kind.CLASSMETHOD, Kind.STATICMETHOD, Kind.PROPERTY)
 
 _TEMPLATE = '''"""Characterisation tests of {path}: its public API, as it was found.
@@ -182,7 +182,7 @@ def _certain(definitions: Mapping[str, PublicName]) -> dict[str, PublicName]:
 
 
 def _class(definition: PublicName) -> tuple[list[str] | None, dict[str, object], dict[str, object]]:
-    """Bases, public methods, and public attributes that are short literals."""
+    """Describe a class's bases, public methods, and public attributes that are short literals."""
     members = _certain(definition.members)
     methods: dict[str, object] = {
         name: (str(member.kind), member.signature)

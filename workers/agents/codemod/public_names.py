@@ -79,7 +79,7 @@ class Surface:
 
 
 def _offers(path: str, definition: PublicName) -> bool:
-    """Return whether a name is exported. An import is only if `__init__` takes it from its own package."""
+    """Return whether a name is exported. An import counts only if `__init__` has it from its own package."""
     if definition.kind is not Kind.IMPORT:
         return True
     *folders, file = path.split("/")

@@ -26,7 +26,7 @@ class Regression:
     """A code of ruff's, or one of: unparsable, emptied, deleted, lost, signature."""
     message: str
     line: int
-    """1-based, in the new text; in the old one for what is lost. 0: of the whole file."""
+    """The line number, from 1: in the new text, or for a lost name in the old one. 0: the whole file."""
     blocking: bool = True
 
     def comment(self, path: str) -> str:

@@ -1,4 +1,4 @@
-"""The roles that rules can do."""
+"""The roles of the rule-based agents."""
 
 from codeconvoy.schemas.roles import Role, RoleKind
 

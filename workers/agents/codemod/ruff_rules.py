@@ -25,7 +25,7 @@ class RuffFinding(msgspec.Struct, frozen=True):
     """One of ruff's findings."""
 
     code: str | None
-    """None: the text can't be parsed."""
+    """The code of the rule; None if the text can't be parsed."""
     message: str
     location: _Location
     fix: _Fix | None = None

@@ -156,7 +156,7 @@ class _Tidy(cst.CSTTransformer):
         return cst.IndentedBlock(body=_lines(updated_node.body, (), updated_node.trailing_whitespace))
 
     def on_visit(self, node: cst.CSTNode) -> bool:
-        """Note the bodies that `one-line` is about: `class A(B): pass` is common style."""
+        """Note the bodies that the rule `one-line` splits. `class A(B): pass` is common style, and stays."""
         if "one-line" in self.rules and isinstance(
             node,
             cst.If | cst.Else | cst.For | cst.While | cst.Try | cst.ExceptHandler | cst.Finally | cst.With,

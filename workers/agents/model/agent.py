@@ -65,7 +65,7 @@ class Question(StrEnum):
 EDIT_STEPS = (Question.FIRST, Question.AGAIN, Question.WHOLE)
 JSON_STEPS = (Question.FIRST, Question.AGAIN, Question.AGAIN)
 _VOTE_LIKE = re.compile(rb"approved\W+true|\\u00[67]", re.IGNORECASE)
-"""An approval, or letters in JSON's escapes, which could spell one."""
+"""Matches an approval, or letters written as JSON escapes, which could spell one."""
 MERGE_STEPS = (Question.FIRST, Question.AGAIN)
 
 
@@ -75,7 +75,7 @@ _PROBLEMS: Mapping[Validator, EditFlaw] = {
     python_parses: EditFlaw.SYNTAX,
     keeps_definitions: EditFlaw.DROPPED,
 }
-"""How the objections of a validator are counted; those of the others as invalid."""
+"""The kind of flaw that each validator's objections count as. The default is `INVALID`."""
 
 
 class Unusability(StrEnum):
@@ -89,7 +89,7 @@ class Unusability(StrEnum):
 
 
 class Unusable(AgentError):
-    """A model answered, and after all re-asks nothing of it can be used."""
+    """A model has answered, but no answer can be used, even after it was asked again."""
 
     def __init__(self, outcome: Unusability, reason: str) -> None:
         super().__init__(reason)
@@ -97,7 +97,7 @@ class Unusable(AgentError):
 
 
 class _VoteReply(msgspec.Struct):
-    """Models add fields of their own, such as their confidence."""
+    """A model's vote. Unknown fields are allowed, since models add their own, such as their confidence."""
 
     approved: bool
     comments: tuple[str, ...] | str | None = ()

@@ -23,7 +23,7 @@ _CLOSE = re.compile(rf">{{7}} (REPLACE|{_KINDS}){_ID}")
 _DIVIDER = re.compile(rf"={{7}}{_ID}")
 _LIKE_ONE = re.compile(r"^(?:<{7}|={7}|>{7})(?: .*)?\r?$", re.MULTILINE)
 MAX_NESTED = 40
-"""Delimiters in the content of a block without an id, and likewise dividers: above that, one is needed."""
+"""The most delimiters, and the most dividers, that a block without an id may contain."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Delimited:
     body: tuple[str, ...] = ()
     id: str = ""
     closer: str = ""
-    """The line that it lacks; empty: it is whole."""
+    """The closing line that the block lacks; empty if the block is complete."""
 
     def divisions(self) -> Iterator[tuple[tuple[str, ...], tuple[str, ...]]]:
         """Return each possible (before, after) pair of the body, whose text may contain dividers."""
@@ -188,7 +188,7 @@ class _Nested:
 
 
 def keeps_conflicts_whole(lines: Sequence[str]) -> bool:
-    """Return whether each conflict marker that begins one has its end among the lines."""
+    """Return whether each conflict that begins in these lines also ends in them."""
     depth = 0
     for line in lines:
         if line.startswith("<<<<<<<"):

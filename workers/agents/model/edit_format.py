@@ -36,17 +36,17 @@ MAX_NEAREST_LINES = 40
 MAX_NEAREST_CHARS = 300
 """The length at which a line is cut, both to compare it and to show it."""
 MAX_FLAWS = 8
-"""Flaws that one re-ask names; the others come up again if they stay."""
+"""The most flaws that are reported to the model at once."""
 MAX_SUMMARY_CHARS = 600
 
 _NO_CHANGES = re.compile(r"[*`]*NO CHANGES[.*`]*\s*\Z")
 _BEFORE_PATH = re.compile(r"[\s#>*`\"'/+-]*+(?:\d++[.)]\s*+)?+(?:\w++:)?+[\s*`\"'/]*+")
-"""Markup, a number and one word: `### 1. File: "src/a.py"`."""
+"""Matches the markup, number and word before a path, as in `### 1. File: "src/a.py"`."""
 _FENCE = re.compile(r"(`{3,}|~{3,})\s*([\w+.#-]*)\s*\Z")
 _MARKDOWN = (".md", ".markdown", ".mdx", ".qmd", ".rmd")
 _TEXT = (".txt", ".text", ".adoc")
 _PLACEHOLDER = re.compile(r"(?:.*/)?path/to/.*|<[\w ./-]+>|\{[\w ./-]+\}|\.\.\.|…")
-"""Stands for a path where the format is explained."""
+"""Matches a placeholder for a path, such as `path/to/file`."""
 
 
 class EditFlaw(StrEnum):
@@ -64,7 +64,7 @@ class EditFlaw(StrEnum):
     EMPTIED = "emptied"
     SYNTAX = "syntax"
     DROPPED = "dropped"
-    """Definitions that the task does not speak of."""
+    """The answer drops definitions that the task does not mention."""
     INVALID = "invalid"
     """Another validator objected."""
     REPEATED = "repeated"
@@ -360,7 +360,7 @@ def _region(text: Text, block: EditBlock) -> tuple[Replacement, bool | None]:
 
 
 def _is_cut_short(text: Text, start: int, search: Sequence[str], searches: Sequence[Sequence[str]]) -> bool:
-    """Return whether a longer search may be meant, which has a mistake after a divider of the file."""
+    """Return whether the search may have been cut off at a `=======` line that belongs to the file."""
     end = start + len(search)
     rests = [longer[len(search) :] for longer in searches if len(longer) > len(search)]
     if not rests:

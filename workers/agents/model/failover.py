@@ -1,10 +1,9 @@
 """An agent that asks the providers of its role one after the other.
 
-The next one is asked while no call can be made to one before it (its breaker is open, its line too
-long), after a call that failed for good, and after answers that could not be used. Each has an equal
-share of the time that is left, so that one that hangs leaves some to the next; the task's own deadline
-is over all of them. A decision of the model, such as that a conflict can't be reconciled, is an answer,
-and a budget that is used up is so for all of them.
+The next provider is asked if one is unavailable (its circuit breaker is open, or its queue is too long),
+fails permanently, or gives only unusable answers. Each gets an equal share of the task's remaining time, so a
+provider that hangs leaves time for the next. There is no failover if the budget is used up, or if the model
+has made a decision, such as that a conflict can't be reconciled.
 """
 
 import asyncio

@@ -13,7 +13,7 @@ from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code import tokens
 
 MAX_NAMED = 50
-"""Files that are named as left out, before the others are counted."""
+"""The most omitted files that a prompt names. Further ones are only counted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class Fitting:
 
     text: str = ""
     left_out: int = 0
-    """How many files are not in it."""
+    """The number of files that did not fit."""
     shown: frozenset[str] = frozenset()
     """The files that it shows as a whole."""
 

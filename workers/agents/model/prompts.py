@@ -48,7 +48,7 @@ from codeconvoy.workers.source_code.charset import Charset
 from codeconvoy.workers.weakening.source_tests import belongs_to_tests
 
 MAX_PROMPT_CHARS = 400_000
-"""Default for everything that a prompt holds, about 100,000 tokens."""
+"""The default limit on the characters of a whole prompt: about 100,000 tokens."""
 MAX_SIDE_LINES = 400
 """The length of a diff that is shown only as background for the regions."""
 MAX_AROUND = 10

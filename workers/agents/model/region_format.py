@@ -140,7 +140,7 @@ class _Conflict:
 
 
 def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> FoundItem[Delimited | _Conflict | str] | None:
-    """Return the region's block, the conflict, or the end of no block on a line."""
+    """Return the item that begins on a line: a region's block, a conflict, or a stray closing delimiter."""
     if block := blocks.read(lines, i):
         if not block.kind.startswith("REGION"):
             return None

@@ -36,7 +36,7 @@ _CLOSE = re.compile(
     re.IGNORECASE,
 )
 _BY_PROMPT = re.compile(r"(?:[a-z]+:)?(?:think|thought|reason)", re.IGNORECASE)
-"""Names of tags with which prompts let a model begin: of these only the end may be in the reply."""
+"""Matches the names of reasoning tags that a prompt may open, so that the reply has only the closing tag."""
 _MAX_TAG_CHARS = 60
 _MAX_PATH_CHARS = 500
 MAX_ITEMS = 500
@@ -57,7 +57,7 @@ class FoundItem(Generic[T]):
 
     item: T
     lines: int
-    """How many it takes; all of them whole, but for `rest`."""
+    """The number of lines that the item spans."""
     before: str = ""
     """The text before the item on its first line."""
     rest: str = ""
@@ -66,7 +66,7 @@ class FoundItem(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class ReplyPart(Generic[T]):
-    """A line of talk, or an item of the answer."""
+    """A line of prose, or an item of the answer."""
 
     line: str = ""
     """The line of prose before an item, if there is one since the previous item."""

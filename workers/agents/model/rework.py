@@ -20,7 +20,7 @@ from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.text import EMPTY, Text, decode
 
 AROUND = 3
-"""Lines around a change that go into the search of its block."""
+"""The number of context lines around a change in its SEARCH block."""
 
 
 @dataclass(frozen=True, slots=True)

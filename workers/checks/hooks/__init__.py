@@ -1,1 +1,4 @@
-"""Runs a project's pre-commit hook on the edits of agents, in a sandbox."""
+"""Runs a project's pre-commit hook on the edits of agents, in a sandbox.
+
+`managers` has the commands of each hook manager, and `runner` runs them.
+"""

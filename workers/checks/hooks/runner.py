@@ -35,7 +35,7 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange
 
 MAX_SAMPLES = 30
-"""Files on which the hooks are tried before a job."""
+"""The most files on which the hooks are tried before a job."""
 _EDITS = ".convoy-hook-edits"
 """A folder in the home, for git's raw diff of the hooks' edits and for their blobs."""
 _LISTED = re.compile(rb":\d+ (\d+) [0-9a-f]+ ([0-9a-f]+) \w\0([^\0]+)\0")
@@ -70,9 +70,9 @@ class HookResult:
     refusal: str = ""
     """The hooks' output, if they refuse the change."""
     problem: str = ""
-    """Why they can't judge any change, in one line."""
+    """Why the hooks can't judge any change, in one line."""
     edits: Sequence[FileChange] = ()
-    """The files that they have changed, as edits of the tree before the change."""
+    """The files that the hooks have changed, as edits of the tree before the change."""
     cause: str = ""
     """The refusal in one line."""
 

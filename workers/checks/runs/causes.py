@@ -11,7 +11,7 @@ from codeconvoy.workers.ecosystems.catalog import gather
 
 NAMED_TESTS = 3
 _MAX_LINE_CHARS = 1_000
-"""The rest of a line is not searched, so that no pattern takes long."""
+"""Only this many characters of a line are searched, so that no pattern takes long."""
 
 _FAILED_TESTS = gather(lambda ecosystem: ecosystem.failed_tests)
 _PREFIX = re.compile(f"^(?:{'|'.join(gather(lambda ecosystem: ecosystem.line_prefixes))})")

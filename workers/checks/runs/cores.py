@@ -1,4 +1,4 @@
-"""Lets no more commands of checks run on a machine than it has cores.
+"""Limits the check commands that run at once on a machine to its number of cores.
 
 Each core is a lock file in the cache, so all workers of the machine share them, and a worker that dies
 leaves none locked.
@@ -16,7 +16,7 @@ from pathlib import Path
 
 POLL_SECONDS = 0.05
 WAIT_SHARE = 6
-"""A task that can't do without its commands waits for a core for its time divided by this."""
+"""A task that must run its commands waits for a free core for at most its time limit divided by this."""
 
 logger = logging.getLogger(__name__)
 

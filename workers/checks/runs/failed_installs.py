@@ -10,7 +10,7 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.prepared.prepared import Prepared
 
 REMEMBERED_SECONDS = 600.0
-"""After this time an outage may be over."""
+"""How long a failed install is remembered. After this time, an outage may be over."""
 _MAX_KEPT = 256
 
 

@@ -17,14 +17,14 @@ _Result = Literal["passed", "failed", "skipped"]
 
 MAX_DEPTH = 100
 MAX_NAME_CHARS = 1_000
-"""A longer name is cut, and ends in its hash."""
+"""The maximum length of a test's name. A longer name is cut, and ends in its hash."""
 MAX_TESTS = 1_000_000
 _CONTROL = re.compile(rb"[\x01-\x08\x0b\x0c\x0e-\x1f]|&#(?:27|x1[bB]);")
 """XML forbids these characters, but reporters copy them from coloured output."""
 _COULD_NOT_RUN = re.compile(
     "Unable to find|Required Files Missing|Fixture dependency failed|Missing Configuration|Failed to"
 )
-"""CTest counts these as failures, but writes them as `skipped`."""
+"""Matches the messages of tests that CTest counts as failed, but reports as `skipped`."""
 _COMMAND = "command"
 _ONE_CASE_A_TEST = ("pytest", "jest", "vitest")
 """Tools that write no `testcase` for a retry. Two cases of one name are two tests."""

@@ -35,7 +35,7 @@ class _Conditions:
     has_build_cache: bool = False
     """The command has started with what an earlier run had built."""
     has_prepared: bool = False
-    """`prepare` has run for it."""
+    """`prepare` was run for this command, and not reused."""
 
 
 @dataclass(frozen=True, kw_only=True)

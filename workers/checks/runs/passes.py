@@ -27,7 +27,7 @@ from codeconvoy.workers.prepared.inputs import digest, history_of
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 VALID_SECONDS = 3600
-"""A check may also depend on the clock, or on a file of the machine that no fingerprint covers."""
+"""How long a pass may be reused. A check may depend on the clock, or on files that no fingerprint covers."""
 MAX_KEPT = 256
 _FILE_NAME = re.compile(r"[0-9a-f]{24}(\.[0-9a-f]{24}){1,2}|new\.[0-9a-f]{16}")
 _Stored = TypeVar("_Stored")
@@ -41,7 +41,7 @@ class Reuse(Enum):
     NONE = auto()
     SAME_TREE = auto()
     SAME_FILES = auto()
-    """Also a pass from scratch with another git history, as before `convoy apply`. For a job's base."""
+    """Also reuse a pass from scratch on the same files with another git history. Used for a job's base."""
 
 
 class StoredPass(msgspec.Struct, frozen=True, kw_only=True):
@@ -105,7 +105,7 @@ class CommandPasses:
         return outcome
 
     def _record_failure(self, outcome: CommandOutcome) -> None:
-        """If a pass would have replaced the failed run, all passes are forgotten."""
+        """Store a failure. If a stored pass would have replaced this run, forget the command's passes."""
         if self._on_same_files():
             for path in self.directory.glob(f"{self.key}.*"):
                 path.unlink(missing_ok=True)

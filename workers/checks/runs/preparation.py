@@ -110,11 +110,12 @@ class _Run:
 
     @property
     def variables(self) -> dict[str, str]:
-        """Settings for Python's bytecode.
+        """The environment variables that control Python's bytecode.
 
-        The result meets other versions of the project's files, and Python tells those apart only by their
-        size and second. So importing them must leave no bytecode. Compiling all dependencies costs several
-        times as much as importing some, and pays only in the base's result, which many sandboxes get.
+        The result is reused with other versions of the project's files, which Python distinguishes only by
+        size and modification second. So imports must write no bytecode. Compiling all dependencies costs
+        several times as much as importing some, so it pays only for the base's result, which many sandboxes
+        share.
         """
         is_shared = not (self.is_fresh or self.tree.committed.changes)
         return {"PYTHONDONTWRITEBYTECODE": "1", **({"UV_COMPILE_BYTECODE": "1"} if is_shared else {})}
@@ -127,7 +128,7 @@ class _Run:
         return ""
 
     def may_use(self, result: Manifest) -> bool:
-        """Return whether the tree has all work of agents that a result was made on.
+        """Return whether the tree contains all edits of agents that a result was made with.
 
         An install script may run any file, so one agent's rejected edit could otherwise affect the others.
         """
@@ -330,7 +331,7 @@ class Preparations:
 
 
 def _is_replaced_by(new: Manifest, old: Manifest) -> bool:
-    """Return whether a result is superseded. One that more trees may use than the new one is not."""
+    """Return whether a new result supersedes an old one. It does not if more trees may use the old one."""
     if (old.clone is None, old.workspace, bool(old.edits)) != (
         new.clone is None,
         new.workspace,

@@ -69,7 +69,10 @@ class JunitFiles:
         return combine(reports)
 
     def _project_of(self, path: str) -> str:
-        """Return the folder of a report that `convoy init` has set up. Others may differ in each run."""
+        """Return the folder of a report that `convoy init` has set up.
+
+        For other reports the result is empty, because their folders may differ in each run.
+        """
         folder, name = os.path.split(path)
         if "**" in self._glob and name in (REPORT_FILE, JVM_STYLE_REPORT_FILE):
             return folder

@@ -1,4 +1,4 @@
-"""Keeps what a toolchain builds of itself, such as Go's standard library. It counts as a download.
+"""Caches the compiled parts of a toolchain, such as Go's standard library. They count as downloads.
 
 The project only names the parts that it needs. They are built in a sandbox without any of its files.
 """
@@ -29,7 +29,10 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 TOOLCHAIN_BUILDS = gather(lambda ecosystem: ecosystem.toolchain_builds)
 MAX_AGE_SECONDS = 4 * 24 * 3600
-"""A project comes to need further parts, and Go drops the entries that were not used for five days."""
+"""The age at which a toolchain's parts are built again.
+
+A project may need further parts by then, and Go drops cache entries that were not used for five days.
+"""
 _PARTS = ".toolchain-parts"
 _MAX_PARTS_BYTES = 64 * 1024
 

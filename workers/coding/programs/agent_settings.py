@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class UnsupportedSetting(BadInput):
-    """A user's setting selects a way to the model which the worker does not have."""
+    """A user's setting selects a way of reaching the model that the worker does not support."""
 
     def __init__(self, setting: str, remedy: str = "") -> None:
         default = "Set the role's options base_url and key to a server with the vendor's API"

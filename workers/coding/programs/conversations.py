@@ -30,7 +30,7 @@ class ResumableSession(NamedTuple):
     file: Path
     content: bytes
     argv: tuple[str, ...]
-    """It loads no settings of the project: even unchanged ones may run a script that the agent has edited."""
+    """The command. It loads no project settings, which may run a script that the agent has edited."""
 
 
 def conversation_for_user(
@@ -133,12 +133,12 @@ def _for_codex(entries: Sequence[Entry], session_id: str, worktree: Path, direct
 
 
 def _is_codex_message(item: object) -> bool:
-    """Codex writes its instructions and its list of tools again, for the user's own settings."""
+    """Return whether an item is kept: neither reasoning nor instructions, which Codex writes again."""
     return isinstance(item, dict) and item.get("role") != "developer" and not _has_type(item, "reasoning")
 
 
 def _without_id(item: Entry) -> Entry:
-    """OpenAI refuses an item whose id belongs to reasoning that the request lacks."""
+    """Return an item without its id. OpenAI refuses an id of reasoning which the request lacks."""
     return {key: value for key, value in item.items() if key != "id"}
 
 

@@ -8,7 +8,7 @@ from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 MAX_ARGUMENT_BYTES = 100_000
-"""Linux allows 128 KiB."""
+"""The size limit of instructions in one command-line argument. Linux allows 128 KiB."""
 MAX_FILE_BYTES = 10_000_000
 _SEPARATOR = b"\n\n<!-- codeconvoy -->\n"
 

@@ -29,15 +29,15 @@ _USED_BY_WORKER = re.compile(
 )
 """The settings and variables by which the worker reaches the model."""
 _CLAUDE_CANNOT_APPLY = ("sandbox", "otelHeadersHelper", "proxyAuthHelper")
-"""Claude Code's own sandbox can't start inside the worker's, and the helpers print credentials."""
+"""Omitted settings: Claude Code's sandbox can't start inside ours, and helpers print credentials."""
 _CODEX_CANNOT_APPLY = (
     *("allowed_sandbox_modes", "remote_sandbox_config", "experimental_network"),
     *("permissions", "default_permissions", "allowed_permission_profiles"),
     *("log_dir", "sqlite_home", "model_catalog_json", "cli_auth_credentials_store", "config_server", "otel"),
 )
-"""These need Codex's own sandbox, or files and servers that the worker's does not reach."""
+"""Settings that need Codex's own sandbox, or files and servers that the worker's sandbox can't reach."""
 _MAY_HOLD_CREDENTIALS = ("env", "headers", "http_headers", "headersHelper", "oauth")
-"""Keys of hooks and MCP servers."""
+"""The keys in the settings of hooks and MCP servers whose values may hold credentials."""
 _SWITCH = re.compile(r"(CLAUDE_CODE_)?DISABLE_\w+")
 _POLICY_SCRIPT = "managed-policy.sh"
 

@@ -16,7 +16,7 @@ from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.run_program import run_program
 
 REUSE_SECONDS = 60.0
-"""The shortest interval at which Claude Code itself runs the helper again."""
+"""How long a helper's output is reused: the shortest interval at which Claude Code itself runs it again."""
 VERSION_SECONDS = 60.0
 
 
@@ -31,7 +31,7 @@ class Policy(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The output of a helper."""
 
     managed_settings: dict[str, Any] | None = None
-    """If set, they replace those of all files."""
+    """The computed settings. If present, they replace those of all managed files."""
     claude_md: str = ""
     append_system_prompt: str = ""
 

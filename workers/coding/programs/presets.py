@@ -26,7 +26,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     files: tuple[str, ...]
     """The files of that directory that hold the login."""
     variable: str
-    """Names another directory, in the program's environment."""
+    """The environment variable that overrides `directory`."""
     check: tuple[str, ...]
     """Arguments with which the program exits with status 0 if it is logged in."""
     renew: str
@@ -38,7 +38,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     remedy: str
     """How a user without a key sets up a subscription."""
     is_deprecated: bool = False
-    """Every plan has a token, so nobody needs the option `login`."""
+    """Whether the option `login` is deprecated, because every plan of this vendor offers a token."""
 
     def directory_in(self, environment: Mapping[str, str]) -> Path:
         """Return the program's directory for the user who has these environment variables."""
@@ -54,12 +54,12 @@ class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     paths: tuple[str, ...]
     """Globs for files and folders of that directory."""
     home_paths: tuple[str, ...] = ()
-    """The same, of the home."""
+    """Globs for files and folders, relative to the home."""
     settings: str = ""
     """A JSON or TOML file of the directory, of which only `keys` are taken."""
     keys: tuple[str, ...] = ()
     variables: tuple[str, ...] = ()
-    """Taken from the environment, and from the table `env` of the settings."""
+    """The variables that are copied from the environment, and from the table `env` of the settings."""
 
 
 class Instructions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -86,26 +86,26 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """The API by which the program calls its model."""
     argv: tuple[str, ...]
     choose: tuple[str, ...] = ()
-    """Arguments that name a model, if the role does. Empty: its program has no default."""
+    """The arguments that select the role's model, if it names one. Empty if the program has no default."""
     connect: tuple[str, ...] = ()
-    """Arguments that lead it to the worker, unless it has a login."""
+    """The arguments that point the program at the worker's proxy. They are not used with a login."""
     offline: tuple[str, ...] = ()
     """Arguments that turn its web search off."""
     resume: tuple[str, ...] = ()
-    """Empty: each of its sessions is a new one."""
+    """The arguments that resume a session; empty if the program always starts a new one."""
     stdin_line: str = ""
     environment: Mapping[str, str] = {}
     files: Mapping[str, str] = {}
-    """Contents by path, in its home."""
+    """The contents of the files to write, by their paths in the program's home."""
     session: str = ""
     """A glob for the program's session files, relative to its home."""
     events: EventPaths | None = None
-    """None: its output is text."""
+    """How the program's JSON events are read; None if its output is plain text."""
     login: Login | None = None
-    """None: it needs a key."""
+    """The program's login for subscriptions; None if it needs a key."""
     personal: Personal | None = None
     instructions: Instructions | None = None
-    """None: it gets them in its first message."""
+    """Where the program takes standing instructions; None if they go into its first message."""
     managed: Literal["", "claude-code", "codex"] = ""
     """The folder of /etc with the rules that an administrator has set for the program."""
     has_own_arguments: bool = False

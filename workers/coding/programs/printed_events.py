@@ -24,11 +24,11 @@ MAX_DOLLARS = 1e6
 MAX_TOKENS = 2**40
 """A reported count of more tokens is implausible, and is ignored."""
 ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
-"""Models like to write it in bold, or as a heading."""
+"""Matches the mark before an answer, also in bold or as a heading."""
 _QUESTION_MARK = re.compile(rf"^[ #*_`]*{QUESTION}[*_`]*(?::[*_]*|\s*$)", re.MULTILINE)
 _CUT = f"\n[cut after {MAX_ANSWER_CHARS:,} characters]"
 _SESSION_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,127}")
-"""Any program in the sandbox can write an event, and the id becomes part of a path and an argument."""
+"""Matches a session id that is safe in a path and an argument. Any program in the sandbox can forge one."""
 
 
 class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -49,7 +49,7 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     background: str = ""
     """The list of all tasks that run in the background. An empty list counts."""
     subagents: str = ""
-    """In the same event, the tasks that are agents."""
+    """The background tasks that are agents, from the same event as `background`."""
     failure: str = ""
     """The reason why the turn has failed."""
     denied: str = ""
@@ -65,7 +65,7 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     output: str = ""
     """The output of a tool, for the transcript."""
     limit_ends: str = ""
-    """When the usage limit ends that it has reached, in seconds since the epoch."""
+    """The time at which an exhausted usage limit is reset, in seconds since the epoch."""
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):
@@ -237,7 +237,7 @@ def _text(value: object) -> str:
 
 
 def _encodable(text: str) -> str:
-    """Return the text without half characters: JSON can hold them, and no store takes them."""
+    """Return the text without lone surrogates, which JSON allows and UTF-8 does not."""
     return text.encode("utf-8", "replace").decode()
 
 

@@ -105,7 +105,7 @@ class AgentProgram:
     model: Role
     """The role with its model's provider in place of the preset. The agent's calls are made with it."""
     login: Path | None = None
-    """The directory with the login of a subscription, with which it reaches its model past the worker."""
+    """The directory with a subscription's login. With it, the agent calls its vendor directly."""
     subscription: Subscription | None = None
     """Set if the agent calls its vendor itself, with a token or a login."""
     has_internet: bool = False

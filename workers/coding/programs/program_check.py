@@ -11,7 +11,7 @@ from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.run_program import run_program
 
 HELP_SECONDS = 60.0
-"""Some programs take seconds to start, and longer on a busy machine."""
+"""The timeout for checking a program's help or login. Some programs take seconds to start."""
 
 
 def check_program(program: AgentProgram) -> None:

@@ -86,7 +86,7 @@ def warn_of_login(role: Role) -> None:
 
 
 def remedy_without_key(role: Role, login: Login, key_remedy: str, environment: Mapping[str, str]) -> str:
-    """Return the ways in for a role that has no key. An existing login comes first."""
+    """Describe how a role without a key can authenticate. An existing login is suggested first."""
     directory = login.directory_in(environment)
     if login.is_deprecated or not all(os.path.isfile(directory / name) for name in login.files):
         return f"{key_remedy}. With a subscription, {login.remedy}"

@@ -37,18 +37,18 @@ from codeconvoy.workers.tasks.run_while import run_while
 
 RUNS_FOR_BLAME = 3
 MAX_WARM_FAILURES = 3
-"""The different failures with caches that an agent is shown for free in one round."""
+"""The most distinct failures of warm runs that an agent is shown in one round without losing a turn."""
 SHARE_TO_PROPOSE = 0.25
 """The time that a round keeps for proposing its edits, as a share of one run's time limit."""
 
 
 class CheckFailure(NamedTuple):
-    """A run of the check for whose end an agent's edits are responsible."""
+    """A run of the check that has failed, or was stopped, because of an agent's edits."""
 
     command: str
     outcome: CommandOutcome
     overdue: str = ""
-    """Set if the run has not failed, but was stopped early. It compares the durations."""
+    """If the run was stopped early, a sentence that compares the durations; else empty."""
     is_warm: bool = False
     """The run has used caches, so it blames nobody."""
 
@@ -98,7 +98,7 @@ class AgentCheck:
     """The task's deadline on the loop's clock."""
     _warm_causes: set[str] = field(default_factory=set)
     _repeated: set[Hashable] = field(default_factory=set)
-    """The rejected edits that have had their one more run in this round."""
+    """The keys of the rejected edits that have already been checked again in this round."""
 
     async def failure(self, tree: SnapshotTree, edits: Sequence[FileChange]) -> CheckFailure | None:
         """Return the check's failure if these edits are to blame for it.
@@ -211,7 +211,7 @@ class AgentCheck:
         return None
 
     def _measure(self, passed: CommandOutcome) -> None:
-        """Note a run's durations. Agents that slow each other down must not cost the next one its run."""
+        """Record a run's durations. With a gate the shortest count, since agents slow each other down."""
         durations = self.job.durations
         for name, seconds in passed.durations.items():
             durations[name] = min(seconds, durations.get(name, seconds)) if self.is_gated else seconds
@@ -232,7 +232,10 @@ class AgentCheck:
     async def _judge_again(
         self, commands: SnapshotCommands, tree: SnapshotTree, edited: SnapshotTree, earlier: CheckFailure
     ) -> CheckFailure | None:
-        """Run edits once more whose failure the agent has seen. After a warm run, blame needs a control."""
+        """Check unchanged edits again after their agent has seen them fail.
+
+        If that failure came from a warm run, the edits are blamed only if the check passes without them.
+        """
         outcome = await run_check(commands, edited, self.seconds, Reuse.NONE)
         if outcome.has_passed:
             await self._note_pass(earlier.outcome, is_warm=earlier.is_warm)
@@ -281,7 +284,7 @@ class AgentCheck:
 async def _passes_with_same_caches(
     commands: SnapshotCommands, tree: SnapshotTree, seconds: float, failure: CommandOutcome
 ) -> bool:
-    """Run the control of a warm failure. It blames nobody, so a remembered pass is enough."""
+    """Return whether the check passes with the same caches and without the edits. A stored pass counts."""
     control = await run_check(commands, tree, seconds, Reuse.SAME_TREE)
     if control.has_older_pass and failure.has_build_cache and not control.has_build_cache:
         control = await run_check(commands, tree, seconds, Reuse.NONE)

@@ -14,7 +14,7 @@ from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 @dataclass(frozen=True, slots=True)
 class LoggedCacheTrust(CacheTrust):
-    """Shared with the job's other workers and its gate. An outage costs at most one needless turn."""
+    """The `CacheTrust` that a job's workers and gate share. An outage costs at most one needless turn."""
 
     writer: ProposalWriter
     task: Task

@@ -11,7 +11,7 @@ from codeconvoy.workers.runtime.projection.draft_parts import split_draft
 
 CHECKPOINT_SECONDS = 120.0
 CHECKPOINT_SHARE = 20
-"""The interval is at most the task's time divided by this."""
+"""The interval between checkpoints is at most the task's time limit divided by this number."""
 WRITE_SECONDS = 20.0
 """The time limit for writing a checkpoint. The agent is not watched meanwhile."""
 MAX_DELTAS = 100
@@ -35,7 +35,7 @@ class Checkpoints:
         self._deltas = 0
         self._skipped = 0
         self._room = 0
-        """The bytes that further deltas may take. If they outweigh their whole draft, a new one is cheap."""
+        """The bytes left for deltas. Once they outweigh their whole draft, a new one is written."""
 
     async def store_if_due(
         self, collect: Callable[[], Awaitable[StoredResult]], is_requested: bool = False

@@ -35,7 +35,7 @@ def commit_message(goal: str, own: Sequence[str], earlier: str = "", given: str 
         goal: the task's goal.
         own: the messages of the agent's commits, the oldest first.
         earlier: the message of the draft that the agent has continued.
-        given: the agent's message for its whole change. Of the others it leaves only the trailers.
+        given: the agent's message for its whole change. It replaces the others, except their trailers.
     """
     fallback = message_from(goal)
     if earlier == fallback:

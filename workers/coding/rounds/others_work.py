@@ -1,4 +1,4 @@
-"""Keeps a coding agent from undoing what others have landed since it began, unless it does so after a notice.
+"""Keeps a coding agent from undoing the changes that others have landed, unless it was notified of them.
 
 Nothing here depends on what the agent has read. A search, a backup or a test run reads files that its model
 never sees, and the model then writes them from memory.

@@ -142,7 +142,10 @@ class RoundOpening:
     def _beside_conflicts(
         self, changed: OtherChanges, conflicting: OtherChanges, edited: Collection[str]
     ) -> OtherChanges:
-        """Join both lists. A file without a conflict is named only if it must be read again to land."""
+        """Merge the lists of changed and conflicting files, by change.
+
+        A file without a conflict is named only under strong consistency, where the agent must read it again.
+        """
         is_strong = self._task.terms.consistency is Consistency.STRONG
         joined = {}
         for number, change in {**changed, **conflicting}.items():

@@ -56,7 +56,7 @@ class RoundProposer:
 
     @property
     def _confirms_merges(self) -> bool:
-        """Whether the agent can read a merge in its conversation. Without one it would have to start anew."""
+        """Whether the agent may be asked to confirm a merge. That needs a resumable conversation."""
         program = self._run.program
         has_conversation = (
             bool(self._run.conversation.session_id and program.preset.resume) and not program.starts_over

@@ -1,4 +1,4 @@
-"""Stores in Redis what coding agents are doing, and with what each has begun."""
+"""Stores in Redis each coding agent's current activity, and the snapshot and briefing of its round."""
 
 import asyncio
 import math
@@ -18,7 +18,7 @@ from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 KEEP_SECONDS = 60
 POLL_SECONDS = 0.2
 KEEP_BEGUN_SECONDS = 86_400
-"""Longer than replies of models are recorded."""
+"""How long the start of a round is stored. This is longer than the replies of models are kept."""
 
 
 class Activity(msgspec.Struct, frozen=True, kw_only=True, array_like=True):

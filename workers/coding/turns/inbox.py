@@ -19,7 +19,7 @@ class Inbox:
     taken: int = 0
     """The number of the last message that was passed to the agent's program."""
     delivered: int = 0
-    """The same, as of the end of the last turn. A program that is stopped may not have stored later ones."""
+    """The value of `taken` at the end of the last turn. A stopped program may have lost later messages."""
 
     @property
     def unread(self) -> Sequence[UserMessage]:

@@ -19,7 +19,7 @@ from codeconvoy.workers.llm.proxy.request_identity import without_noise
 MAX_REPEATS = 5
 """After this many equal cycles the agent gets a notice, and after as many more it is stopped."""
 MAX_BACKGROUND_REPEATS = 50
-"""The same for an agent that has started something in the background, which it may be polling."""
+"""Replaces `MAX_REPEATS` for an agent that has started a background process, which it may be polling."""
 MAX_CYCLE_CALLS = 8
 _MAX_QUOTED_CHARS = 120
 _WAITING_TOOL = re.compile(r"(?i)wait|sleep|monitor|(task|bash|agent)_?output|read_bash")
@@ -78,7 +78,7 @@ class Loop(NamedTuple):
     total: int
     """How often it has run in the whole conversation."""
     limit: int
-    """The repeats from which it counts as a loop."""
+    """The number of consecutive repeats at which the cycle counts as a loop."""
 
     @property
     def description(self) -> str:

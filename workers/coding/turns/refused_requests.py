@@ -9,7 +9,7 @@ class Refusals:
     """The failed requests of one sandbox, and how many of them its agent knows."""
 
     reasons: Sequence[str] = ()
-    """The sandbox's proxy appends to it."""
+    """The reasons why requests have failed. The sandbox's proxy appends to this list."""
     _taken: int = 0
 
     def take(self) -> str:

@@ -16,7 +16,7 @@ from codeconvoy.workers.llm.prices import budget_price
 from codeconvoy.workers.llm.usage import Tokens, total
 
 ORDINARY_INPUT_TOKENS = 100_000
-"""No model has its price for long contexts at this size."""
+"""The most input tokens assumed for one call if only totals are known. No long-context price applies yet."""
 
 
 @dataclass(slots=True)

@@ -16,7 +16,7 @@ FLUSH_SECONDS = 0.5
 STORE_SECONDS = 2.0
 MAX_ENTRY_CHARS = 8_000
 MAX_PENDING = 1_000
-"""Texts that wait to be stored. If a program prints more between two flushes, the oldest are dropped."""
+"""The most texts that may wait to be stored. Beyond that, the oldest are dropped."""
 
 logger = logging.getLogger(__name__)
 

@@ -29,8 +29,10 @@ LOOK_SECONDS = 1.0
 MAX_LOOK_SECONDS = 10.0
 """The longest interval between two inspections."""
 PAUSE_FACTOR = 10
-"""The pause after a look, as a multiple of the time that the look took: many agents in large checkouts would
-leave no CPU for work."""
+"""The pause after an inspection, as a multiple of its duration.
+
+Otherwise, inspecting many agents in large checkouts would leave no CPU for their work.
+"""
 ENDED_SECONDS = 120.0
 """How long a program may be silent after it has reported its end: its subagents may still work."""
 BACKGROUND_SECONDS = 5.0

@@ -70,7 +70,7 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def standing_rules(may_ask: bool) -> str:
-    """Return the rules for an agent that edits. They hold for a whole conversation."""
+    """Return the rules for an agent that edits. They apply to the whole conversation."""
     introduction = (
         "You work unattended, in your own copy of the project's repository. Other agents may work on the "
         "project at the same time. When you end your turn, your edits are merged with theirs for you, so "
@@ -151,7 +151,7 @@ def _check_note(briefing: Briefing) -> str:
 
 
 def _duration(seconds: float) -> str:
-    """Round coarsely: recorded replies are only found for the same message."""
+    """Format a duration, rounded coarsely: a recorded reply is found only for an identical message."""
     if seconds < 5:
         return "a few seconds"
     if seconds >= 90:

@@ -18,7 +18,7 @@ ANSWER = "ANSWER"
 QUESTION = "QUESTION"
 COMMIT = "COMMIT"
 MAX_LISTED = 50
-"""Files that a message names."""
+"""The most files that a message names."""
 MAX_OUTPUT_CHARS = 8_000
 """The length of a check's output that a message quotes."""
 NUDGE = "You have been silent for a while. Go on with the task, or say what keeps you from it."

@@ -9,7 +9,7 @@ from codeconvoy.schemas.excerpts import first_names
 MAX_CHANGES = 50
 MAX_FILES_OF_CHANGE = 10
 MAX_NOTICE_CHARS = 50_000
-"""Some programs take their message as one argument, which Linux limits to 128 kB."""
+"""The maximum length of a notice. Some programs take it as one argument, which Linux limits to 128 KiB."""
 
 
 class OtherChange(NamedTuple):
@@ -19,11 +19,11 @@ class OtherChange(NamedTuple):
     paths: Sequence[str] = ()
     """Files that are only named."""
     diffs: Sequence[str] = ()
-    """What it has done to each file in which it meets the agent's edits."""
+    """The change's diff of each file that the agent has edited too."""
 
 
 OtherChanges = Mapping[int, OtherChange]
-"""By the number of the change."""
+"""The changes of others, by their numbers."""
 
 
 def list_changes(changes: OtherChanges) -> str:

@@ -15,7 +15,7 @@ from codeconvoy.workers.coding.wording.messages import listed
 
 MAX_PLANNED_TASKS = 200
 MAX_PLAN_BYTES = 250_000
-"""Half the limit of a job file, which must hold the plan."""
+"""The size limit of a plan: half that of a job file, which must hold the plan."""
 
 _REQUEST = """\
 Plan the goal below, and do not carry it out: read the project, and split the goal into tasks for other \

@@ -25,9 +25,9 @@ from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed
 DIFF_FILE = "convoy-change.diff"
 VOTES_FILE = "convoy-reviews.txt"
 DISCUSSION_FILE = "convoy-earlier-reviews.txt"
-"""Files in the agent's home."""
+"""The file in the agent's home with the earlier votes and the reply to them."""
 MAX_INLINE_BYTES = 24_000
-"""A longer diff or vote is only in its file: some programs take their message as one argument."""
+"""The size limit of a diff or vote in a message, which may be one argument. Longer ones are only in files."""
 
 
 def review_message(

@@ -11,7 +11,7 @@ from codeconvoy.workers.merge.regions import BINARY_PROBE
 from codeconvoy.workers.merge.restoration import MARKED, Undoing
 
 MAX_WHOLE_DIFF_CHARS = 1_000
-"""Of a longer diff, only the hunks are shown that the agent's edits would undo."""
+"""A diff of up to this length is shown whole. A longer one is cut to the hunks that the agent would undo."""
 MAX_DIFF_CHARS = 20_000
 """The room for diffs in one notice. Further changes are only named: their work is in the files."""
 _MAX_DIFFED_BYTES = 1_000_000

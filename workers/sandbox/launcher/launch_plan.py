@@ -23,9 +23,9 @@ class LaunchPlan(SimpleNamespace):
     groups: list[tuple[list[str], str]]
     """Names of limits (`memory`, `processes`), and the `cgroup.procs` of the group that has them."""
     held: list[str]
-    """Limits that the user namespace has."""
+    """The names of the limits that the user namespace already enforces."""
     rlimits: list[tuple[int, int]]
-    """Number and value."""
+    """The resource number and the value of each limit for setrlimit(2)."""
     memory_bytes: int
     processes: int
     tick_seconds: float

@@ -33,7 +33,7 @@ INTERRUPTS: dict[int, int] = {signal.SIGINT: signal.SIGINT, signal.SIGUSR1: sign
 END_SECONDS = 10.0
 """Timeout for killed processes to end."""
 _FILLED_A_SECOND = 8 * 1024**3
-"""About the bytes of new memory that a few cores can touch in a second."""
+"""An estimate of how fast a few cores can fill new memory, in bytes per second."""
 _MAX_PAUSE_SECONDS = 0.5
 """The most seconds between two looks at the memory. Looking all the time would cost each waiting agent a
 hundredth of a core."""

@@ -17,7 +17,7 @@ nothing needs it there."""
 STAGE = f"{MEMORY}/files"
 """Holds all files of a sandbox. An overlay needs its work directory beside it."""
 SOCKETS = 12
-"""Ports on which the worker can listen inside: for the model, the web, and mirrors on its loopback."""
+"""The number of ports the worker can listen on in a sandbox: for the model, the web and local mirrors."""
 CHECKOUT = "checkout"
 """The writable directory below the stage that holds the checkout."""
 HOME = "home"

@@ -34,7 +34,7 @@ postgres=$(command -v postgres ||
   ls -dv /usr/lib/postgresql/*/bin/postgres /usr/pgsql-*/bin/postgres 2>/dev/null | tail -n 1)
 bin=$(dirname "$(readlink -f "$postgres")")
 """
-"""Debian and Red Hat keep the server off the PATH."""
+"""Shell code that finds PostgreSQL's server, which Debian and Red Hat keep off the PATH."""
 _POSTGRES = f"""{_FIND_POSTGRES}\
 [ "$postgres" ] || {{ echo "PostgreSQL's server is not installed: apt-get install postgresql"; exit 127; }}
 data=$(mktemp -d)
@@ -159,7 +159,7 @@ def _postgres(variables: Mapping[str, str], shared: Assignments) -> ServiceSpec:
 
 
 def _logins(assignments: Assignments) -> Iterator[tuple[bool, str]]:
-    """Yield the users and databases that a project's own variables name, each after whether it is a user."""
+    """Yield (is a user, name) for each user and database that a project's own variables name."""
     for variable, value in assignments:
         if SCHEMES["postgres"].match(value):
             with contextlib.suppress(ValueError):  # the project reports a broken URL itself

@@ -19,7 +19,10 @@ ENVIRONMENT = ".local/share/codeconvoy/venv"
 """The writable virtual environment, below the sandbox's home."""
 SITE_PACKAGES = "lib/*/site-packages"
 ACTIVATION_SCRIPTS = ("bin/activate", "bin/activate.*", "bin/preactivate", "bin/postactivate")
-"""Users export secrets in these. A sandbox doesn't need them, since its environment is already active."""
+"""Globs of a virtual environment's activation scripts, in which users may export secrets.
+
+A sandbox does not need them, since its environment is already active.
+"""
 
 HomeFile = tuple[str, bytes, Mode]
 """Path below the home, content, and mode."""

@@ -22,7 +22,7 @@ _SENSITIVE = re.compile(r"(?i)key|secret|token|pass|pwd|credential|salt|auth(?!o
 _SWITCH = re.compile(r"(?i)\d{0,5}|true|false|yes|no|on|off|none|null")
 _WORD = re.compile(r"[\w+/-]+")
 _UNBROKEN = re.compile(r"[A-Za-z\d]{12}")
-"""Keys have such a part. Versions and names of hosts or models may look random too, but have none."""
+"""Matches 12 letters or digits in a row. Keys have such a part, unlike versions and most names."""
 _URL = re.compile(r"""\w+://[^\s"']+""")
 
 

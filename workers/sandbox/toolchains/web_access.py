@@ -10,7 +10,7 @@ from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import DEFAULT_PORTS, Mirror, WebOrigin
 
 PUBLIC_REGISTRIES = frozenset(gather(lambda ecosystem: ecosystem.registries))
-"""A company's DNS may point these names to a cache with a private address."""
+"""The hosts of the public package registries. A company's DNS may resolve them to a private address."""
 _WAY_UP = re.compile(r"(?:\A|[/\\])\.\.|%")
 
 

@@ -39,7 +39,7 @@ from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
 _TRIES = 20
-"""Workspaces that jobs with other settings may open first."""
+"""The most attempts to open a workspace. A job with other settings may open the same one first."""
 
 
 class _Candidates(NamedTuple):
@@ -50,7 +50,7 @@ class _Candidates(NamedTuple):
     next_name: str
     owner: str | None
     why_foreign: str
-    """Whose the last one is, if none is the job's own."""
+    """If the job may continue none of the workspaces, a phrase that names the owner of the last one."""
 
 
 async def choose_workspace(
@@ -128,7 +128,7 @@ async def _stay(
 
 
 def _inherits(last: WorkspaceView | None, known: Sequence[WorkspaceView], name: str) -> bool:
-    """Return whether the kept changes of a workspace are carried, in the end, into the last one."""
+    """Return whether a workspace's kept changes are carried into the last one, directly or through others."""
     by_name = {view.name: view for view in known}
     while last is not None and last.name != name:
         last = by_name.get(last.base.follows) if last.base.carried_by else None

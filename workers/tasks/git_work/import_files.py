@@ -46,11 +46,11 @@ from codeconvoy.workers.tasks.git_work.pull_request_remote import open_remote
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, files_after
 
 MAX_HOPS = 40
-"""Links in a row that Linux follows."""
+"""The most symlinks that Linux follows to resolve one path."""
 
 
 def linked_globs(protect: Sequence[str], links: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the further globs that keep what is read at the protected paths as it is.
+    """Return further globs that protect the symlinks on the way to protected paths, and their targets.
 
     `links` maps each symbolic link of the repository to its target.
     """

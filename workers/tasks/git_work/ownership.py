@@ -14,7 +14,7 @@ from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
 _RECENT_JOBS = 10
-"""The jobs of a workspace that are examined. Each of them has examined those before it."""
+"""The number of a workspace's latest jobs that are examined. Each has examined those before it."""
 
 
 def owner_of(view: WorkspaceView, known: Sequence[WorkspaceView]) -> str | None:

@@ -65,7 +65,7 @@ async def take_in_branch(
 
 
 def _check_not_reset(source: Source, view: WorkspaceView, known: Published, tip: str) -> None:
-    """Refuse to take a branch with nothing of its own for a new version of the work."""
+    """Raise `BadInput` if the branch was reset and has lost the published work, which is not a rewrite."""
     repo = source.repo
     base = view.base
     ref = ref_tip(source, base.ref) if base.ref != base.branch else None

@@ -27,7 +27,7 @@ from codeconvoy.workers.runtime.projection.undoes import undone_by_path
 from codeconvoy.workers.tasks.git_work.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
 _NAMED = 5
-"""Files that a summary names."""
+"""The most files that a summary names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +49,8 @@ class OwnChange:
 def reverted(now: Version, steps: Sequence[OwnChange]) -> Version | None:
     """Return the file without these ordered steps; None if they can't be separated from other changes.
 
-    A step that nobody went on from is set back to what was before. Else git merges the opposite of the step
-    into the file.
+    If the file is still as a step has left it, the earlier version is restored. Otherwise git merges the
+    inverse of the step into the file.
     """
     for step in reversed(steps):
         if now.entry == step.after.entry:

@@ -44,7 +44,7 @@ MERGE_SECONDS = 60.0
 """How long a task waits for a commit to be taken in."""
 STILL_MERGING = "it is still being merged"
 _RECENT_COMMITS = 1_000
-"""New commits of people that are searched for one that was taken in before."""
+"""The most new commits of people that are searched for one that was taken in before."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,7 +221,7 @@ def _author_and_subject(repo: pygit2.Repository, commit: str) -> tuple[str, str]
 
 
 def parts_of(edits: Sequence[Edit], most: int = sys.maxsize) -> Sequence[Sequence[Edit]]:
-    """Return the edits in parts that fit into records, at least one, of at most so many edits each."""
+    """Split the edits into one or more parts that each fit into a record and have at most `most` edits."""
     parts: list[list[Edit]] = [[]]
     size = 0
     for edit in edits:

@@ -11,7 +11,7 @@ from codeconvoy.workers.merge.three_way import needed_contents
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Snapshot
 
 MAX_RENAMES = 200
-"""Files that others have added, or deleted, among which a renamed file is looked for by its similarity."""
+"""The most added or deleted files among which renames are detected by similarity."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,11 +1,10 @@
 """Makes the map of the repository that a task's model is shown.
 
-A map is made of the files that the job imported, as the newest snapshot has them. A process looks into each
-content once.
+A map covers the files that the job imported, in the newest snapshot. A process caches their outlines.
 
-A task's map is kept in Redis, for as long as the reply to its prompt is, so that a task that comes again has
-the same prompt, and finds its reply, whatever has changed meanwhile. A map is a hint, and no part of what was
-read: else any edit anywhere would make all running tasks stale.
+A task's map stays in Redis as long as the model's reply. So a redelivered task has the same prompt and finds
+the recorded reply, even if files have changed. Files on a map don't count as read: otherwise any edit would
+make all running tasks stale.
 """
 
 import asyncio
@@ -28,13 +27,13 @@ from codeconvoy.workers.runtime.projection.protocol import Jobs, SeenFile, Works
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 MAX_FILES = 2_000
-"""Files of a workspace that are looked at for a map, those nearest to the task's first."""
+"""The most files that are outlined for one map. Those nearest to the task's file come first."""
 MAX_BYTES = 64 * 1024 * 1024
-"""Memory for what is known of files, in a process."""
+"""The size limit of a process's cache of outlines."""
 AT_ONCE = 32
 """Files whose contents are read at once: up to 16 MiB."""
 IMPORT_SECONDS = 10.0
-"""How long the projection may take to know of a job's import."""
+"""The longest wait for a job's import to appear in the projection."""
 LOOK_SECONDS = 0.05
 SUFFIXES = (".py", ".pyi")
 """The suffixes of files that are outlined. Other files are shown by their path only."""

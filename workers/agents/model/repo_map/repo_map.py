@@ -22,7 +22,7 @@ DEFAULT_TOKENS = 2_000
 KEPT_TIMES = 2
 """A map holds this many token budgets, because files that are shown in full are later dropped from it."""
 LISTED_SHARE = 4
-"""A fourth of the budget is for paths, if there are so many."""
+"""Up to the map's size limit divided by this number is reserved for the list of paths."""
 
 
 class Line(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -45,7 +45,7 @@ class RepoMap(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     own: tuple[str, ...]
     """The further files that the task names. Its own file is not on the map."""
     files: int
-    """How many there are."""
+    """The total number of files, including those that are not candidates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ class MapExcerpt:
     listed: int
     """Files of which only the path is shown."""
     files: int
-    """How many there are, but for those that are shown in full."""
+    """The total number of files, without those that the prompt shows in full."""
 
     @property
     def left_out(self) -> int:

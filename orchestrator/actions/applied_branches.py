@@ -1,4 +1,4 @@
-"""Finds the result branches on this machine whose work the user's branch has, and deletes them."""
+"""Finds and deletes the local result branches whose work is already on the user's branch."""
 
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
@@ -19,7 +19,7 @@ from codeconvoy.workers.git.publish import branch_tip, check_not_checked_out
 from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_name, ref_tip
 
 _PREFIX = "convoy/"
-"""A branch with another name was chosen by the user, and may be more to them than a result."""
+"""Only branches with this prefix are deleted. The user has chosen any other name, and may still need it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,10 @@ def _open_local(spec: JobSpec, cache: Path) -> Source | None:
 
 
 def _is_applied(job: JobState, source: Source, carried: Collection[str]) -> bool:
-    """Return whether a branch of the user has a job's result. `carried` are workspaces that it has anew."""
+    """Return whether a branch of the user has a job's result.
+
+    `carried` names the workspaces whose work was carried into an applied result.
+    """
     spec = job.spec
     published = job.published
     assert spec is not None, "the job has a result"

@@ -38,7 +38,7 @@ from codeconvoy.workers.runtime.projection.job_search import family_of
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 MAX_LISTED = 100
-"""The commits that the message of a squash lists."""
+"""The most commits that the message of a squash lists."""
 _WEAKENED = re.compile(r"^Convoy-Weakened\S*: .*$", re.MULTILINE)
 
 
@@ -182,13 +182,16 @@ class PendingApply:
         return bool(self.plan.own) and pick(self.target.repo, self.plan.own, self.target.head) is not None
 
     def with_foreign(self) -> "PendingApply":
-        """Return the same with the commits on which the result builds. Only the user can choose that."""
+        """Return a copy that also applies the commits on which the result builds.
+
+        Only the user can choose that.
+        """
         target = self.target
         plan = plan_apply(self.changes, target.repo, target.head, self.plan.commit, with_foreign=True)
         return replace(self, plan=plan)
 
     def apply(self, options: ApplyOptions = _DEFAULTS) -> Applied:
-        """Bring all of the plan."""
+        """Apply the whole plan to the branch."""
         plan = self.plan
         self.target.check_idle()
         if self.is_undone and not plan.undoes and plan.own:

@@ -42,7 +42,7 @@ class MergeRefused(BadInput):
         )
         self.job_id = job_id
         self.bypass = bypass
-        """A sentence on how to merge it nevertheless."""
+        """A sentence on how to merge the result despite the refusal."""
 
 
 def check_here(
@@ -70,7 +70,7 @@ class ApplyCheck:
 
     run: CheckCommit = _check_quietly
     on_note: Callable[[str], None] = lambda note: None
-    """Gets a sentence before each run."""
+    """Called with a note for the user before each run of the check."""
 
     def judge(self, changes: JobChanges, target: MergeTarget, tree: pygit2.Oid, what: str) -> Sequence[str]:
         """Return a sentence on the verdict; none if there is no check, or the tree has passed it before.

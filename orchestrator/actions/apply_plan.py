@@ -26,19 +26,19 @@ class ApplyPlan:
     commit: str
     """The commit that holds the result."""
     base: str | None
-    """The merge base that leaves out the commits which must not come; None if a plain merge is right."""
+    """The merge base that excludes the unwanted commits; None if a plain merge is right."""
     new: Sequence[pygit2.Commit]
-    """The commits that come, without merges."""
+    """The commits that the branch would get, without merges."""
     own: Sequence[pygit2.Commit]
-    """Those of them that are the job's."""
+    """The commits in `new` that belong to the job."""
     undoes: Sequence[pygit2.Commit]
-    """Those of the job's that take back work which the branch still has."""
+    """The job's commits that revert work which the branch still has."""
     left_out: Sequence[pygit2.Commit] = ()
-    """The commits on which the result builds, that the branch lacks, and that don't come."""
+    """The commits on which the result builds, and which the branch lacks and will not get."""
     conflicts: tuple[str, ...] = ()
     is_applied: bool = False
     must_pick: bool = False
-    """A merge would add other work to a mere undo."""
+    """Whether an undo has to be cherry-picked, because a merge would bring other work with it."""
     other_jobs: tuple[str, ...] = ()
     """The ids of the jobs whose work, or whose undoing, comes along."""
     extras: tuple[str, ...] = ()
@@ -49,7 +49,7 @@ class ApplyPlan:
 
 @dataclass(frozen=True, slots=True)
 class _Incoming:
-    """A commit of the result that is no merge."""
+    """A commit of the result that is not a merge."""
 
     commit: pygit2.Commit
     trailer: trailers.Trailers | None
@@ -146,7 +146,10 @@ def _removes_applied_work(
 def _foreign_paths(
     repo: pygit2.Repository, lacking: Sequence[_Incoming], changes: JobChanges, touched: set[str]
 ) -> dict[str, list[tuple[_Incoming, set[str]]]]:
-    """Return the commits that bring other work, with their files, by job. People's have the empty id."""
+    """Return the commits that bring other work, with their files, by job id.
+
+    The id is empty for a person's commits.
+    """
     own = {change.number for change in changes.own}
     undoes = [item.change for item in lacking if item.change and is_undo(item.change)]
     by_job: dict[str, list[tuple[_Incoming, set[str]]]] = {}

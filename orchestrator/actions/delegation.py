@@ -22,7 +22,7 @@ LEAST_USD = 0.01
 
 
 def delegated_job(spec: JobSpec, usd: float | None, *, is_sandboxed: bool) -> JobSpec:
-    """Return a job that has the defaults of convoy.toml as an agent may start it, with a budget of `usd`.
+    """Return the job as an agent may start it: with the defaults of convoy.toml, and a budget of `usd`.
 
     A finder can do nothing that the agent of a goal can't, as long as both run in the sandbox. But it decides
     how much work there is, so a person approves a pilot.

@@ -154,7 +154,7 @@ def _is_rewritten(view: WorkspaceView, cache: Path) -> bool:
 
 
 def _with_follow_ups(job: JobState, jobs: Sequence[JobState]) -> JobState:
-    """Return a job whose tasks are as far as their follow-ups have got, so that no work is done twice.
+    """Return the job with the progress that its tasks have made in follow-ups, so no work is done twice.
 
     Raises:
         BadInput: a follow-up is still running.

@@ -120,7 +120,7 @@ async def _drop(fleet: Fleet, job: JobState, states: Sequence[TaskState]) -> Non
 
 
 async def _has_only_stopped(fleet: Fleet, job: JobState) -> bool:
-    """Return whether a job is a stopped follow-up of which not even a rescued draft is to be taken back."""
+    """Return whether a job is a stopped follow-up that has landed nothing, not even a rescued draft."""
     if job.spec is None or not is_fruitless_follow_up(job):
         return False
     rescues = {member.task.rescue_id for member in job.tasks.values()}

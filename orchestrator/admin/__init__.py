@@ -1,1 +1,1 @@
-"""The operator's tools: diagnosis and repair, the audit, and the migration of old logs."""
+"""The operator's tools: `operations` for diagnosis and repair, `audit`, and `migration` for old logs."""

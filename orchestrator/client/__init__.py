@@ -1,4 +1,8 @@
-"""The Python client: hands work to a fleet, follows it, and reads its result."""
+"""The Python client: hands work to a fleet, follows it, and reads its result.
+
+`asynchronous` has the client, and `synchronous` its blocking form. The front ends share its parts: `options`
+makes a job, `control` provides a fleet for it, and `steering` and `groups` act on existing jobs.
+"""
 
 from codeconvoy.orchestrator.client.asynchronous import AsyncClient
 from codeconvoy.orchestrator.client.options import JobOptions

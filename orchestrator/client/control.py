@@ -81,7 +81,7 @@ class JobControl:
     lingers: bool = True
     """A local fleet stays for the next command."""
     is_watched: bool | None = None
-    """Whether a person is there to answer the questions of new jobs. None: as each job has it."""
+    """Whether a person is there to answer the questions of new jobs. None keeps each job's own setting."""
 
     @property
     def starts_workers(self) -> bool:
@@ -177,7 +177,10 @@ class JobControl:
 
     @contextmanager
     def steer_attended(self, steer: Steer) -> Iterator[tuple[Continuation, bool]]:
-        """Retry or tell. Yields also whether the work goes on only if the caller attends it in this block."""
+        """Run `steer`.
+
+        Yield its continuation, and whether the caller has to provide workers in this block.
+        """
 
         async def run() -> Continuation:
             async with self._connect() as fleet:
@@ -210,7 +213,11 @@ class JobControl:
         return asyncio.run(run())
 
     async def start(self, spec: JobSpec, job_id: str = "", key: str = "") -> str:
-        """Attend and detach. A thread can't be cancelled, so each has its own: Ctrl-C prevents the second."""
+        """Start a detached job, and return its id.
+
+        A thread can't be cancelled. So `attend` and `detach` run in separate ones, and Ctrl-C during the
+        first prevents the second.
+        """
         async with in_thread(self.attend(spec, job_id, key)) as job:
             return (await asyncio.to_thread(self.detach, job))[0]
 

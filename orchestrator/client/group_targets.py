@@ -155,7 +155,10 @@ def _parse_defaults(content: bytes) -> JobDefaults:
 
 
 def _workspace_of(spec: JobSpec, group: str) -> str:
-    """Name a workspace that no other target shares. One keeps its commands, so corrected ones get another."""
+    """Return a workspace name that no other target shares.
+
+    A workspace keeps its commands, so the name changes if they are corrected.
+    """
     target = target_of(spec)
     settings = (spec.check, spec.prepare, spec.services, spec.hooks, spec.preflight, spec.pull_request)
     digest = ids.sha256(ascii((spec.owner, target, spec.until, settings)).encode())[:10]

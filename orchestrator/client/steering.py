@@ -50,14 +50,16 @@ EDITED_BY_HAND = "I have edited your work by hand."
 END_SECONDS = 600.0
 """How long a job that is ending may take to publish its work."""
 INTERRUPT_SECONDS = 300.0
-"""The same for an interrupted job, whose user waits at the terminal."""
+"""How long an interrupted job may take to publish its work, while its user waits at the terminal."""
 SETTLE_SECONDS = 10.0
-"""How long its workers may then take to book the calls that they have cut off."""
+"""How long the workers of an interrupted job may take to book the model calls that they have cut off."""
 
 
 @dataclass(frozen=True, slots=True)
 class Steering:
-    """`wanted` is the id of a job or a task, or its first characters. None stands for the latest job.
+    """The user's actions on the jobs and tasks of a connected fleet.
+
+    `wanted` is the id of a job or a task, or its first characters. None means the latest job.
 
     Call `retry`, `tell` and `update` through `JobControl`, which gives their continuation a job and workers.
     """

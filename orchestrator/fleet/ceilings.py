@@ -40,7 +40,7 @@ class DayCosts:
     offsets: dict[TopicPartition, int]
     """The next offset to read in each partition."""
     ledgers: dict[str, Ledger] = field(default_factory=dict)
-    """By the name of the scope."""
+    """The day's ledger of each scope, by the scope's name."""
     owners: set[str] = field(default_factory=set)
     _open: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The scopes of each call that has not ended."""
@@ -69,7 +69,7 @@ class FleetCeilings(CeilingSource):
         self._fleet = fleet
         self._key = f"{{{fleet.redis_prefix}:ceilings}}"
         self._published: Ceilings | None = None
-        """Kept while Redis is unavailable or empty."""
+        """The ceilings that were last read from Redis. They apply while it is unavailable or empty."""
         self._read_at = -math.inf
         self._costs: DayCosts | None = None
         self._reading = asyncio.Lock()

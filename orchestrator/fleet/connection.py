@@ -57,7 +57,7 @@ class Connection(msgspec.Struct, frozen=True, kw_only=True):
     kafka: str
     """Bootstrap servers."""
     redis: str
-    """URL."""
+    """The URL of Redis."""
     prefix: str
     partitions: int
     embedded: bool = False
@@ -102,7 +102,7 @@ def read_connection(data: Path) -> Connection | None:
 
 
 def find_connection(settings: Settings) -> Connection:
-    """Broker and Redis: those of the settings, else those of fleet.json.
+    """Return the addresses of the broker and Redis: from the settings, or else from fleet.json.
 
     A broker that is not the file's never goes with the file's Redis: the state in Redis names
     offsets of its own broker's log.

@@ -50,7 +50,7 @@ class Unrepeated(logging.Filter):
 
 
 def _name_component(record: logging.LogRecord) -> bool:
-    """Give a log record, as `component`, the name of the component that logs it. True: none is held back."""
+    """Set a log record's `component` to the component that logs it. Return True, so no record is dropped."""
     record.component = COMPONENT.get()
     return True
 

@@ -28,7 +28,7 @@ from codeconvoy.workers.sandbox.toolchains.shared_files import read_shared_files
 ANNOUNCE_SECONDS = 10.0
 KEEP_SECONDS = 40
 _DIGEST_CHARS = 4
-"""Enough to notice a change, and too few to recover a secret from."""
+"""The hex digits kept of a digest: enough to notice a change, and too few to recover a secret."""
 
 
 class Presence(msgspec.Struct, frozen=True):
@@ -37,7 +37,7 @@ class Presence(msgspec.Struct, frozen=True):
     servers: tuple[str, ...] = ()
     """The servers of the role, in the order in which they are asked."""
     assumptions: tuple[str, ...] = ()
-    """About the prices of the models that the role names."""
+    """A sentence for each of the role's models whose price has to be assumed."""
     is_subscription: bool = False
     shared: Mapping[str, str] | None = None
     """A digest of each shared file and variable, by its path or name. Workers of older versions have none."""

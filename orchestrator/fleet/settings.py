@@ -61,12 +61,15 @@ def hosts_of(kafka: str, redis: str) -> tuple[str, ...]:
 
 
 def _vendor(name: str) -> AliasChoices:
-    """Our own variable first, then the one that the vendor's tools use."""
+    """Return the variables of a vendor's setting: `CONVOY_<NAME>` first, then the vendor's own `NAME`."""
     return AliasChoices(f"{ENV_PREFIX}{name}", name)
 
 
 def _unless_kubernetes(port: object) -> object:
-    """Kubernetes sets CONVOY_METRICS_PORT=tcp://… in each pod beside a Service named convoy-metrics."""
+    """Return the port, or 0 if Kubernetes has set the variable.
+
+    Kubernetes sets CONVOY_METRICS_PORT=tcp://… in each pod beside a Service named convoy-metrics.
+    """
     if str(port).startswith("tcp://"):
         return 0
     return port
@@ -158,7 +161,7 @@ class Settings(BaseSettings):
     metrics_port: Annotated[int, Field(ge=0, le=65_535), BeforeValidator(_unless_kubernetes)] = 0
     """Port of /metrics and /healthz; 0: a free one."""
     metrics_host: str = "127.0.0.1"
-    """Address that they listen on; in a container 0.0.0.0."""
+    """The address on which /metrics and /healthz are served; in a container 0.0.0.0."""
     board_token: SecretStr | None = None
     """The token that the board asks for; if unset, a random one, which a local fleet keeps."""
     container_base: Annotated[str, Field(pattern=r"\A\w\S*\z")] = "debian:12-slim"

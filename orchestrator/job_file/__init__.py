@@ -1,4 +1,7 @@
-"""Parses and validates job files, submissions and commands."""
+"""Parses and validates job files, submissions and commands.
+
+`job_yaml` and `job_json` check only types. `loading` checks the values, with the `*_checks` modules.
+"""
 
 from codeconvoy.orchestrator.job_file.loading import (
     absolute,

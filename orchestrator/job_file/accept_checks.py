@@ -52,7 +52,7 @@ def _testers(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 
 
 def _role(name: str, field: str, kind: RoleKind, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """Any coding agent can review and test. Other roles must be of that kind."""
+    """Yield a problem unless the role exists, and is of this kind or is a coding agent."""
     fit = sorted(role.name for role in roles.values() if role.kind is kind or role.provider == CODING_AGENT)
     if name == PERSON:
         yield BadInput(field, "a person can only be the arbiter", f"Use one of: {', '.join(fit)}")

@@ -25,7 +25,7 @@ MAX_BYTES = MAX_RECORD_BYTES // 2
 """The size limit of a job file. A spec must fit into a record, with the record's other fields."""
 MAX_DEPTH = 20
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
-"""Half a character can be in no record, a zero byte in no commit."""
+"""Matches NUL, which a commit can't hold, and surrogates, which a record can't hold."""
 _FIELD = re.compile(r" - at `\$\.?(.*?)`\Z")
 _KEY = re.compile(r"""\[(['"])(?:\\.|(?!\1)[^\\])*\1\]""")
 """A key of a mapping in the name of a field, as in `services['db']`."""
@@ -42,7 +42,7 @@ _AS_TYPE = {
 }
 _NUMBER_COMMENT = re.compile(r"[ \t]+(#\d+)")
 _AS_THEY_ARE = frozenset({"repository", "ref", "branch"})
-"""Fields that name what can be there in any Unicode form. All paths that a job may edit are in NFC."""
+"""The fields that are not normalised to NFC, since the names that they refer to may have any Unicode form."""
 
 
 def parse(text: bytes) -> JobSpec:
@@ -80,9 +80,9 @@ def as_spec(raw: object) -> JobSpec:
 
 
 def _checked(value: Any, field: str, depth: int = 0) -> Any:
-    """The value, with texts in the form that paths in git have.
+    """Return the value with its texts normalised to NFC.
 
-    Refuses texts that could be written nowhere, and endless nests of values.
+    Refuses NUL, unpaired surrogates, and nesting deeper than `MAX_DEPTH`.
     """
     if depth > MAX_DEPTH:
         raise BadInput("job", f"it nests deeper than {MAX_DEPTH} levels", "Use the fields of a job file")

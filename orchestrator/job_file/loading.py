@@ -83,7 +83,7 @@ def absolute(spec: JobSpec, directory: Path) -> JobSpec:
 
 
 def check_absolute(spec: JobSpec) -> None:
-    """See that a local repository is named as a worker can find it.
+    """Check that the path of a local repository is absolute, so that a worker can find it.
 
     Raises:
         BadInput: its path is relative.
@@ -273,7 +273,7 @@ def _check_spelling(given: str, field: str, path: str) -> None:
 
 
 def _without_path(task: TaskSpec, field: str, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """Only a coding agent finds the files that a goal is about."""
+    """Yield the problems of a task without a path. Only a coding agent can find the files by itself."""
     if task.kind is TaskKind.TEST:
         yield BadInput(f"{field}.path", "there is none", "Name the file that needs tests")
     elif task.role in roles and roles[task.role].needs_path:
@@ -313,7 +313,7 @@ def _pipeline(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 
 
 def _escalation(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """The stronger role must be able to do each task, and must differ from the role that has failed."""
+    """Check that the role in `escalate` can do each task, and does not already do all of them."""
     if not (name := spec.escalate):
         return
     yield from _role(name, "escalate", RoleKind.EDIT, roles)
@@ -439,7 +439,7 @@ def _merges(spec: JobSpec) -> bool:
 
 
 def _hooks(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """Hooks run on a checkout, so they would miss the edits of any other kind of agent."""
+    """Refuse hooks if a role that edits is not a coding agent. Hooks run only on a checkout."""
     for name in roles_asked(spec) if spec.hooks else ():
         if name in roles and roles[name].needs_path and roles[name].kind in (RoleKind.EDIT, RoleKind.TEST):
             reason = f"they run only on the edits of coding agents, and role {name!r} is not one"

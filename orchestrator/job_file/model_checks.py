@@ -9,7 +9,7 @@ from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.presets import Preset, presets
 
 _MODEL_NAME = re.compile(r"\w[\w.:/@+\[\]-]{0,199}", re.ASCII)
-"""A name is filled into a program's arguments and settings, so it is no option and has no quotes."""
+"""Matches a model name that is safe in a program's arguments and settings: no leading dash, no quotes."""
 
 
 def model_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:

@@ -59,7 +59,10 @@ class CeilingMetrics(Collector):
 
     def __init__(self, registry: CollectorRegistry) -> None:
         self.ratios: Mapping[tuple[str, str], float] = {}
-        """Replaced whole, since the scraping thread reads it."""
+        """The used share of each ceiling.
+
+        The mapping is replaced whole, since the scraping thread reads it.
+        """
         registry.register(self)
 
     def collect(self) -> Iterator[Metric]:

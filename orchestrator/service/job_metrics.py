@@ -66,7 +66,7 @@ class JobMetrics(Collector, Observer[JobState]):
         """`now` returns milliseconds since the epoch."""
 
         def counter(name: str, text: str, **labels: tuple[str, ...]) -> Counter:
-            """Exposes all of these values from the start: `increase` takes no notice of a first one."""
+            """Create a counter with all its series at zero, since `increase` ignores the first value."""
             metric = Counter(f"convoy_{name}", text, list(labels), registry=registry)
             for values in product(*labels.values()) if labels else ():
                 metric.labels(*values)

@@ -1,1 +1,1 @@
-"""The front ends: command line, board and demo. They format views and call actions."""
+"""The front ends: command line, board, MCP server and demo. They format views and call actions."""

@@ -17,7 +17,7 @@ from codeconvoy.schemas.problems import Problem
 
 @dataclass(frozen=True, slots=True)
 class Forecast:
-    """What the remaining problems take, if they are like those that are fixed."""
+    """An estimate for the remaining problems, assuming that they are like the fixed ones."""
 
     usd: float
     seconds: float
@@ -29,7 +29,7 @@ class Resisted:
 
     problem: Problem
     task_id: str
-    """The task may be one of an earlier job."""
+    """The id of the task that has failed. It may belong to an earlier job."""
     reason: str
     accept: str = ""
     """The line that accepts the problem as a false positive."""
@@ -54,13 +54,13 @@ class CampaignView:
     start: int
     left: int
     usd_per_problem: float | None
-    """None until the count has fallen."""
+    """The dollars spent for each fixed problem; None until the count has fallen."""
     forecast: Forecast | None
-    """None until the count has fallen, and if no problem is left."""
+    """The estimate for the remaining problems; None until the count has fallen, and if none is left."""
     resisting: int
     """The number of problems on which tasks have failed."""
     resisted: Sequence[Resisted]
-    """The first of those."""
+    """The first of the problems on which tasks have failed."""
     silenced: Sequence[Silenced]
     miscount: Miscount | None = None
     accepted: int = 0

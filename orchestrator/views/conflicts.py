@@ -35,7 +35,7 @@ class OpenConflict:
     proposal: int = -1
     """The proposal's offset on `proposals`; -1 if it is unknown."""
     goal_id: str = ""
-    """Empty if it belongs to no job."""
+    """The id of the task's goal; empty if the conflict belongs to no job."""
     owner: str = ""
 
     @property

@@ -22,7 +22,7 @@ from codeconvoy.workers.runtime.projection.task_records import latest_draft
 from codeconvoy.workers.tasks.held_proposals import HeldProposals, change_of_file
 
 STOP_SECONDS = 25.0
-"""The wait for an agent that is being stopped. One whose worker was killed takes all of it."""
+"""The longest wait for an agent to stop. If its worker was killed, the wait takes this long."""
 REFRESH_SECONDS = 12.0
 """The wait for the draft of a running agent. Its worker looks at it at least every ten seconds."""
 

@@ -119,7 +119,7 @@ class GoalView:
     detail: str = ""
     """The `reason` without the state, for a place that shows the state by itself."""
     standing: tuple[ResultState, str] | None = None
-    """The `result` and the `phrase`, if the user's branch or a decision of the user has overtaken `state`."""
+    """Overrides `result` and `phrase`, if the user's branch or decision has outdated `state`."""
 
     @property
     def result(self) -> ResultState:
@@ -227,7 +227,10 @@ def goals_of(view: JobView) -> list[GoalView]:
 
 
 def supersedes(later: GoalView, earlier: GoalView) -> bool:
-    """Return whether a later part of a goal gives it its state. Carrying hides no stopped follow-up."""
+    """Return whether the later part of a goal decides its state.
+
+    Carrying a goal successfully does not replace the state of a stopped follow-up.
+    """
     if not (later.is_carried and later.state.is_done):
         return True
     if not earlier.state.is_done:

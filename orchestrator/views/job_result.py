@@ -31,7 +31,7 @@ from codeconvoy.workers.tasks.git_work.revert import Version, own_steps, reverte
 PARTLY_UNDONE_NOTE = "A part of the job was undone"
 WHOLLY_UNDONE_NOTE = "The job was undone"
 NAMED = 5
-"""The files or jobs that a note names."""
+"""The most files or jobs that a note lists."""
 
 
 @dataclass(frozen=True, slots=True)

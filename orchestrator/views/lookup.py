@@ -29,7 +29,7 @@ ID_LENGTH = 36
 """The length of a whole job id."""
 JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
 _START_OF_ID = re.compile(r"[0-9a-f]{4}[0-9a-f-]*")
-"""A shorter text is more likely an answer, such as `2` or `b`."""
+"""Matches the prefix of an id, from four characters on. A shorter text, such as `2`, is likely an answer."""
 _SEE_JOBS = "`convoy jobs` lists them, and `convoy run` starts one"
 
 

@@ -25,7 +25,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 MAX_LIST_CHARS = 15_000
-"""The length of each list. GitHub takes 65,536 characters for the whole text."""
+"""The most characters in each list. GitHub accepts 65,536 for the whole text."""
 _LINE_CHARS = 300
 _FINDING_CHARS = 600
 _TITLE_CHARS = 100

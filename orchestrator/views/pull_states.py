@@ -14,7 +14,7 @@ from codeconvoy.workers.git.forge.protocol import PullRequestState
 
 FRESH_SECONDS = 30.0
 SECONDS_PER_PULL = 4.0
-"""Many pull requests are read less often, so that a reader makes at most 900 requests an hour."""
+"""The seconds between two refreshes, per pull request. A reader thus makes at most 900 requests an hour."""
 REQUEST_SECONDS = 10.0
 MAX_KNOWN = 10_000
 

@@ -100,7 +100,7 @@ class InboxGoal:
 
     @property
     def drop_id(self) -> str:
-        """The id for `convoy undo`. That of a stopped follow-up spares the goal's earlier work."""
+        """The id for `convoy undo`: the goal's, or a stopped follow-up's, so that earlier work stays."""
         if self.earlier and is_fruitless_follow_up(self.job):
             return self.job.job_id
         return self.goal_id
@@ -132,7 +132,7 @@ def follow_goals(
 
 
 def _attempts_by_goal(views: Sequence[JobView]) -> Sequence[Sequence[_Attempt]]:
-    """Group the goals that have one id. A stopped goal that was started anew in the same words is one."""
+    """Group the attempts by goal id. A new goal with the wording of a stopped one joins its group."""
     groups: list[list[_Attempt]] = []
     by_id: dict[str, list[_Attempt]] = {}
     by_wording: dict[tuple[str, str], list[_Attempt]] = {}
@@ -229,7 +229,7 @@ def _is_rescued(goal: GoalView, workspace: WorkspaceResult | None) -> bool:
 
 
 def _without_remedy(view: JobView, goal: GoalView) -> GoalView:
-    """Return a stopped goal as what it is if a retry is not what it needs."""
+    """Mark a stopped goal as dropped or as needing an answer, if a retry is not the next step."""
     job = view.job
     if view.status == UNDONE:
         return goal.standing_as(ResultState.DROPPED, UNDONE)

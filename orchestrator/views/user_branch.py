@@ -30,7 +30,7 @@ from codeconvoy.workers.runtime.projection.protocol import Jobs, WorkspaceView
 _GIT_ERRORS = (pygit2.GitError, KeyError, ValueError, OSError)
 _COMMIT_CHARS = 12
 _LAST_JOBS = 5
-"""The jobs of a branch whose workspaces are read whole."""
+"""The number of a branch's latest jobs whose workspaces are read whole."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class UserBranch:
 
     repository: str
     name: str
-    """Without a branch, the ref that the jobs have named, or the first characters of a commit."""
+    """The branch's name; without a branch, the ref that the jobs have named, or a short commit id."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class BranchStanding:
     applied: frozenset[str] = frozenset()
     conflicting: frozenset[str] = frozenset()
     conflicts: tuple[str, ...] = ()
-    """The files in which they conflict."""
+    """The files in which the tasks' commits conflict with the branch."""
     is_discarded: bool = False
     """The result branch was deleted, or has nothing left to apply: the other tasks' work is gone."""
 

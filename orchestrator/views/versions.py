@@ -19,7 +19,7 @@ class VersionVotes:
     """The votes on one version of an author's edits."""
 
     version: int
-    """From 1; 0 if the job's timeline is not read yet."""
+    """The version's number, from 1; 0 if the job's timeline is not read yet."""
     ballots: Sequence[Ballot]
 
     @property

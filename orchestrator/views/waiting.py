@@ -66,7 +66,7 @@ class Wait:
 
     cause: WaitCause
     reason: str = ""
-    """Empty if the phase explains it."""
+    """The reason in words; empty if the task's phase explains the wait."""
     phase: Phase = Phase.WAITING
 
 

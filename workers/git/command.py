@@ -56,7 +56,7 @@ _HARMLESS = {
 
 
 _FULL = re.compile(r"(?m)^(?!remote:).*(No space left on device|Disk quota exceeded)")
-"""Lines that a remote has sent don't count: its disk is another one."""
+"""Matches git's messages about a full disk, except those of a remote, which has another disk."""
 
 
 class GitFailed(Exception):

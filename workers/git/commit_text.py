@@ -7,7 +7,7 @@ from itertools import accumulate
 
 MAX_TITLE_CHARS = 72
 MAX_EXCERPT_CHARS = 500
-"""The most that a body quotes of a goal."""
+"""The most characters of a goal that a commit's body quotes."""
 _MIN_CLAUSE_CHARS = 20
 _MAX_WRAPPED_CHARS = 90
 _CODE_BLOCK = re.compile(r"^ *(```|~~~).*?(?:^ *\1 *$|\Z)", re.DOTALL | re.MULTILINE)
@@ -21,7 +21,7 @@ _INLINE = re.compile(
     r"|!?\[(?P<link>[^\[\]]+)\]\((?:https?:|[./#])[^()\s]*\)"
     r"|(?<![\w*/(.])(?P<stars>\*{1,3})(?P<emphasis>[\w`][^*]*?)(?<![\s/])(?P=stars)(?![\w*/])"
 )
-"""Underscores are no emphasis here, since `__init__` is far more common."""
+"""Matches Markdown's inline code, links and emphasis. Underscores don't count, because of `__init__`."""
 _SENTENCE_END = re.compile(r"(?:(?<=\w\w\w[.?!])|(?<=[\d)'\"][.?!]))\s+(?=[A-Z])")
 _CLAUSE_ENDS = (
     re.compile(r"[;:] | \(| [-–—] |,? (?:so|which|because|but|while|instead|such as) "),

@@ -47,7 +47,7 @@ class Landed:
     contents: Mapping[str, bytes]
     """The contents that the log holds, by path. The others are in the repository."""
     merged: str = ""
-    """The commit of people that it takes in: the second parent."""
+    """The people's commit that the change merges. It becomes the second parent."""
     unlisted: Differences = field(default_factory=dict)
     """Files that this commit has changed and that the log can't name."""
 

@@ -41,9 +41,9 @@ class Comparison:
     conflicting: Sequence[pygit2.Commit] = ()
     """The pending commits that conflict with the branch."""
     conflicts: tuple[str, ...] = ()
-    """The files in which they do."""
+    """The files in which the pending commits conflict with the branch."""
     absorbed: Sequence[pygit2.Commit] = ()
-    """The commits that count as applied since the branch has their sum, as of a goal and its undoing."""
+    """The commits that count as applied since the branch has their net effect, as of a goal and its undo."""
 
     @property
     def pending_tasks(self) -> set[str]:

@@ -29,10 +29,13 @@ MIN_SECONDS = 24 * 3600
 MAX_SECONDS = 14 * 24 * 3600
 """The most seconds for which an unused copy stays."""
 _MAX_PACKS = 50
-"""git searches each pack for an object. Above this number, which is git's own, they are repacked."""
+"""The most packs in a copy before it is repacked, as in git's default.
+
+git searches each pack for an object.
+"""
 _PACKS = "objects/pack"
 _PACK_OBJECTS = ("pack-objects", "--quiet", "--revs", "--delta-base-offset", "--window=0", "--compression=1")
-"""Without a window, git copies the deltas that exist and searches for no new ones."""
+"""git's arguments for packing. With `--window=0`, it reuses existing deltas and searches for no new ones."""
 
 
 def keep_history(repo: pygit2.Repository, commit: str, cache: Path) -> Path:

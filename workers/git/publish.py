@@ -17,9 +17,9 @@ from codeconvoy.workers.git.source import Remote, Source, common_directory, refr
 from codeconvoy.workers.git.trailers import parse, text_of
 
 _MAX_LINKS = 5
-"""Symbolic refs that lead from one to the next (git's own limit)."""
+"""The longest chain of symbolic refs that is followed, as in git."""
 _RECENT_COMMITS = 1_000
-"""Commits of a branch that are searched for published ones."""
+"""The most commits of a branch that are searched for published ones."""
 _IN_USE = ("rebase-merge/head-name", "rebase-apply/head-name", "BISECT_START")
 """The files in which git stores the branch that a work tree returns to after a rebase or a bisection."""
 

@@ -24,7 +24,10 @@ class Transport:
     """The settings with which git connects. The default is the worker's own configuration."""
 
     settings: Sequence[ConfigEntry] = field(default=(), repr=False)
-    """In git's order, with those of the user's files, where `includeIf` may depend on the clone."""
+    """The entries in git's order.
+
+    They include the user's files, whose `includeIf` may depend on the clone.
+    """
     directory: Path | None = None
     """The directory that relative paths in the settings start from."""
     ignored: Sequence[str] = ()

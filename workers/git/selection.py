@@ -25,7 +25,7 @@ _BINARY_BYTES = 8000
 _LFS = b"version https://git-lfs.github.com/spec/"
 _LFS_BYTES = 1024
 MAX_SKIPPED = 100
-"""Skipped files that a selection lists; a job that skips more is not helped by the full list."""
+"""The most skipped files that a selection lists."""
 _REMEDY = "Leave it out"
 
 Read = Callable[[str], bytes]
@@ -46,7 +46,7 @@ class Skipped:
     """A file that a glob matched and that can't be edited."""
 
     path: str
-    """Bytes that are not UTF-8 are written as escapes."""
+    """The file's path, with escapes for bytes that are not UTF-8."""
     reason: str
 
 

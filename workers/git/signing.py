@@ -16,7 +16,7 @@ from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
 from codeconvoy.workers.git.identity import Identity, Person
 
 _SIGN_SECONDS = 60.0
-"""Enough to enter a passphrase, or to touch a hardware key."""
+"""The time limit for signing: enough to enter a passphrase, or to touch a hardware key."""
 _EMPTY_TREE = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
 _REMEDY = "Unlock the key in gpg-agent or ssh-agent, or correct user.signingKey or CONVOY_GIT_SIGNING_KEY"
 

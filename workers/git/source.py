@@ -59,7 +59,7 @@ _ASKED = "refs/convoy/asked"
 _TAKEN = "refs/convoy/taken"
 """The local ref for fetched commits that a branch once held."""
 _LEFT_SECONDS = 60.0
-"""A lock of git's own that is older was left by a git that was killed: it holds them for moments."""
+"""The age at which a lock file counts as left by a killed git. git holds its locks only briefly."""
 _MIRROR = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
 
 

@@ -56,7 +56,7 @@ def _identity(entry: object) -> str:
 
 
 def _names_of_commented(content: bytes) -> Iterator[Name]:
-    """JSON with comments or trailing commas, as it is written for people, is an expression of JavaScript."""
+    """Read the keys of JSON with comments or trailing commas, by parsing it as a JavaScript expression."""
     from codeconvoy.workers.merge import code_names
 
     return code_names.read_names("tsx", b"(" + content.removeprefix(b"\xef\xbb\xbf") + b"\n)")

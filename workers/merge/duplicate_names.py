@@ -14,7 +14,7 @@ from typing import NamedTuple
 from codeconvoy.workers.merge.sides import Sides
 
 MAX_BYTES = 2 * 1024 * 1024
-"""Files above this are not read for names: up to a second for each of the four versions."""
+"""The largest file that is searched for names. Each of its four versions takes up to a second."""
 
 
 class Name(NamedTuple):
@@ -35,8 +35,10 @@ Read = Callable[[bytes], Iterator[Name]]
 
 
 def doubled_names(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
-    """Return the names that both sides added to one scope. A double that one side has by itself is legal, and
-    so is another one of a name that was repeated before."""
+    """Return the names that both sides added to one scope.
+
+    A name does not count if the base already repeats it, or if one side alone repeats it as often.
+    """
     read = _reader(path)
     if read is None or len(merged) > MAX_BYTES:
         return ()
@@ -118,4 +120,4 @@ _FORMATS = _by_suffix(
     ("data_names", "toml", ".toml"),
     ("markdown_names", "markdown", ".md .markdown .mdx"),
 )
-"""Module of this package and format that read a suffix."""
+"""For each file suffix, the module of this package that reads it, and the name of the format."""

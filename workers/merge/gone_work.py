@@ -14,7 +14,7 @@ from codeconvoy.workers.source_code.charset import as_utf_8
 
 _TOKEN = re.compile(r"\w+|[-+*/%<>=!&|^~?@]+")
 _BRANCHES = frozenset({"if", "elif", "else"})
-"""These change when two new branches become one statement."""
+"""The keywords that comparisons ignore, since they change when two new branches become one statement."""
 _PROSE_SUFFIXES = (".md", ".markdown", ".mdx", ".rst", ".adoc")
 _NEARBY = 2
 """Edits with up to this many lines between them count as one, since joining often breaks lines anew."""
@@ -83,7 +83,7 @@ class _AgentEdits:
         self.inserted = _new_lines(edits).keys() & longer
 
     def drop(self, theirs: _Edit, own_code: Counter[str]) -> bool:
-        """Return whether any of their code is missing, or half of their words in a line of prose."""
+        """Return whether the edits drop code that `theirs` added, or half its words in a line of prose."""
         rewritten = [line for line in _new_lines([theirs]).elements() if line in self._lost]
         # Without the lines between two edits that count as one.
         places = [(Counter(edit.old), Counter(edit.new)) for edit in self._edits_of(rewritten)]
@@ -97,7 +97,7 @@ class _AgentEdits:
         return any(words and 2 * (words - kept).total() >= words.total() for words in own_words)
 
     def revive(self, theirs: _Edit) -> bool:
-        """Return whether something that they have removed is back."""
+        """Return whether the edits bring back something that `theirs` removed."""
         if not theirs.new:
             pairs = product(theirs.old, self.inserted)
             return any(is_like(old.code or old.prose, new.code or new.prose) for old, new in pairs)

@@ -168,7 +168,7 @@ def _script_member(node: Node, marks: Sequence[Node]) -> Iterator[str]:
 
 
 def _script_import(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-    """`a` of `import a`, `import * as a` and `import a = require("b")`."""
+    """Return the name `a` of `import a`, `import * as a` or `import a = require("b")`."""
     return (_text(child) for child in node.named_children if child.type == "identifier")
 
 
@@ -180,7 +180,7 @@ def _script_specifier(prefix: str) -> Rule:
 
 
 def _script_export(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-    """`export default`, which a module has once; but a function may have overloads, and an interface."""
+    """Label a module's one `export default`. Overloads and interfaces may repeat it, so they get no label."""
     declared = node.child_by_field_name("declaration")
     is_type = declared is not None and declared.type in ("function_signature", "interface_declaration")
     if not is_type and any(child.type == "default" for child in node.children):
@@ -347,7 +347,7 @@ _JAVA = Grammar(
 
 
 def _rust(prefix: str = "") -> Rule:
-    """Return a name with the condition under which it exists."""
+    """Return a rule that labels a name with the condition under which it exists."""
     return lambda node, marks: (f"{name}{_condition(marks)}" for name in _named(prefix)(node, marks))
 
 

@@ -18,7 +18,7 @@ from codeconvoy.workers.source_code.charset import as_utf_8, is_binary
 MAX_LEXED_BYTES = 256 * 1024
 """Larger files are not lexed for comments. This size takes half a second."""
 MAX_SHOWN = 200
-"""Characters of a line that is named."""
+"""The most characters of a line that a message quotes."""
 _WORD = re.compile(r"\w+")
 _HTML_COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
 _MARKUP = (".md", ".markdown", ".mdx")

@@ -11,7 +11,7 @@ from codeconvoy.workers.merge.duplicate_names import MAX_BYTES
 from codeconvoy.workers.merge.sides import Sides
 
 _OWN = {"go": ("import_spec",), "java": ("import_declaration",)}
-"""Nodes with the names that only their file knows. All others can be in another file of the package."""
+"""The node types whose names apply to one file, by language. Other names may come from the whole package."""
 _OUTERMOST = re.compile(r"(?:(?:type|use|macro|namespace) )?([\w$]+)(?:#.*)?")
 """Matches the label of a top-level name."""
 _WORD = re.compile(r"[\w$]+")

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 BINARY_PROBE = 8000
-"""git takes a file for binary if there is a NUL in its first bytes, this many."""
+"""The number of leading bytes in which git looks for a NUL to recognise a binary file."""
 _MARKERS = re.compile(rb"^(?:<{7}|>{7}|[|]{7}|={7})(?: .*)?\r?$", re.MULTILINE)
 
 
@@ -46,7 +46,7 @@ class PartialMerge:
         return b"".join(parts)
 
     def refusal(self, content: bytes) -> str:
-        """Return why a content is not taken for this merge; nothing if it may be."""
+        """Return why a content is refused as the result of this merge; empty if it is accepted."""
         known = {line for side in self.sides for line in _MARKERS.findall(side)}
         marker = next((line for line in _MARKERS.findall(content) if line not in known), None)
         if marker is not None:

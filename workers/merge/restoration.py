@@ -331,7 +331,7 @@ class _Restorer:
         return self._keep(content, left.mode)
 
     def _only_extends(self, history: History, edited: FileVersion, lacking: set[int]) -> bool:
-        """Return whether the agent has seen the changes, and all of them is still in this file.
+        """Return whether the agent has seen the changes, and this file still holds all of their work.
 
         Another file is no proof here: it may be a backup.
         """

@@ -14,7 +14,7 @@ from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import conflict_reason, merge_text
 
 _TEXT = frozenset({Mode.FILE, Mode.EXECUTABLE})
-"""Modes of files that have lines. That of a symlink is its destination, and a submodule has no content."""
+"""The modes of files that have lines. A symlink holds only its target, and a submodule has no content."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Clash:
     path: str
     reason: str
     sides: Sides | None = None
-    """Given if both sides changed a text: it can be merged by regions."""
+    """The three versions, if both sides changed a text file. It can then be merged by regions."""
     mode: Mode = Mode.FILE
 
 

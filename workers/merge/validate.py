@@ -24,19 +24,22 @@ LINT_SECONDS = 10
 """Deadline of all runs of ruff for one candidate; 20 ms is usual for one."""
 
 MAX_YAML_BYTES = 1024 * 1024
-"""YAML above this is not parsed: a second for every megabyte."""
+"""The largest YAML file that is parsed. Parsing takes a second for each megabyte."""
 
 _LINT_CODES = "F"
 _LINT_IGNORED = "F401,F811,F841"
-"""Unused imports and variables: two sides that each drop a use leave them behind. Untidy, harmless. So is an
-import that both sides add; all other redefinitions are found by `doubled_names`."""
+"""The ruff rules that are ignored: unused imports, unused variables and redefinitions.
+
+Two sides that each drop a use leave a harmless unused name. An import that both sides add is harmless too,
+and `doubled_names` finds all other redefinitions.
+"""
 
 _PYTHON = (".py", ".pyi")
 _LINE_NUMBER = re.compile(r"\bline \d+")
 
 
 class _NotLinted(Exception):
-    """ruff can't read the file: then the merge is not taken."""
+    """ruff can't read the file, so the merge is refused."""
 
 
 def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 _HEAD = 1024
-"""Bytes in which a file declares its encoding, as HTML has it."""
+"""The number of leading bytes in which a file may declare its encoding, as in HTML."""
 _DECLARED = (
     re.compile(r"\A(?:[^\n]*\n)?[ \t\f]*#[^\n]*?coding[:=][ \t]*([-\w.]+)"),  # PEP 263
     re.compile(r"\A(?:[^\n]*\n)?[^\n]*-\*-[^\n]*?\bcoding:[ \t]*([-\w.]+)"),
@@ -56,8 +56,10 @@ _KNOWN = frozenset(
 ones."""
 _MAX_SAMPLE = 16 * 1024
 _MIN_BYTES = 3
-"""With fewer distinct non-ASCII bytes no language can be detected. Mostly it is a Western letter such as
-é."""
+"""The fewest distinct non-ASCII bytes from which a language can be detected.
+
+Fewer are mostly Western letters such as é.
+"""
 _OTHER_SCRIPT = re.compile("[\u0370-\u0e7f]+")
 _MIXED = re.compile("[A-Za-z][\u0370-\u0e7f]|[\u0370-\u0e7f][A-Za-z]")
 _IN_A_WORD = re.compile("[A-Za-z][^\\x00-\\x7f\u2019][A-Za-z]")

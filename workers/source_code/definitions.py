@@ -39,7 +39,7 @@ class _Names:
     """The names found in one file."""
 
     definitions: dict[str, bool] = field(default_factory=dict)
-    """Public ones, a method as Class.method, in the order of the file; True: it is a mere assignment."""
+    """Whether each public definition is only an assignment, in file order. A method is `Class.method`."""
     bound: set[str] = field(default_factory=set)
     """All names that the module or one of its classes binds, imports too."""
     stored: set[str] = field(default_factory=set)

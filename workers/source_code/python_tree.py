@@ -8,8 +8,11 @@ NOT_PYTHON = (SyntaxError, ValueError, RecursionError, MemoryError)
 """The errors that `python_tree` raises for invalid Python, null bytes, or too deep nesting."""
 
 _ONE_AT_A_TIME = threading.Lock()
-"""CPython counts the depth of a tree under construction once for the whole process (gh-106905): two
-threads at it make each other fail with a SystemError. The filters of warnings are shared as well."""
+"""The lock that lets only one thread parse at a time.
+
+CPython counts the depth of a tree under construction for the whole process (gh-106905), so concurrent threads
+fail with a SystemError. The filters of warnings are shared as well.
+"""
 
 
 def python_tree(content: bytes) -> ast.Module:

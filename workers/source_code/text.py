@@ -48,7 +48,7 @@ class Text:
 
     @property
     def closed(self) -> bool:
-        """Whether the last line has an end (so has a file without lines)."""
+        """Whether the last line has a line ending. True for a file without lines."""
         return not self.ends or self.ends[-1] != ""
 
 

@@ -21,7 +21,7 @@ _SETTINGS = (
     ),
     *(".cursor", ".vscode", "**/.github/hooks", ".husky", ".pre-commit-config.yaml", "*lefthook*.*"),
 )
-"""As in a .gitignore: the settings of agents, editors and managers of git hooks."""
+"""Patterns, as in a .gitignore, for the settings of agents, editors and managers of git hooks."""
 _NAMES_PROGRAM = re.compile(r"core\.(hookspath|fsmonitor)|(filter|diff|merge|hook)\..+\..+|diff\.external")
 _WORD = re.compile(r"[^\s'\";|&<>()=]+")
 

@@ -10,7 +10,7 @@ from codeconvoy.workers.ecosystems.project import ProjectFiles
 
 _LEFTHOOK = re.compile(r"(?:\.|\.config/)?lefthook\.(?:ya?ml|toml|jsonc?)")
 _INNER_HUSKY = re.compile(r"[^/]+/\.husky/pre-commit")
-"""A project whose package.json is not at the top keeps the hook beside it."""
+"""Matches husky's hook in a subfolder, for a project whose package.json is not at the top."""
 _IN_PACKAGE = (("husky", "hooks"), ("simple-git-hooks",))
 """The tables of package.json in which husky 4 and simple-git-hooks keep their commands."""
 

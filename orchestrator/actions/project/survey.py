@@ -21,7 +21,10 @@ class Survey:
 
     problems: list[Problem]
     shares: list[Share]
-    """In the order of their start. More follow if equal messages turn out to have no common cause."""
+    """The problems of each task, in starting order.
+
+    More tasks follow if equal messages turn out to have no common cause.
+    """
     is_partial: bool
     """The finder has stopped early, so it may hide further problems."""
     own_total: int | None = None

@@ -57,7 +57,7 @@ class Worktree:
 
     @classmethod
     def all_of(cls, repo: pygit2.Repository) -> list["Worktree"]:
-        """Return those of a repository, whichever fleet has opened them."""
+        """Return the worktrees of a repository, whichever fleet has opened them."""
         paths = sorted(Path(repo.lookup_worktree(name).path) for name in repo.list_worktrees())
         return [cls(path) for path in paths if path.parent.name == WORKTREES and cls(path).exists]
 
@@ -217,7 +217,7 @@ def _tree_of(repo: pygit2.Repository, commit: str) -> pygit2.Tree:
 
 
 def _commit(repo: pygit2.Repository, tree: pygit2.Oid, parents: Sequence[str], message: str) -> str:
-    """Equal arguments give equal ids, so opening a worktree again changes nothing."""
+    """Create a commit whose id depends only on the arguments, so reopening a worktree changes nothing."""
     time = repo[parents[0]].peel(pygit2.Commit).commit_time
     author = pygit2.Signature("codeconvoy", "codeconvoy@localhost", time, 0)
     return str(repo.create_commit(None, author, author, f"{message}\n", tree, list(dict.fromkeys(parents))))

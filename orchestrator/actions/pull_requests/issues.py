@@ -26,7 +26,7 @@ class IssueGoal:
     author: str
     text: str
     doubt: str
-    """Why its user must read it first; empty if its author is trusted."""
+    """Why the user must read the issue first; empty if its author is trusted."""
 
 
 def read_issue_goals(

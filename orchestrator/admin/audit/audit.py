@@ -105,15 +105,15 @@ class _Expected:
     """The state that follows from `proposals`."""
 
     events: dict[str, bytes] = field(default_factory=dict)
-    """Digests by id."""
+    """The digest of each expected event, by event id."""
     answers: dict[str, set[bytes]] = field(default_factory=dict)
-    """Digests by id: a repeated answer holds less than the first."""
+    """The digests of each expected answer, by fact id. A repeated answer holds less than the first."""
     due: dict[str, str] = field(default_factory=dict)
-    """Ids of what must be on a log by now, with the file or job that they are about."""
+    """The file or job of each event and answer that must be on a log by now, by the record's id."""
 
 
 class _Audit:
-    """One audit at work."""
+    """The state of one running audit."""
 
     def __init__(self, sources: Sources, reader: Reader, progress: Callable[[int, int], None]) -> None:
         self.sources = sources
@@ -194,7 +194,7 @@ class _Audit:
             await audit_commits(self.report, self.sources.workspaces, name, changes, self.sources.cache)
 
     def _expect(self, due: int, record: Record, outputs: Sequence[Outgoing]) -> None:
-        """Remember what follows from a record; it must be there if the record is before offset `due`."""
+        """Remember a record's outputs. They must be on their logs if the record is before offset `due`."""
         expected = self.expected
         decode = self.sources.codec.decode
         for output in outputs:

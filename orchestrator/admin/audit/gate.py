@@ -29,7 +29,7 @@ class GateHistory:
     ended: set[tuple[str, int]] = field(default_factory=set)
     """The rounds that have landed or were voided."""
     batch: list[Stamp] = field(default_factory=list)
-    """The stamps that have landed in a row, from a first position on."""
+    """The stamps of the current batch that have landed so far, in order."""
 
     def violations(self, before: Workspace, record: ProposalRecord, after: Workspace) -> Iterator[str]:
         """Take one step of the fold, and yield the invariants that it breaks."""

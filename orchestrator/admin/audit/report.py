@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import Any
 
 MAX_KEPT = 1_000
-"""Differences that are kept with their text; all are counted."""
+"""The most differences that are kept with their text. All are counted."""
 
 
 class Check(StrEnum):
@@ -33,7 +33,7 @@ class Check(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """Something that differs."""
+    """A mismatch that an audit has found."""
 
     check: Check
     where: str

@@ -25,7 +25,7 @@ from codeconvoy.workers.runtime.bus.records import key_of
 from codeconvoy.workers.runtime.store.reads import batches
 
 STOP_SECONDS = 60.0
-"""A killed process stays in its consumer group for 45 seconds, by default."""
+"""The wait for the old fleet to stop. By default, a killed process stays in its group for 45 seconds."""
 BATCH = 100
 _STOP = "Stop the old fleet, and run `convoy migrate` again"
 

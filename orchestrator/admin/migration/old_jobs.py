@@ -29,7 +29,10 @@ from codeconvoy.schemas.results import Result
 UNFINISHED = "unfinished when it was migrated"
 FORKED = "its conflict was unresolved when it was migrated; `convoy task show TASK --diff` shows the draft"
 _MAX_GAP = 10
-"""Ids hold the number of a unit's visit to a stage, and writing tests used a number without showing it."""
+"""The most visit numbers in a row that may have no task before the search for task ids ends.
+
+An id holds the number of a unit's visit to a stage, and writing tests skipped a number.
+"""
 
 
 class NewChange(NamedTuple):

@@ -31,9 +31,9 @@ from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 
 READ_SECONDS = 10.0
 _CERTIFICATES = {"ssl.certificate.location", "ssl.certificate.pem", "ssl.keystore.location"}
-"""Options of which one names the client's certificate."""
+"""The librdkafka options that can name the client's certificate."""
 SHOWN = 4
-"""Names in one finding; the others are counted."""
+"""The most names that one finding lists. The others are counted."""
 Allowed = Mapping[tuple[Resource, str], frozenset[str]]
 """The operations that this user may perform on each topic and group."""
 

@@ -38,9 +38,9 @@ class Grade(StrEnum):
 
     GOOD = "good"
     NOTE = "note"
-    """Worth knowing: something can't be done that may not be wanted."""
+    """A feature is unavailable, but the user may not need it."""
     BAD = "bad"
-    """A fleet can't work so."""
+    """A fault that keeps the fleet from working."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,7 +52,7 @@ class Known:
     running: tuple[str, ...]
     """The workspace's unfinished jobs, sorted."""
     proposals: int
-    """Records of it on the log of proposals."""
+    """The number of the workspace's records on `proposals`."""
     others: tuple[str, ...]
     """Other workspaces on the same log that are not forgotten, sorted."""
 

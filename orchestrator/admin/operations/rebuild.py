@@ -28,7 +28,7 @@ from codeconvoy.workers.runtime.store.partition_state import INDEX, LIVE, OFFSET
 ATTEMPTS = 200
 """Tries to switch to the rebuilt state, since the live state may advance before each switch."""
 MAX_LISTED = 20
-"""Differences that are named; all are counted."""
+"""The most differing fields that are listed. All are counted."""
 
 S = TypeVar("S")
 
@@ -128,7 +128,7 @@ class _Rebuild(Generic[S]):
         raise Unavailable("projection", reason, "Try again when the fleet is less busy")
 
     async def _fold_to(self, offset: int) -> None:
-        """Have the shadow at the offset of the live state.
+        """Fold the shadow up to the offset of the live state.
 
         Raises:
             Unavailable: that is behind what was folded: its log or Redis was exchanged.

@@ -13,10 +13,10 @@ from codeconvoy.schemas.errors import BadInput, PartitionLost, Unavailable
 from codeconvoy.workers.runtime.store.partition_state import RedisStore, Write
 
 TRIAL_BYTES = 2**20
-"""Written twice: a Redis with less room than that refuses the second."""
+"""The size of the trial state. It is written twice, since Redis refuses writes only once it is full."""
 NEARLY_FULL = 0.9
 EVICTING = "allkeys"
-"""How the policies begin that delete whatever they like."""
+"""The prefix of the eviction policies under which Redis may delete any key."""
 
 
 async def diagnose_redis(url: str, prefix: str) -> Finding:

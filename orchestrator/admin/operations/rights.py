@@ -22,7 +22,7 @@ class Resource(StrEnum):
 
 
 class Pattern(StrEnum):
-    """Whether a right is for one name, or for all that begin so."""
+    """Whether a right applies to one name, or to all names with a prefix."""
 
     LITERAL = "literal"
     PREFIXED = "prefixed"

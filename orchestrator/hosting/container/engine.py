@@ -8,7 +8,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.run_program import ProgramResult, run_program
 
 ENGINE_SECONDS = 300.0
-"""A start copies the whole image if the engine has no layered storage."""
+"""The time limit of an engine's command. Without layered storage, a start copies the whole image."""
 _GIGABYTE = 1024**3
 _ENOUGH_MEMORY = 5 * _GIGABYTE
 """The memory for the fleet and for one agent at its limit."""

@@ -45,7 +45,7 @@ _PASSED = re.compile(
     r"|GIT_(?:AUTHOR|COMMITTER)_(?:NAME|EMAIL)|EMAIL|USER|TERM|COLORTERM|NO_COLOR|COLUMNS|TZ|CI"
 )
 _NOT_PASSED = re.compile(r"CONVOY_(?:DATA|CACHE)|CODEX_HOME|UV_\w+_DIR|(?i:npm_config_(?:prefix|cache))")
-"""These name folders that the container has in other places."""
+"""Matches the variables that are not passed on, since the container has their folders in other places."""
 _PASSED_OF_GIT = re.compile(r"(?:user|author|committer)\.(?:name|email)|core\.(?:autocrlf|eol)")
 
 
@@ -54,7 +54,7 @@ class ContainerPlan:
     """The container of one repository."""
 
     name: str
-    """Also the name of its volume."""
+    """The name of the container, and of its volume."""
     mounts: Sequence[str]
     """Values of the engine's option --volume."""
     variables: Mapping[str, str]
@@ -91,7 +91,7 @@ def plan_container(
 
 
 def _git_variables(git: Mapping[str, str]) -> dict[str, str]:
-    """Signing is off, whichever file asks for it: the keys and their agents are outside."""
+    """Return the variables that pass git's settings on. Signing is off: the container has no keys."""
     passed = {key: value for key, value in git.items() if _PASSED_OF_GIT.fullmatch(key)}
     passed["commit.gpgsign"] = "false"
     variables = {"GIT_CONFIG_COUNT": str(len(passed))}
@@ -145,7 +145,10 @@ def _with_real_paths(arguments: Sequence[str], top: Path) -> Iterator[str]:
 
 @contextmanager
 def _only_starter(path: Path, note: Callable[[str], None]) -> Iterator[None]:
-    """Wait for another command's build and start, which have time limits."""
+    """Hold the lock for starting the container.
+
+    The wait for it ends, since another command's build and start have time limits.
+    """
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         file = path.open("ab")
@@ -223,7 +226,10 @@ def _stop(engine: ContainerEngine, plan: ContainerPlan, note: Callable[[str], No
 
 
 def _execute(engine: ContainerEngine, plan: ContainerPlan, arguments: Sequence[str]) -> int:
-    """Engines pass no signal on to a command that they execute, so its job would go on spending."""
+    """Run `convoy` in the container, and forward signals to it.
+
+    Engines don't forward them, so an interrupted job would go on spending.
+    """
     pid_file = f"/tmp/convoy-{secrets.token_hex(8)}.pid"
     has_terminal = all(map(os.isatty, (0, 1, 2)))
     terminal = ["--tty"] if has_terminal else []

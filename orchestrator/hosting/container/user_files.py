@@ -40,9 +40,12 @@ _NAMING_FILES = (
     *gather(lambda ecosystem: ecosystem.settings_variables),
 )
 _AWS_TOKEN_CACHES = ("sso/cache", "login/cache")
-"""botocore fails if it can't save a token that it has renewed. A copy would miss the user's next login."""
+"""The folders of `~/.aws` that the container may write.
+
+botocore fails if it can't save a renewed token, and a copy would miss the user's next login.
+"""
 _LINK_DEPTH = 3
-"""As deep as `skills/NAME/SKILL.md`."""
+"""The number of path levels that are searched for symlinks: enough for `skills/NAME/SKILL.md`."""
 
 
 @dataclass(slots=True)
@@ -50,11 +53,14 @@ class UserFiles:
     """The files and folders that the container gets to read."""
 
     sources: dict[Path, Path] = field(default_factory=dict)
-    """By their path in the container. They have no symlinks: an engine on a Mac resolves those in its VM."""
+    """The host's path for each path in the container.
+
+    The host's paths have no symlinks, since an engine on a Mac resolves those in its VM.
+    """
     variables: dict[str, str] = field(default_factory=dict)
     """The variables that name some of them, with the paths that they have in the container."""
     writable: dict[Path, Path] = field(default_factory=dict)
-    """Folders within `sources` that it may also write, in the same form."""
+    """The folders within `sources` that the container may also write, by their path in the container."""
 
 
 def find_user_files(settings: Settings, environment: Mapping[str, str], git: Mapping[str, str]) -> UserFiles:

@@ -211,7 +211,7 @@ class Daemon:
         self.wait_until_ready(is_ready, seconds)
 
     def launch(self) -> None:
-        """Do the first half of `start`. Call `wait_until_ready` next, or `stop`."""
+        """Start the daemon without waiting for it. Call `wait_until_ready` next, or `stop`."""
         self.log.parent.mkdir(parents=True, exist_ok=True)
         end_left_over(self.log)
         with self.log.open("ab") as log:
@@ -227,7 +227,7 @@ class Daemon:
         self.wait_until_ready(lambda: True)  # only for its note: this process may be killed at any moment
 
     def wait_until_ready(self, is_ready: Callable[[], bool], seconds: float = READY_SECONDS) -> None:
-        """Do the second half of `start`."""
+        """Wait up to `seconds` until the launched daemon is ready."""
         assert self._process is not None
         deadline = time.monotonic() + seconds
         try:
@@ -272,7 +272,7 @@ class Daemon:
             return f"its log can't be read: {error.strerror}"
 
     def stop(self, seconds: float = STOP_SECONDS) -> bool:
-        """SIGTERM, then SIGKILL when it has not ended within `seconds`. Whether it has ended in time."""
+        """Send SIGTERM, and SIGKILL after `seconds`. Return whether the daemon has ended in time."""
         self._signal(signal.SIGTERM)
         if self._process is not None:
             try:

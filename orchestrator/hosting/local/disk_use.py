@@ -59,7 +59,7 @@ class CacheNeeds:
     """The entries that must stay in the cache."""
 
     since: float = float("inf")
-    """All that was used from this time on, in seconds since the epoch."""
+    """Entries that were used since this time stay. It is in seconds since the epoch."""
     commits: Collection[str] = ()
     repositories: Collection[str] = ()
 

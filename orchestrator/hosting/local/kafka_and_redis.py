@@ -223,7 +223,7 @@ class LocalKafka:
         self.wait_until_ready(seconds=seconds)
 
     def launch(self) -> None:
-        """Do the first half of `start`, which returns as soon as Java runs."""
+        """Start the broker, and return as soon as Java runs. Call `wait_until_ready` next."""
         self.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         more = "".join(f"{name}={value}\n" for name, value in self._properties.items())
         properties = _SERVER + more
@@ -243,7 +243,7 @@ class LocalKafka:
     def wait_until_ready(
         self, is_given_up: Callable[[], bool] = lambda: False, seconds: float = JAVA_SECONDS
     ) -> None:
-        """Do the second half of `start`, unless `is_given_up()` first."""
+        """Wait until the launched broker answers, or until `is_given_up()`."""
         self._daemon.wait_until_ready(lambda: is_given_up() or self.answers(), seconds)
         self._is_ready = not is_given_up()
         if self._is_ready and self._is_plain:
@@ -333,7 +333,7 @@ class EmbeddedKafka:
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
-        """Start it; it ends with this process, whatever ends that.
+        """Start the mock cluster. It ends whenever this process ends.
 
         Raises:
             Unavailable: it did not start.
@@ -364,7 +364,7 @@ class EmbeddedKafka:
         raise Unavailable("Embedded Kafka", reason, "Install Java to get a real one")
 
     def stop(self) -> None:
-        """End it; what it held is gone."""
+        """Stop the mock cluster, which loses all of its records."""
         if self._process is not None:
             self._process.terminate()
             self._process.communicate()

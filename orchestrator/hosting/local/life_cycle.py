@@ -277,7 +277,10 @@ class LocalFleet:
 
     @property
     def _workers(self) -> set[Child]:
-        """The processes that advance jobs. The others only fold the logs, in any environment alike."""
+        """The processes that advance jobs.
+
+        The others only fold the logs, so their environment does not matter.
+        """
         return {child for name, child in self._children.items() if name not in READERS}
 
     async def _stop_processes(self, children: Collection[Child]) -> None:
@@ -286,7 +289,10 @@ class LocalFleet:
             await self.supervisor.remove(children, self._skip_grace)
 
     async def _is_ready(self, children: Collection[Child | None]) -> bool:
-        """None stands for a process that is being replaced."""
+        """Return whether these processes have reported their status, and the logs are folded.
+
+        A child is None while its process is being replaced.
+        """
         if self._fleet is None or not all(child and child.status for child in children):
             return False
         return not children or await is_projected(self._fleet)

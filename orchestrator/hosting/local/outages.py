@@ -27,10 +27,10 @@ KAFKA = "Kafka"
 REDIS = "Redis"
 LOOK_SECONDS = 0.5
 TRIES = 10
-"""The failed reads in a row that need no reported outage: the fleet takes a moment to notice one."""
+"""The most reads in a row that may fail without a reported outage. The fleet takes a moment to notice one."""
 _DISK = "disk"
 _FILE_BYTES = 4_096
-"""The file keeps its size, so that most file systems can overwrite it when they are full."""
+"""The fixed size of the outages file. Most file systems can overwrite a file in place when they are full."""
 _MAX_CAUSE_BYTES = 1_000
 
 T = TypeVar("T")

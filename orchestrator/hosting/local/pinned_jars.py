@@ -15,7 +15,7 @@ class Jar:
     """One line of the lock file."""
 
     path: str
-    """Within a Maven repository."""
+    """The jar's path within a Maven repository."""
     size: int
     digest: str
 

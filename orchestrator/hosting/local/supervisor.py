@@ -22,9 +22,9 @@ from codeconvoy.workers.backoff import pause_after, sleep_unless
 
 PROBE_EVERY_SECONDS = 1.0
 PROBE_QUIET_EVERY_SECONDS = 5.0
-"""While all processes are healthy, and report the same as before."""
+"""The interval between probes while all processes are healthy, and their reports don't change."""
 PROBE_STARTING_EVERY_SECONDS = 0.05
-"""While a process starts."""
+"""The interval between probes while a process starts."""
 _LOG_TAIL_BYTES = 4_000
 
 
@@ -49,7 +49,7 @@ class SupervisorTimes:
 
     shortest: float = 0.5
     longest: float = 30.0
-    """First and longest pause before a restart."""
+    """The longest pause before a restart. The first pause is `shortest`."""
     stable: float = 60.0
     """After a process has run for this long, the next pause is the shortest again."""
     drain: float = 20.0

@@ -82,7 +82,7 @@ class Component:
     healths: Mapping[str, Health]
     """The health of each engine, by the name in its metrics."""
     start: Callable[[], Awaitable[Engine]]
-    """Makes what it runs. Raises BadInput if its role can't be done as it is declared."""
+    """Creates the component's engine. Raises BadInput if its role can't run as it is declared."""
 
     def problems(self) -> tuple[str, ...]:
         by_engine = {name: health.problems() for name, health in self.healths.items()}

@@ -20,9 +20,9 @@ from codeconvoy.workers.redact import Redact
 RESTART_SECONDS = (0.5, 30.0)
 """First and longest pause before a component is restarted."""
 HOLDS_SECONDS = 60.0
-"""A component that ran so long has held: its next pause is the shortest again."""
+"""After a component has run for this long, its next pause before a restart is the shortest again."""
 COLLECT_AFTER = (50_000, 20, 100)
-"""Python's cyclic garbage collector: new objects, and collections of each younger generation."""
+"""The arguments of `gc.set_threshold`: new objects, then collections of each younger generation."""
 logger = logging.getLogger(__name__)
 
 

@@ -11,7 +11,7 @@ from http.client import HTTPException
 PROBE_SECONDS = 2.0
 MAX_BYTES = 4 * 1024 * 1024
 _FIGURES = {"working": "in_flight", "waiting": "queued", "stuck": "queued"}
-"""The states of agents."""
+"""The field of `Figures` that counts the agents in each state."""
 _open = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
 """Unlike `urlopen`, it asks no `http_proxy`, which would look for 127.0.0.1 on its own machine."""
 
@@ -22,9 +22,9 @@ class Figures:
 
     in_flight: int = 0
     queued: int = 0
-    """Records read and not begun."""
+    """The number of records that were read, and whose handling has not begun."""
     records: int = 0
-    """Handled since its process started."""
+    """The number of records handled since the process started."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class Probe:
 
     problems: tuple[str, ...] = ()
     hanging: tuple[str, ...] = ()
-    """The components that have stopped turning."""
+    """The names of the components that hang."""
     components: Mapping[str, Figures] = field(default_factory=dict)
 
 

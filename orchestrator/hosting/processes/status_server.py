@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.hosting.processes.components import Component
 from codeconvoy.schemas.errors import Unavailable
 
 REQUEST_SECONDS = 5.0
-"""A client that sends nothing for so long is hung up on."""
+"""A connection is closed if its client sends nothing for this long."""
 logger = logging.getLogger(__name__)
 
 

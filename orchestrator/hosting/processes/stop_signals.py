@@ -70,8 +70,10 @@ def handling_signals(calls: Mapping[int, Callable[[], object]]) -> Iterator[None
 
 @contextmanager
 def terminating() -> Iterator[None]:
-    """SIGTERM, and SIGHUP of a closed terminal, unwind the stack, which ends the daemons in their order;
-    also while a broker starts, which has no loop yet. After the first, they are ignored."""
+    """Make SIGTERM and SIGHUP unwind the stack, which stops the daemons in order.
+
+    This also works while the broker starts, before there is an event loop. Further signals are ignored.
+    """
 
     def end(number: int, frame: FrameType | None) -> None:
         for signal_number in _UNWINDING:

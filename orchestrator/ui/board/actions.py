@@ -248,7 +248,7 @@ def _landed(what: str, workspace: str, answer: Answer, published: str) -> Action
 
 
 async def _steer_checked(visit: Visit, steer: Steer) -> Continuation:
-    """Steer a job. One that continues it has to be a job that this board may start."""
+    """Steer a job. Refuse a successor that this board may not start."""
 
     async def checked(steering: Steering) -> Continuation:
         continuation = await steer(steering)

@@ -20,7 +20,7 @@ HEADERS: Mapping[str, str] = {
     "X-Content-Type-Options": "nosniff",
     "Cache-Control": "no-store",
 }
-"""Sent with every response."""
+"""The HTTP headers that are sent with every response."""
 _LOOPBACK_NAMES = ("localhost", "127.0.0.1", "::1")
 
 

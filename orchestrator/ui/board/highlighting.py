@@ -15,7 +15,7 @@ from pygments.token import Token
 from pygments.util import ClassNotFound
 
 MAX_LEXED_CHARS = 400
-"""A longer line is generated, and stays plain: some lexers take quadratic time."""
+"""The longest line that is highlighted. Some lexers take quadratic time."""
 MAX_COMPARED_WORDS = 120
 _SIMILAR = 0.5
 """The share of their characters that two lines must have in common to count as versions of one line."""

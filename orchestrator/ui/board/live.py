@@ -24,10 +24,10 @@ from codeconvoy.workers.backoff import sleep_unless
 POLL_SECONDS = 0.25
 """The time between two looks at the offsets of the projections."""
 QUIET_POLL_SECONDS = 1.0
-"""The same for a quiet page, such as that of an ended job, while no log moves."""
+"""The time between two polls for a quiet page, such as that of an ended job, while no log moves."""
 RETRY_SECONDS = 1.0
 KEEP_ALIVE_SECONDS = 15.0
-"""Proxies close a connection that is silent for long."""
+"""The silence after which a keep-alive is sent. Proxies close idle connections."""
 
 
 @dataclass(frozen=True, slots=True)

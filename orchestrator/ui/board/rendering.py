@@ -31,12 +31,12 @@ from codeconvoy.schemas.reasons import short_form
 from codeconvoy.workers.redact import Redact
 
 MAX_RENDERED_CHARS = 20_000
-"""A longer text is shown as it is."""
+"""The longest text that is rendered as Markdown. A longer one is shown as it is."""
 _WEB_ADDRESS = re.compile(r"https?://[^/]", re.IGNORECASE)
 
 
 class _Renderer(RendererHTML):
-    """Each method renders the tokens of its name."""
+    """Renders Markdown as HTML. Each method handles the type of token that it is named after."""
 
     def image(self, tokens: Sequence[Token], idx: int, options: OptionsDict, env: EnvType) -> str:
         token = tokens[idx]

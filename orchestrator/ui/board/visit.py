@@ -60,7 +60,7 @@ class Visit:
         """Return a whole number from the URL.
 
         Raises:
-            BadInput: it is none.
+            BadInput: the value is not a whole number.
         """
         text = self.given.get(name, str(default))
         if not (text.isascii() and text.isdecimal() and len(text) < 10):

@@ -1,4 +1,7 @@
-"""The command line: `convoy`, the one program of codeconvoy. `command_table.py` lists its commands."""
+"""The command line: `convoy`, the one program of codeconvoy. `command_table.py` lists its commands.
+
+`commands` implements them, `terminal` formats their output, and `live` has the full-screen views.
+"""
 
 import gc
 import io

@@ -51,7 +51,7 @@ OutputOption = Annotated[Output, typer.Option("-o", "--output", help="The format
 
 
 PRINTED_NOTES: deque[str] = deque(maxlen=100)
-"""The live view covers the terminal, so it repeats the notes that were printed before it."""
+"""The latest printed notes. The live view covers the terminal, so it repeats them."""
 
 
 def stdout() -> Console:
@@ -222,7 +222,7 @@ def with_fleet(
 
 @contextmanager
 def noting_archive_reads(fleet: Fleet) -> Iterator[None]:
-    """Say once why a command takes long, if it is replaying archived states."""
+    """Print one note on the delay if the command is replaying archived states."""
 
     async def note() -> None:
         while True:

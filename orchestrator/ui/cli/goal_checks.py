@@ -14,7 +14,7 @@ _WORD = re.compile(r"(?:[^\W\d_](?<![\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u2e
 """A word of a language that separates words by spaces. Chinese, Japanese and Thai, among others, don't."""
 _CURLY_QUOTES = "“”„‘’«»"
 _MISTYPED_OPTION = re.compile(r"[\u2010-\u2015\u2212]+-?[a-z][\w=.-]*")
-"""A word processor or a chat has made another dash of its hyphens."""
+"""Matches an option whose hyphens a word processor or a chat has turned into another dash."""
 _NUMBER = re.compile(r"\$?\d+(?:\.\d+)?")
 _YAML = (".yaml", ".yml")
 _MAX_QUOTED_CHARS = 200

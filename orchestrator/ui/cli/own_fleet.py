@@ -1,4 +1,4 @@
-"""What the kind of a job's fleet means at a terminal."""
+"""The messages for an interrupted watch, which depend on the kind of the job's fleet."""
 
 from collections.abc import Iterable
 from enum import StrEnum

@@ -1,1 +1,1 @@
-"""A whole fleet on a real job."""
+"""The demo: `repository` makes a git repository, and `demo` runs a whole fleet on it."""

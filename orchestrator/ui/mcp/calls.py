@@ -16,9 +16,12 @@ from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 
 CALL_SECONDS = 48.0
-"""Older versions of Codex end a call after a minute."""
+"""The time limit of a tool call. Older versions of Codex end a call after a minute."""
 WAIT_SECONDS = 25.0
-"""After 30 s, Codex leaves a call running, and its model has to ask for the result."""
+"""The longest wait for a job in one call.
+
+After 30 s, Codex leaves a call running, and its model has to ask for the result.
+"""
 
 
 class ToolCalls:

@@ -22,7 +22,7 @@ SHIPPED = Path(__file__).with_name("plugin")
 PLUGIN = "convoy@codeconvoy"
 _SECONDS = 120.0
 _AGENTS = {"Claude Code": ("claude", "install"), "Codex": ("codex", "add")}
-"""The program of each, and its word for installing a plugin."""
+"""The program of each agent, and its subcommand that installs a plugin."""
 _OF_THE_SHELL = frozenset({"_", "PWD", "OLDPWD", "SHLVL"})
 
 

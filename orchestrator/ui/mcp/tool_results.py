@@ -28,7 +28,7 @@ TEXT_BYTES = 600
 FULL_BYTES = 12_000
 PATCH_BYTES = 20_000
 QUESTION_BYTES = 6_000
-"""The room that the questions of a job share."""
+"""The total size that a job's questions may have in a result."""
 GOALS = 20
 """The most items in a result's main lists, such as its goals, notes and files."""
 OTHERS = 5
@@ -250,7 +250,7 @@ class ToolResults:
         return _result(own | {"cut": cut}, data)
 
     def _question(self, question: OpenQuestion, room: int, cut: list[str]) -> Json:
-        """An agent often lists the options before it asks, and then the question means nothing alone."""
+        """Format a question with its preamble, in which an agent often lists the options."""
         task = question.task_id[:SHORT_ID]
         texts = {"preamble": question.preamble, "text": question.text}
         if any(len(text.encode(errors="replace")) > room // 2 for text in texts.values()):

@@ -28,10 +28,10 @@ MAX_WAIT_SECONDS = 130.0
 SECONDARY_LIMIT_SECONDS = 60.0
 """GitHub asks for this wait, doubled with each try, if its reply names none."""
 MAX_ITEMS = 20_000
-"""The length of one list."""
+"""The most items that are read of one paginated list. A longer list is an error."""
 PAGE_SIZE = 100
 LOG_CHARS = 12_000
-"""The part of a job's log that an agent gets."""
+"""The most characters of a CI job's log that an agent gets."""
 TRIES = 3
 _LOG_BYTES = 1_000_000
 _LOG_SECONDS = 120.0
@@ -144,7 +144,7 @@ class ForgeApi(GitHubAPI):
         return tail.decode(errors="replace")
 
     def check_length(self, path: str, length: int) -> None:
-        """End a list that a server never ends."""
+        """Raise `BadInput` if a list exceeds `MAX_ITEMS`, so that endless pagination stops."""
         if length > MAX_ITEMS:
             raise BadInput("pull_request", f"{path} lists more than {MAX_ITEMS:,} items", "Use a new one")
 

@@ -38,7 +38,7 @@ _THREADS = """query($id: ID!, $after: String) { node(id: $id) { ... on PullReque
 } } }"""
 _NO_RIGHT = {"FORBIDDEN", "INSUFFICIENT_SCOPES", "NOT_FOUND"}
 _OUTAGES = {None, "INTERNAL", "SERVICE_UNAVAILABLE"}
-"""Types of GraphQL's errors, which come with the status 200. That of a query which timed out has none."""
+"""The types of GraphQL errors that mean an outage. They come with status 200, and a timeout has no type."""
 
 
 class _LineComment(PostJson, kw_only=True):

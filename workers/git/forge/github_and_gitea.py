@@ -67,7 +67,7 @@ class ReviewJson(PostJson, kw_only=True):
 
     state: str
     dismissed: bool = False
-    """Gitea's field. GitHub has a state for it."""
+    """Whether the review was dismissed, on Gitea. GitHub reports that as a state."""
 
 
 def summaries_of(reviews: Sequence[ReviewJson]) -> list[ForgeComment]:
@@ -117,7 +117,7 @@ class PullJson(PostJson, kw_only=True):
     """Only on GitHub: `behind` if the base branch requires its newest commits."""
     base: _Branch | None = None
     merge_base: str = ""
-    """Only on Gitea."""
+    """The merge base of the pull request. Only Gitea reports it."""
 
     @property
     def _needs_update(self) -> bool:

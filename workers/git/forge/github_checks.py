@@ -17,7 +17,7 @@ _CANCELLED = "cancelled"
 _RED = (*_FAILED, _CANCELLED)
 _NO_VERDICT = ("skipped", _CANCELLED)
 _OUT_OF_TIME = "exceeded the maximum execution time"
-"""Actions cancels a job at its time limit. Only an annotation tells that from other cancellations."""
+"""The text of the annotation that distinguishes a job's timeout from other cancellations in Actions."""
 _TIMESTAMP = re.compile(r"(?m)^\ufeff?\d{4}-\d\d-\d\dT[\d:.]+Z ")
 
 
@@ -64,7 +64,10 @@ class _CheckRun(_Job):
 
     @property
     def batch(self) -> int:
-        """The suite of a workflow's run. Other apps have one suite for all their runs, so each is alone."""
+        """An id that the check runs of one workflow run share.
+
+        Other apps have one suite for all their runs, so each of those runs gets an id of its own.
+        """
         if self.check_suite and self.slug == _ACTIONS:
             return self.check_suite.id
         return -self.id
@@ -204,7 +207,7 @@ def _still_red(jobs: Iterable[tuple[Hashable, int, J]]) -> list[J]:
 
 
 def _failed_among(red: Sequence[J], late: Container[int], skipped: list[str]) -> list[J]:
-    """Return the jobs that have failed or, by their ids, run out of time. Add the others to `skipped`."""
+    """Return the jobs that have failed, or whose ids are in `late`. Add the others to `skipped`."""
     failed = [job for job in red if job.conclusion in _FAILED or job.id in late]
     others = {job.name for job in red} - {job.name for job in failed}
     skipped += (f"check {name!r}, which was cancelled" for name in sorted(others))

@@ -40,7 +40,7 @@ class _User(msgspec.Struct, frozen=True):
     id: int = 0
     username: str = ""
     bot: bool = False
-    """Only in the reply for one user."""
+    """Whether the user is a bot. GitLab reports that only in the reply for a single user."""
 
 
 class _Member(msgspec.Struct):

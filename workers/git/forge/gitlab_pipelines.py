@@ -12,7 +12,11 @@ from codeconvoy.workers.git.forge.protocol import FailedCheck
 _MAX_DEPTH = 2
 """GitLab's own limit for the nesting of child pipelines."""
 _CAUSED_BY_CODE = ("script_failure", "job_execution_timeout", "trace_size_exceeded")
-"""GitLab keeps adding other reasons. `server_timeout_running` means that the runner has gone silent."""
+"""The failure reasons that the project's code can cause.
+
+GitLab keeps adding others. `server_timeout_running` is not among them: it means that the runner has stopped
+responding.
+"""
 _TIMESTAMP = re.compile(r"(\n?)^\d{4}-\d\d-\d\dT[\d:.]+Z [0-9a-f]{2}[OE]([ +])", re.MULTILINE)
 _SECTION = re.compile(r"section_(?:start|end):\d+:[\w.-]+(?:\[[^\]\n]*\])?\r?")
 _SCRIPT_END = re.compile(r"section_end:\d+:(?:step|build)_script")

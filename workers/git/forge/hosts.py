@@ -28,7 +28,7 @@ _GITLAB_TOKENS = ("GITLAB_TOKEN", "GITLAB_ACCESS_TOKEN")
 _GITLAB_HOSTS = ("GITLAB_HOST", "GITLAB_URI", "GL_HOST", "GITLAB_URL", "CI_SERVER_URL")
 """The variables of glab, of python-gitlab and of GitLab's CI. With any, the token is not for gitlab.com."""
 _COMMAND = "_COMMAND"
-"""Makes of a token's variable that of a command which prints the token."""
+"""The suffix of a variable that holds a command which prints the token, as in `GITEA_TOKEN_COMMAND`."""
 _GH_SECONDS = 30.0
 _SEGMENT = re.compile(r"(?!(?:\.\.?|-)\Z)[\w.-]+", re.ASCII)
 _TOKEN = re.compile(r"[!-~]+")
@@ -281,7 +281,7 @@ def _checked(host: ForgeHost) -> ForgeHost:
 
 
 def _check_tokens_have_hosts(remote: Address, environment: Mapping[str, str]) -> None:
-    """Refuse to only push if the user has set a token, and so expects a pull request."""
+    """Refuse a token whose host is not set. Its user expects a pull request, and would get only a push."""
     for names, variable in ((("GITEA_TOKEN",), "GITEA_INSTANCE_URL"), (_SERVER_TOKENS, "GH_HOST")):
         if (token := _token_source(environment, names)) and not environment.get(variable):
             url = f"{remote.scheme}://{remote.authority}" if remote.is_web else f"https://{remote.host}"

@@ -74,7 +74,7 @@ class CodeLocation:
     commit: str
     path: str
     line: int = 0
-    """0: the whole file, or a line that was removed."""
+    """The line's number; 0 for the whole file, or for a line that was removed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ _INERT = re.compile(
 
 
 class Annotation(NamedTuple):
-    """Such as `app.get` and `"/up"`, or `json` and `"email"`."""
+    """An annotation's name and arguments, such as `app.get` and `"/up"`, or `json` and `"email"`."""
 
     name: bytes
     arguments: bytes

@@ -38,7 +38,7 @@ _DEPENDENT = {
 }
 """The rule that replaces a safe one if the order or the combination of the members can matter."""
 _SELF_CONTAINED = frozenset({ItemKind.IMPORT, ItemKind.DEFINITION, ItemKind.ENTRY, ItemKind.PROSE})
-"""The meaning of these does not depend on the line next to them."""
+"""The kinds of items whose meaning does not depend on the neighbouring lines."""
 
 
 class _Edit(NamedTuple):
@@ -47,7 +47,7 @@ class _Edit(NamedTuple):
     first: int
     last: int
     kinds: frozenset[ItemKind]
-    """Empty if only the layout has changed."""
+    """The kinds of the changed items; empty if only the layout has changed."""
     hunk: ItemHunk
     is_in_place: bool = False
 

@@ -16,7 +16,7 @@ class Syntax(NamedTuple):
     lists: Mapping[str, ItemKind]
     """Nodes with any number of members, and the kind of those members that `members` does not list."""
     comma_lists: Mapping[str, ItemKind]
-    """The same, with commas between the members."""
+    """Like `lists`, for nodes with commas between their members."""
     members: Mapping[str, ItemKind] = MappingProxyType({})
     blocks: frozenset[str] = frozenset()
     """Lists without brackets. The parser leaves their first and last comments outside."""

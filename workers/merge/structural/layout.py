@@ -19,7 +19,7 @@ _DENSE = frozenset({ItemKind.IMPORT, ItemKind.FIELD, ItemKind.KEYWORD, ItemKind.
 
 
 class ListWriter:
-    """Two items that are neighbours in a version keep the white space that they have there."""
+    """Writes a merged list. Items that are neighbours in a version keep the white space between them."""
 
     def __init__(self, versions: Sequence[ItemList], fallback: bytes, *, has_commas: bool = False) -> None:
         """`fallback` separates two items if no version shows how."""

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from codeconvoy.workers.merge.structural.items import Item, ItemKind, Unmergeable
 
 MAX_COMPARISONS = 10_000
-"""A replaced run with more pairs of old and new items is not searched for similar ones."""
+"""The most pairs of old and new items in a replaced run that are compared for similarity."""
 MAX_CHANGED_ITEMS = 2_000
 _EDITED = 0.5
 """The share of common words from which an item counts as an edit of another."""

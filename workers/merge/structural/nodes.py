@@ -41,7 +41,7 @@ from codeconvoy.workers.merge.text_merge import merge_text
 
 MAX_DEPTH = 100
 MAX_NODES = 2_000
-"""The limit of nodes that both sides have changed."""
+"""The most nodes that both sides may have changed in one merge."""
 
 _FORMULA = re.compile(
     r"_operator$|^(?:binary|unary|ternary|conditional|range|slice|index|update)_expression$|^(?:augmented|compound)_"
@@ -53,7 +53,7 @@ _GROUPS = {
     "import_spec_list": ItemKind.IMPORT,
     "use_list": ItemKind.IMPORT,
 }
-"""Nodes that are absent where they would have only one child, and the kind of that child."""
+"""The grouping nodes that are absent around a single child, each with the kind of that child."""
 _SHORT_LINES = 5
 """A node of up to this many lines loses a new layout if the other side changes its code."""
 
@@ -157,7 +157,10 @@ class TreeMerge:
         return self._merge_children(items, depth)
 
     def _suits_git(self, base: Item) -> bool:
-        """Return whether git gets the first try. It would repeat an import or entry that both sides add."""
+        """Return whether to try git's merge first.
+
+        git would repeat an import or entry that both sides add.
+        """
         is_set = (
             (self._syntax.is_data or base.kind is ItemKind.IMPORT) and base.node and not is_leaf(base.node)
         )

@@ -40,7 +40,7 @@ _DOCTEST = re.compile(rb">>> .*")
 _QUOTED = re.compile(rb"([rRuU]?(\"{3}|'{3}))(.*)\2", re.DOTALL)
 _RELEASE = re.compile(rb"\d\.\d|unreleased", re.IGNORECASE)
 _SENTENCE_WORDS = 6
-"""Shorter lines, such as `.. versionadded:: 2.1`, may be repeated."""
+"""The fewest words that count as a sentence. Shorter lines, such as `.. versionadded:: 2.1`, may repeat."""
 _SAME_LINE = -1_000
 """The rank of a sentence that continues a line. Lines rank by their indentation, and headings above 0."""
 

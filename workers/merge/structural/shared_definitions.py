@@ -12,7 +12,7 @@ _MAX_TITLE = 60
 
 
 def shared_definitions(syntax: Syntax, versions: Sequence[Sequence[Item]]) -> tuple[str, ...]:
-    """Return their names, given the top-level items of the base, ours and theirs.
+    """Return the shared definitions' names, given the top-level items of the base, ours and theirs.
 
     Items with one name count as one definition, so a new overload is a change of its function.
     """

@@ -27,7 +27,7 @@ class DiffSection:
     """One of the diffs of a page."""
 
     name: str
-    """Unique on its page."""
+    """The section's name, which is unique on its page."""
     files: Sequence[FileDiff]
     shown: Sequence[ShownDiff]
     paged: Paged

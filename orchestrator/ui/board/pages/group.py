@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.views.pull_states import FRESH_SECONDS, PullStates
 from codeconvoy.schemas.errors import BadInput
 
 FORGE_SECONDS = 1.0
-"""The page waits no longer for the forge. Later answers appear with its next refresh."""
+"""The longest that the page waits for the forge. Later answers appear with its next refresh."""
 
 
 async def show(visit: Visit) -> PageView:

@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.views.user_branch import UserRepository
 from codeconvoy.schemas.job.state import JobState
 
 BUSY_MS = 2_000
-"""The age that results may reach while agents work, and the logs move all the time."""
+"""How long results stay cached while jobs are open, since the logs then move all the time."""
 
 
 async def read_results(visit: Visit, jobs: Sequence[JobState]) -> Sequence[BranchInbox]:

@@ -127,7 +127,7 @@ async def _began(visit: Visit, task: Task) -> int:
 
 
 def _has_lane(state: TaskState) -> bool:
-    """Reading and publishing the repository, and the runs of a finder, are shown only after a failure."""
+    """Return whether a task gets a row. Tasks of git and of a finder get one only after a failure."""
     is_routine = state.task.role == GIT_ROLE or kind_of(state.task.work).result is Found
     return not is_routine or bool(state.troubles) or state.status is TaskStatus.FAILED
 

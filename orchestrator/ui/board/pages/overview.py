@@ -20,7 +20,7 @@ JOBS_PER_PAGE = 50
 MAX_RESULTS = 10
 MAX_GOALS = 20
 RECENT_MS = 24 * 3_600_000
-"""The failures of a job that ended earlier are shown only on its own page."""
+"""How long after its end a job's failures are shown on the overview."""
 CLOCK_SECONDS = 1.0
 
 

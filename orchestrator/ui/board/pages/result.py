@@ -40,7 +40,7 @@ class ShownResult:
 
     diff: DiffSection
     is_reading: bool
-    """The diff is large, and follows live."""
+    """Whether the diff is still being read. A live update then adds it to the page."""
     unread: str
     """Why the diff can't be read now; empty if it can."""
     notes: Sequence[str]
@@ -48,7 +48,7 @@ class ShownResult:
     """The other work that applying the result brings."""
     weakening: Sequence[TaskState]
     undone: Mapping[str, UndoneFiles]
-    """By the id of each job that was undone."""
+    """The files that were taken back, by the id of each job that was undone."""
     jobs: int
     is_settled: bool
     """No retry or follow-up is running."""

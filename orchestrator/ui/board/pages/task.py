@@ -32,7 +32,7 @@ from codeconvoy.workers.tasks.command_outputs import read_log
 ENTRIES_PER_PAGE = 200
 MAX_OUTPUT_CHARS = 50_000
 _QUOTED_CHARS = 200
-"""The start by which a message is recognised in a prompt, since a transcript cuts long ones."""
+"""The number of leading characters by which a message is found in a prompt. Transcripts cut long messages."""
 
 
 async def show(visit: Visit) -> PageView:

@@ -146,7 +146,7 @@ class _Fixer:
     spent: float = 0.0
     replied: set[str] = field(default_factory=set)
     stopped: str = ""
-    """Why feedback is left."""
+    """Why the command has stopped before all feedback was fixed."""
     has_failed: bool = False
     skipped: Sequence[str] = ()
     """The feedback that the last poll has left out."""
@@ -340,7 +340,10 @@ class _Fixer:
                 self.stopped = f"no agent could start: {job.reason}"
 
     def _money_for_round(self, work: str) -> float | None:
-        """Return the budget of one more job, of which 0 is no limit. Stop if a limit is used up."""
+        """Return the dollars for one more job, or 0 for no limit.
+
+        If the rounds or the budget are used up, set `stopped` and return None.
+        """
         left = self.usd - self.spent
         if self.rounds >= self.max_rounds or (self.usd and left <= 0):
             limit = "--rounds" if self.rounds >= self.max_rounds else "--budget"

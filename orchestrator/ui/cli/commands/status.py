@@ -58,7 +58,7 @@ _KINDS = {
 }
 _LINGERING = "on demand{process}, and idle; it stops in {left}"
 _OTHER_LINES = 3
-"""The rows of the board and the fleet, and the shell's prompt."""
+"""The number of terminal lines that are reserved for the board, the fleet and the shell's prompt."""
 
 
 def status(

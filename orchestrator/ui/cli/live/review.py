@@ -27,7 +27,7 @@ from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.findings import describe_findings
 
 MAX_DIFF_LINES = 5_000
-"""Wrapping more would make the keys slow."""
+"""The most lines of a diff that the review shows. Wrapping more would delay the response to keys."""
 _GOALS_SHARE = 3
 """The goals take at most the terminal's height divided by this."""
 

@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 
 FOREGROUND_POLL_SECONDS = 0.2
 _KEY_BYTES = 32
-"""Enough for the whole sequence of an arrow or a function key."""
+"""The bytes read for one key press: enough for the escape sequence of an arrow or a function key."""
 
 
 def own_console() -> Console:

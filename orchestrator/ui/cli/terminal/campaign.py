@@ -12,7 +12,7 @@ from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.campaign.task_goal import count_of
 
 SHOWN = 10
-"""The resisting problems, and the silenced places, that a summary names."""
+"""The most resisting problems, and the most silenced places, that a summary lists."""
 
 
 def count_line(campaign: CampaignView) -> str:

@@ -14,7 +14,7 @@ NAME_WIDTH = 10
 """The width of the column that names the rows of a summary."""
 _ASCII = str.maketrans("✓✗◐●◆■○↶›↑↓·…“”─", '+x<*>#o->^v|~""-')
 _MAX_CHARS = 1_000
-"""More than any terminal shows in a line."""
+"""The length at which a cell's text is cut before it is processed. No terminal shows that much in a line."""
 
 
 def one_line(text: str) -> str:

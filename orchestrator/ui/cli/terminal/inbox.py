@@ -67,7 +67,10 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
 
 
 def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Iterator[tuple[str, str]]:
-    """Yield the next command, and the way past a stopped goal. `among` limits that to some goals' ids."""
+    """Yield the next command, and the command that drops a stopped goal.
+
+    If `among` is given, only the stopped goals with these ids count.
+    """
     if inbox.next_command:
         yield "next", inbox.next_command
     stopped = [

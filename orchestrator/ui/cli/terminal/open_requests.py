@@ -20,7 +20,7 @@ from codeconvoy.schemas.reasons import short_form
 
 _INDENT = "  "
 _LEAST_LINES = 3
-"""A heading, a line of text, and a command."""
+"""The fewest lines that a request needs: a heading, a line of text, and a command."""
 
 
 @dataclass(frozen=True, slots=True)

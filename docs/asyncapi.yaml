@@ -583,7 +583,7 @@ components:
         answer:
           $ref: '#/components/schemas/TaskAnswer'
         tasks:
-          description: The positions in the job's `tasks` of those that need it, from 0.
+          description: The positions in the job's `tasks` of the tasks that need this answer, from 0.
           type: array
           items:
             type: integer
@@ -671,7 +671,8 @@ components:
       type: object
       properties:
         id:
-          description: Stays the same in retries and follow-ups; empty if the job ended before the goal had a task.
+          description: The goal's id, also in retries and follow-ups; empty if the job ended before the goal had
+            a task.
           type: string
         task_id:
           description: The task to name in a command.
@@ -695,7 +696,7 @@ components:
       - detail
     GoalsListed:
       title: GoalsListed
-      description: Goals for which the record of a large job's end has no room. They are written before that record.
+      description: The goals that don't fit into a large job's last update. They are written before that update.
       type: object
       properties:
         event:
@@ -734,7 +735,7 @@ components:
         name:
           type: string
         usd:
-          description: 'The budget of all its jobs together; 0: the one that the group has, if any.'
+          description: The budget of all the group's jobs together, in dollars; 0 keeps the current budget, if any.
           type: number
           default: 0.0
         max_targets:
@@ -828,7 +829,7 @@ components:
         workspace:
           type: string
         branch:
-          description: Empty if nothing was published.
+          description: The branch with the job's result; empty if nothing was published.
           type: string
         commit:
           type: string
@@ -842,7 +843,7 @@ components:
           description: The id of the job that this one retries; empty if there is none.
           type: string
         goal_count:
-          description: If this exceeds the length of `goals`, the others are in updates with the event `goals`.
+          description: The number of goals. Those that `goals` lacks are in updates with the event `goals`.
           type: integer
         goals:
           type: array
@@ -1198,7 +1199,7 @@ components:
         kind:
           $ref: '#/components/schemas/RequestKind'
         goal_id:
-          description: Empty for a pilot, which belongs to the whole job.
+          description: The id of the goal; empty for a pilot, which belongs to the whole job.
           type: string
         text:
           description: The question, or what is to be decided.
@@ -1462,19 +1463,19 @@ components:
           type: integer
           default: 0
         failed:
-          description: The tasks of those jobs whose problems have resisted, the oldest first.
+          description: The tasks of the earlier jobs that have failed to fix their problems, the oldest first.
           type: array
           items:
             $ref: '#/components/schemas/FailedTask'
           default: []
         causes:
-          description: Digests of the messages whose common cause those jobs have looked for.
+          description: Digests of the messages whose common cause the earlier jobs have looked for.
           type: array
           items:
             type: integer
           default: []
         example:
-          description: The groundwork or the pilot of those jobs.
+          description: The groundwork or the pilot of the earlier jobs.
           anyOf:
           - $ref: '#/components/schemas/Example'
           - type: 'null'
@@ -1637,7 +1638,7 @@ components:
             type: string
           default: []
         warnings:
-          description: One for each of these roles that has no running worker.
+          description: A warning for each role in `roles` that has no running worker.
           type: array
           items:
             type: string

@@ -15,10 +15,12 @@ from codeconvoy.schemas.job_spec import Budget
 
 NANO = 1_000_000_000
 MAX_OPEN_CALLS = 1_000
-"""Open calls that are tracked per job. Above this limit the oldest counts as spent: so many calls are never
-in flight, so its process has died."""
+"""The most open calls that are tracked for one job.
+
+Above this limit, the oldest call counts as spent, because its process must have died.
+"""
 GRACE_SECONDS = 30
-"""The time after its deadline in which a call may still report its cost."""
+"""The seconds after its deadline in which a call may still report its cost."""
 
 
 class Amounts(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -77,7 +79,7 @@ class OpenCall(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def cost(self) -> Amounts:
-        """What the call counts as until it ends, or for good if its worker has died."""
+        """The amount that is booked until the call ends, or permanently if its worker has died."""
         if self.estimate is None:
             return self.worst
         return self.estimate

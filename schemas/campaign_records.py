@@ -34,7 +34,7 @@ class Quota(_Record, frozen=True, kw_only=True):
 
     finder: Finder
     claims: tuple[int, ...] = ()
-    """Digests of the identities of the task's problems, or of their common message. Empty: it has none."""
+    """Digests of the identities of the task's problems, or of their common message; may be empty."""
     forbids_silencing: bool = False
     knows_revealed: bool = False
     """The task was sent back with the problems that its fix reveals, and is not sent back for that again."""
@@ -65,7 +65,7 @@ class Share(_Record, frozen=True, kw_only=True):
     equal: int = 0
     """The number of problems with one message, if the task is to find their cause. It gets only examples."""
     command: str = ""
-    """Lists the problems again, from the top of the repository."""
+    """The command that lists the problems again, from the top of the repository."""
     attempt: int = 1
     follows: str = ""
     """The id of the last task that has failed on these problems."""
@@ -89,7 +89,7 @@ class Demand(_Record, frozen=True, kw_only=True):
     start: int = 0
     """The number of problems when the campaign began, which decides the size of its tasks; 0: unknown."""
     slow_causes: tuple[int, ...] = ()
-    """Digests of the messages whose cause an open task has been looking for too long to wait for it."""
+    """Digests of the messages whose problems no longer wait for a slow search for their cause."""
 
 
 class Example(_Record, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -18,7 +18,7 @@ _analysed: set[object] = set()
 
 
 def analysed(kind: K) -> K:
-    """Return a type that msgspec knows completely. Pass that to one of its `Decoder` classes."""
+    """Have msgspec analyse a type, and return the type. It is then safe to pass to a `Decoder`."""
     if kind not in _analysed:
         with _analysing:
             msgspec.msgpack.Decoder(kind)

@@ -162,7 +162,7 @@ class BusError(ConvoyError):
 
 
 class Fenced(BusError):
-    """Offsets were not committed: their partitions are not this member's any more, or soon may not be."""
+    """Offsets were not committed, because this member has lost their partitions or may soon lose them."""
 
 
 class Refused(BusError):
@@ -228,7 +228,7 @@ class TooLarge(Unencodable):
 
 
 class InvalidReport(ConvoyError):
-    """A file is no JUnit report, or exceeds a limit."""
+    """A file is not a JUnit report, or exceeds a limit."""
 
 
 class UnreadableFinder(ConvoyError):
@@ -241,7 +241,7 @@ class UnreadableFinder(ConvoyError):
 
 
 class DownloadFailed(AgentError):
-    """Deprecated, and no longer raised: no wording tells a failed download from another failure."""
+    """Deprecated, and no longer raised: a failed download can't be recognised by its message."""
 
     def __init__(self, failure: str, cause: str) -> None:
         self.failure = failure

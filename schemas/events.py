@@ -87,7 +87,7 @@ class Tried(_Record, frozen=True, kw_only=True):
 
 
 class FileChanged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.FileChanged"):
-    """A change has changed the file. None: there is no file."""
+    """A change has created, edited or deleted the file. An entry is None if the file does not exist."""
 
     before: Entry | None
     after: Entry | None

@@ -6,11 +6,11 @@ from typing import AnyStr
 
 # The folds cut at the first two limits. With other values, old logs would fold to other answers.
 MAX_REASON_CHARS = 2_000
-"""Length of the reason in a record."""
+"""The most characters of a reason in a record."""
 MAX_CAUSE_CHARS = 300
-"""Length of an error line that a reason names as its cause."""
+"""The most characters of an error line that a reason names as its cause."""
 MAX_QUOTE_CHARS = 500
-"""Length of an agent's or a model's words inside a reason."""
+"""The most characters that a reason quotes from an agent or a model."""
 
 _CONTROL_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[()][0-~])|\x0f")
 """ECMA-48: colours and cursor movements, hyperlinks, and the character sets with which `tput sgr0` ends."""

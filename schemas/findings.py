@@ -1,4 +1,4 @@
-"""Findings: the ways in which a change makes the check mean less than it did."""
+"""Findings: the ways in which a change weakens tests or the check, or silences a finder."""
 
 import re
 from collections import Counter
@@ -10,7 +10,7 @@ import msgspec
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 
 MAX_NAMED = 50
-"""Findings of one kind that a change names. One more finding counts the others."""
+"""The most findings of one kind that a change lists. One further finding counts the rest."""
 REASON = "REASON"
 """The word with which an agent marks its reason for the findings."""
 _MORE = re.compile(r"(\d[\d,]*) more")

@@ -174,7 +174,7 @@ class CheckProgress(_Record, frozen=True, kw_only=True, tag_field="-type", tag="
 
     run_id: str
     commands: tuple[str, ...]
-    """Those that run now: `prepare`, the names of named checks, or the start of a plain one."""
+    """The running commands: `prepare`, the names of named checks, or the start of a plain check."""
 
 
 class CacheMisled(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CacheMisled"):

@@ -24,7 +24,7 @@ def compile_glob(glob: str, field: str) -> pathspec.GitIgnoreSpec:
     """Return a matcher of paths for one glob.
 
     Raises:
-        BadInput: it is no glob, or one that can't match anything.
+        BadInput: the glob is invalid, or can't match anything.
     """
     if not glob.strip() or re.search(r"[\x00-\x1f\x7f]", glob):
         raise BadInput(field, "the glob is empty or holds control characters", _REMEDY)
@@ -49,7 +49,7 @@ def compile_globs(globs: Sequence[str], field: str) -> tuple[pathspec.GitIgnoreS
     """Return a matcher for each of the globs.
 
     Raises:
-        BadInput: one of them is no glob; the field says which.
+        BadInput: a glob is invalid; the error's field names it.
     """
     return tuple(compile_glob(glob, f"{field}[{i}]") for i, glob in enumerate(globs))
 
@@ -85,7 +85,7 @@ def literal_glob(path: str) -> str:
 
 
 def from_top(glob: str, folder: str) -> str:
-    """Return what a line of a folder's .gitignore would be in the one at the top."""
+    """Convert a glob that is relative to a folder into one relative to the top of the repository."""
     if not folder:
         return glob
     return f"{literal_glob(folder)}/{glob.lstrip('/') if '/' in glob.rstrip('/') else f'**/{glob}'}"

@@ -183,11 +183,11 @@ class TaskDelayed(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     agent_id: str
     reason: str
     is_preparing: bool = False
-    """Nothing is unavailable: the round waits because `prepare` runs, and `reason` is why it does."""
+    """The round waits for `prepare`, and not for a service. `reason` explains why `prepare` runs."""
     started_at: int = 0
-    """With `is_preparing`: the time of the run, which tells it from others with the same reason."""
+    """With `is_preparing`: the run's start time, which distinguishes runs with the same reason."""
     is_gate: bool = False
-    """With `is_preparing`: the gate runs it, while the task's change is queued."""
+    """With `is_preparing`: the gate runs `prepare` while the task's change is queued."""
 
 
 class CallBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallBegun"):
@@ -200,10 +200,10 @@ class CallBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     worst: Amounts
     """The most that all attempts of the call can cost."""
     estimate: Amounts | None = None
-    """What the call counts as if its worker dies before its next fact; None: its worst case."""
+    """The cost that is booked if the worker dies before the call's next fact; None: the worst case."""
     owner: str = ""
     day: int = 0
-    """The day of UTC, counted from the epoch, whose ceilings have admitted the call; 0: that of the fact."""
+    """The UTC day whose ceilings have admitted the call, counted from the epoch; 0: the fact's day."""
 
 
 class CallEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallEnded"):
@@ -395,7 +395,7 @@ class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
 
     group: GroupSpec
     at: int
-    """Just after the `stated_at` of the limits that it replaces, so that no client's clock counts."""
+    """A time just after the `stated_at` of the replaced limits, so that no client's clock matters."""
 
 
 FactPayload = (

@@ -195,7 +195,7 @@ class CarriedAnswer(_Spec, frozen=True, kw_only=True):
 
     answer: TaskAnswer
     tasks: tuple[int, ...]
-    """The positions in the job's `tasks` of those that need it, from 0."""
+    """The positions in the job's `tasks` of the tasks that need this answer, from 0."""
 
 
 class Retry(_Spec, frozen=True, kw_only=True):
@@ -215,11 +215,11 @@ class Retry(_Spec, frozen=True, kw_only=True):
     silenced: int = 0
     """The number of places in which the earlier jobs of a campaign have silenced its finder."""
     failed: tuple[FailedTask, ...] = ()
-    """The tasks of those jobs whose problems have resisted, the oldest first."""
+    """The tasks of the earlier jobs that have failed to fix their problems, the oldest first."""
     causes: tuple[int, ...] = ()
-    """Digests of the messages whose common cause those jobs have looked for."""
+    """Digests of the messages whose common cause the earlier jobs have looked for."""
     example: Example | None = None
-    """The groundwork or the pilot of those jobs."""
+    """The groundwork or the pilot of the earlier jobs."""
     is_update: bool = False
     """The job has no tasks, and only brings the result up to the tip of its ref."""
     spent_usd: float = 0.0
@@ -269,7 +269,7 @@ class GroupSpec(_Spec, frozen=True, kw_only=True):
 
     name: str
     usd: float = 0.0
-    """The budget of all its jobs together; 0: the one that the group has, if any."""
+    """The budget of all the group's jobs together, in dollars; 0 keeps the current budget, if any."""
     max_targets: int = 4
     """The most jobs that work at once."""
     max_pull_requests: int = 25

@@ -34,7 +34,7 @@ class PersonNeeded(_Update, frozen=True, kw_only=True, tag="needs_person"):
 
     kind: RequestKind
     goal_id: str
-    """Empty for a pilot, which belongs to the whole job."""
+    """The id of the goal; empty for a pilot, which belongs to the whole job."""
     text: str
     """The question, or what is to be decided."""
     replies: tuple[TaskCommand, ...]
@@ -47,7 +47,7 @@ class GoalOutcome(msgspec.Struct, frozen=True, kw_only=True):
     """A goal of a job that has ended."""
 
     id: str
-    """Stays the same in retries and follow-ups; empty if the job ended before the goal had a task."""
+    """The goal's id, also in retries and follow-ups; empty if the job ended before the goal had a task."""
     task_id: str
     """The task to name in a command."""
     name: str
@@ -59,7 +59,7 @@ class GoalOutcome(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GoalsListed(_Update, frozen=True, kw_only=True, tag="goals"):
-    """Goals for which the record of a large job's end has no room. They are written before that record."""
+    """The goals that don't fit into a large job's last update. They are written before that update."""
 
     goals: tuple[GoalOutcome, ...]
 
@@ -71,7 +71,7 @@ class JobEnded(_Update, frozen=True, kw_only=True, tag="ended"):
     reason: str
     workspace: str
     branch: str
-    """Empty if nothing was published."""
+    """The branch with the job's result; empty if nothing was published."""
     commit: str
     pull_request: str
     """The URL of the pull request; empty if there is none."""
@@ -80,7 +80,7 @@ class JobEnded(_Update, frozen=True, kw_only=True, tag="ended"):
     retry_of: str
     """The id of the job that this one retries; empty if there is none."""
     goal_count: int
-    """If this exceeds the length of `goals`, the others are in updates with the event `goals`."""
+    """The number of goals. Those that `goals` lacks are in updates with the event `goals`."""
     goals: tuple[GoalOutcome, ...]
 
 

@@ -34,7 +34,7 @@ SAFE_RULES = frozenset(
 """The rules whose results are trusted like a clean merge by git. Folds read this set: never remove a rule."""
 
 MAX_CONFIRMATIONS = 8
-"""The merges that one task confirms. If many agents edit one function, further ones rely on the check."""
+"""The most merges that one task's author has to confirm. Further merges rely on the check alone."""
 
 
 def needs_check(rules: Iterable[str]) -> bool:

@@ -8,8 +8,8 @@ it leaves the repository, could be read as `.git` or `.gitmodules` (the rules of
 or space, colon, backslash, decomposed Unicode), or looks like another path to a person (invisible
 and bidi characters).
 
-Windows device names (`aux.c`, `con`) are allowed: they stand for no other file of the
-repository, a checkout on Windows says so, and real repositories hold them.
+Windows device names (`aux.c`, `con`) are allowed: they alias no other file of the repository, a checkout on
+Windows reports them, and real repositories hold them.
 """
 
 import re

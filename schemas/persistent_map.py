@@ -12,15 +12,14 @@ D = TypeVar("D")
 
 
 class PersistentMap(Mapping[str, V]):
-    """A frozen mapping from text to anything but None, in the order of a dict: by the first setting of
-    each key.
+    """An immutable mapping from strings to values other than None, in insertion order.
 
-    The latest version has a dict. Its next version takes that dict and changes it, and leaves behind what
-    each key that it changed was before: so a change costs the same however large the map is, and so does
-    finding what has changed since. To read an earlier version costs the number of changes since, and to
-    change one, or to remove a key, a copy. (Baker, "Shallow binding makes functional arrays fast", 1991.)
+    Only the latest version owns a dict. A new version takes that dict over, and leaves the old values of the
+    changed keys with its predecessor. So the cost of an update or a comparison does not depend on the map's
+    size. Reading an earlier version costs one step for each later change. Updating an earlier version, or
+    removing a key, copies the dict. (Baker, "Shallow binding makes functional arrays fast", 1991.)
 
-    Whoever iterates over a version must not derive another one from it meanwhile.
+    Do not derive a new version from one that is being iterated over.
     """
 
     __slots__ = ("_dict", "_later")
@@ -29,7 +28,7 @@ class PersistentMap(Mapping[str, V]):
         self._dict: dict[str, V] | None = dict(items or {})
         """The contents; None if a later version has taken them over."""
         self._later: tuple[Mapping[str, V | None], PersistentMap[V]] | None = None
-        """The next version, with what is here of the keys that it changed (None: not there)."""
+        """This version's values of the changed keys (None: absent), and the next version."""
 
     def updated(self, changes: Mapping[str, V | None]) -> "PersistentMap[V]":
         """Return a copy with these values set. None removes a key, which must exist."""

@@ -6,7 +6,7 @@ from textwrap import indent
 import msgspec
 
 MAX_PROBLEM_CHARS = 300
-"""Length of a problem's text, and of its detail."""
+"""The most characters of a problem's text, and of its detail."""
 MAX_NOTES_CHARS = 3_000
 FAILED = "failed"
 """The detail of a failing test whose runner gives no reason."""
@@ -19,15 +19,15 @@ class Problem(msgspec.Struct, frozen=True):
     """One finding of a linter, one match of a search, or one failing test."""
 
     path: str
-    """From the top of the repository. Empty if a report names no file for the problem."""
+    """The file's path from the top of the repository; empty if a report names no file."""
     line: int = 0
-    """0 if the finder names none."""
+    """The line number; 0 if the finder names none."""
     text: str = ""
     """The finder's message, or the name of a failing test. Empty for a bare path."""
     detail: str = ""
     """The reason why a test fails, which may differ between two runs. Empty for any other problem."""
     column: int = 0
-    """0 if the finder names none."""
+    """The column number; 0 if the finder names none."""
     notes: str = ""
     """The other lines of the diagnostic: source excerpt, notes, help or traceback."""
 
@@ -42,7 +42,7 @@ class Problem(msgspec.Struct, frozen=True):
 
     @property
     def is_about_line(self) -> bool:
-        """False for a whole file, and for a failing test, whose line is only where it begins."""
+        """Whether the problem is about one line, and not about a whole file or a failing test."""
         return bool(self.line) and not self.is_test
 
     @property

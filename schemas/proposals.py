@@ -142,13 +142,13 @@ class Terms(_Record, frozen=True, kw_only=True):
     was_questioned: bool = False
     """The task was sent back for weakened tests already, and is not sent back for that again."""
     quota: Quota | None = None
-    """Set for the tasks of a campaign."""
+    """The gate's requirements for a campaign's change; None for other tasks."""
     may_be_slow: bool = False
-    """Its author has been asked about an overdue check, or can't be. The check gets its whole time limit."""
+    """The check gets its whole time limit: the author was asked about an overdue run, or can't be asked."""
     owner: str = ""
     """The job's owner, who also pays for merges."""
     has_ceilings: bool = False
-    """The fleet had ceilings when the round was dispatched. An empty Redis can't tell a worker that."""
+    """The fleet had ceilings when the round was dispatched. Workers need this if Redis has lost them."""
     earlier_usd: float = 0.0
     """The cost of the jobs that this job continues."""
     group: str = ""
@@ -221,15 +221,15 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     weakened: tuple[CheckFinding, ...] = ()
     """The ways in which the edits weaken tests or the check."""
     reason: str = ""
-    """The author's reason for that, also for findings that only the gate will make."""
+    """The author's reason for weakening tests or the check. It also applies to the gate's findings."""
     early_test_edits: tuple[str, ...] = ()
     """Digests of the edits of tests and of the check that the author made before the check first failed."""
     changed_tests: tuple[str, ...] = ()
-    """The tests that follow the code: their old versions fail, and they were edited before any failure."""
+    """The tests that were adapted to the code before the check first failed. Their old versions fail."""
     early_check_edits: tuple[str, ...] = ()
     """The files of the check that the author has not edited again since the check first failed."""
     confirms_merges: bool = False
-    """The author reads the result if a rule that needs a check merges its function or class with others'."""
+    """The author has to confirm a merge of its function or class by a rule that needs a check."""
 
     @property
     def start(self) -> int:
@@ -324,7 +324,7 @@ class LeftOut(_Record, frozen=True, kw_only=True):
 
 
 class DraftPart(_Record, frozen=True, kw_only=True):
-    """A part of a large draft or a checkpoint. Joined, they are a StoredResult or a delta, in MessagePack."""
+    """A part of a large draft or a checkpoint. All parts form a StoredResult or a delta, in MessagePack."""
 
     sha256: str
     """The hash of the whole draft in MessagePack."""
@@ -342,7 +342,7 @@ class CommandRun(_Record, frozen=True, kw_only=True):
     files: str
     """What was checked, such as `snapshot 2 with edits of a.py`."""
     result: str
-    """Such as `passed`, `failed` or `timed out`."""
+    """The run's outcome, such as `passed`, `failed` or `timed out`."""
     ending: str
     """The result with its details, such as `failed with exit status 1`."""
     name: str = ""
@@ -350,7 +350,7 @@ class CommandRun(_Record, frozen=True, kw_only=True):
     turn: int = 0
     """The agent's turn in its round, from 1; 0 if the run follows none."""
     start: int = 0
-    """The position of its heading in the output. It lasts until the next run."""
+    """The position of the run's heading in the output. The run's output ends at the next run."""
 
 
 class StoredResult(_Record, frozen=True, kw_only=True):

@@ -14,7 +14,7 @@ from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, first_names
 from codeconvoy.schemas.votes import Ballot
 
 MAX_FEEDBACK_CHARS = 20_000
-"""The length of a reason that a task carries. The task must fit into a record."""
+"""The most characters of a reason that a task carries. The task must fit into a record."""
 _NAMED_TESTS = 3
 _NAMED_PATHS = 5
 _MAX_SHORT_CHARS = 500
@@ -24,12 +24,12 @@ class FailedTests(msgspec.Struct, frozen=True, kw_only=True):
     """The tests that fail in a run of the check."""
 
     names: tuple[str, ...]
-    """The first few of them."""
+    """The names of the first few failing tests."""
     count: int
 
     @classmethod
     def of(cls, names: Sequence[str], clean: Callable[[str], str]) -> Self | None:
-        """`clean` removes secrets from a name, before it is cut."""
+        """Create the record from the tests' names. `clean` removes secrets from a name before it is cut."""
         first = tuple(clean(name)[:MAX_CAUSE_CHARS] for name in names[:_NAMED_TESTS])
         if names:
             return cls(names=first, count=len(names))
@@ -145,7 +145,7 @@ class BranchMoved(_Coded, frozen=True, tag="branch_moved"):
     """A kept change does not fit the new commits of the user's branch."""
 
     commits: str
-    """Those commits, as a message to the change's author."""
+    """The branch's new commits, as a message to the change's author."""
     reason: "Reason"
 
     def __str__(self) -> str:

@@ -11,7 +11,7 @@ MAX_ANSWER_CHARS = 100_000
 """The length of a coding agent's final message that is kept."""
 UNKNOWN_SNAPSHOT = -1
 MAX_OVERLAPS = 200
-"""The overlaps that one result names. Those that undo work come first."""
+"""The most overlaps that one result lists. Those that undo work come first."""
 
 
 class _Result(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -26,7 +26,7 @@ class Overlap(_Result, frozen=True, kw_only=True):
     title: str
     """The title of that change."""
     is_undone: bool
-    """The agent has had a notice, and removed the work all the same. Else it was merged back in."""
+    """The agent has removed the others' work despite a notice. If false, the work was merged back in."""
 
 
 class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Worked"):
@@ -100,7 +100,7 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     is_remembered: bool = False
     """Nothing was run: the same files have passed before."""
     earlier_failure: str = ""
-    """The cause with which a check that has passed has failed on the same files before."""
+    """The cause of an earlier failure on the same files, if the check has passed now."""
     cause: str = ""
     """One line that explains why a preflight's check `is_red`."""
     durations: dict[str, float] = {}
@@ -165,7 +165,7 @@ class PullRequestLink(_Result, frozen=True, kw_only=True):
     repository: str = ""
     """The URL of the repository that gets the pull request."""
     settings: PullRequestSpec = PullRequestSpec()
-    """The remotes that were named last, and the base branch. What was allowed then is not kept."""
+    """The latest remotes and the base branch, without the `allow_` settings."""
     commit: str = ""
     """The commit that was pushed last."""
     number: int = 0
@@ -173,7 +173,7 @@ class PullRequestLink(_Result, frozen=True, kw_only=True):
     url: str = ""
     """The page of the pull request. Without a number: the link that the remote printed, if any."""
     is_draft: bool = False
-    """The state that codeconvoy has asked for last. A person may have changed it since."""
+    """Whether codeconvoy has last asked for a draft. A person may have changed the state since."""
     jobs: tuple[str, ...] = ()
     """The jobs that the text describes."""
     note: str = ""
@@ -193,7 +193,10 @@ class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="code
     change: int
     """The last change that is on the branch."""
     rewritten: int = 0
-    """People have rewritten the branch up to this change, so these may have no commit of their own."""
+    """The last change in the part of the branch that people have rewritten.
+
+    Changes up to this one may have no commit of their own.
+    """
     checked_commit: str = ""
     """The commit on the branch that holds the snapshot `PublishWork.checked`; empty: there is none."""
     needs_check: bool = False
@@ -235,11 +238,11 @@ class Found(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     resisting: int = 0
     """The number of problems on which tasks have failed."""
     examples: tuple[LeftProblem, ...] = ()
-    """The first problems, beginning with those."""
+    """The first problems, beginning with those on which tasks have failed."""
     settled: tuple[str, ...] = ()
     """The ids of the failed tasks whose problems are gone, or have had a later attempt."""
     stop: int = 0
-    """A digest of the problems if the finder has stopped early, so that their number says little; else 0."""
+    """A digest of the problems if the finder has stopped early, so that `count` is unreliable; else 0."""
     own_total: int | None = None
     """The total that the finder has printed, if it differs from `count`."""
     accepted: int = 0
@@ -247,7 +250,7 @@ class Found(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     has_groundwork: bool = False
     """The snapshot holds `FindWork.groundwork`."""
     digest: int = 0
-    """The same for equal lists of problems; 0 in old logs."""
+    """A digest of the list of problems; 0 in old logs."""
     has_failed: bool = False
     """The finder's exit status was not 0. False in old logs."""
 

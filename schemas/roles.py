@@ -14,13 +14,13 @@ class RoleKind(StrEnum):
     EDIT = "edit"
     """The role edits the task's files, and reworks edits that did not land."""
     REVIEW = "review"
-    """A vote on a file."""
+    """The role votes on a file or a change."""
     TEST = "test"
     """The role writes one test file for a file."""
     MERGE = "merge"
     """The role merges files for the strategy `semantic`."""
     PLAN = "plan"
-    """The tasks of a job."""
+    """The role plans the tasks of a job."""
 
 
 @dataclass(frozen=True, slots=True)

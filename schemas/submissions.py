@@ -22,7 +22,7 @@ class SubmissionAnswer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     roles: tuple[str, ...] = ()
     """The roles that an accepted job will call, including those of its default `pipeline`."""
     warnings: tuple[str, ...] = ()
-    """One for each of these roles that has no running worker."""
+    """A warning for each role in `roles` that has no running worker."""
 
 
 def answer_to(submission: Submission, outcome: str | Refusal, roles: tuple[str, ...] = ()) -> bytes:

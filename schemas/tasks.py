@@ -120,8 +120,10 @@ class ReleaseWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="code
 
     approval: Approval
     reworked: HeldProposal | None = None
-    """The form that it has since a conflict was resolved by hand. It is proposed instead: with the approval
-    if it adds and removes the same lines, and otherwise to be held again."""
+    """The proposal after a conflict was resolved by hand, which replaces the accepted one.
+
+    It keeps the approval if it adds and removes the same lines. Otherwise it is held again.
+    """
 
 
 class TestWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TestWork"):
@@ -179,7 +181,7 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     is_again: bool = False
     """The job has entered `Task.workspace` before. It leaves it only if its work no longer fits the ref."""
     check_failure: str = ""
-    """The output with which that workspace fails the check since it has taken in the ref."""
+    """The output of the check, if `Task.workspace` fails it since the ref was merged in."""
     is_update: bool = False
     """The job has no goal of its own."""
     may_adopt: bool = False
@@ -227,7 +229,7 @@ class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The task ids of the job's drafts that a person has landed. They are reverted with all of the job."""
 
     def covers(self, job_id: str, task_id: str) -> bool:
-        """Return whether the change of this job and task is meant."""
+        """Return whether the revert includes the change of this job and task."""
         if self.tasks:
             return task_id in self.tasks
         return job_id == self.job_id or task_id in self.rescues
@@ -270,7 +272,7 @@ class FindWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     finder: Finder
     demand: Demand
     published: int = UNKNOWN_SNAPSHOT
-    """The last change on the branch, if this is the last count. No earlier run may stand in for it."""
+    """The last change on the branch, if this is the final count. No earlier run is then reused."""
     groundwork: Example | None = None
     """The groundwork of an earlier job, if the snapshot is to be searched for it."""
 
@@ -474,7 +476,7 @@ class Task(_Part, frozen=True, kw_only=True):
 
     @property
     def merge_number(self) -> int:
-        """The number of the try to merge; 0: the task is no merge."""
+        """The number of the try to merge; 0 if the task is not a merge."""
         if self.merge:
             return self.merge.number
         return 0

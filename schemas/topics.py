@@ -19,7 +19,7 @@ MAX_RECORD_BYTES = 1024 * 1024
 MAX_MESSAGE_BYTES = MAX_RECORD_BYTES + 64 * 1024
 """The broker's cap: a value with its key and headers."""
 MAX_LETTER_BYTES = 8 * 1024 * 1024
-"""The broker's cap of a dead letter: any record, and why it was given up. Managed Kafkas allow no more."""
+"""The broker's size limit for a dead letter with its reason. Managed Kafka services allow no more."""
 MAX_LARGE_MESSAGE_BYTES = MAX_LETTER_BYTES - 64 * 1024
 """The broker's cap of a proposal or result."""
 MAX_LARGE_RECORD_BYTES = MAX_LARGE_MESSAGE_BYTES - 64 * 1024

@@ -25,7 +25,7 @@ OLD_METRICS: Mapping[str, Mapping[str, Relabel]] = {
     "convoy_lag_records": {"convoy_lag": lambda labels: {"service": labels["engine"]}},
     "convoy_wasted_tokens": {"convoy_moved_tokens": lambda labels: {**labels, "what": "wasted"}},
 }
-"""By successor."""
+"""The old metrics with their relabelling functions, by the name of the metric that replaces them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -318,7 +318,7 @@ def _has_moved_members(name: str) -> bool:
 
 
 def _only_module(name: str) -> str | None:
-    """Return the source file of an old name's successor, if that is a single module and no package."""
+    """Return the source file of an old name's successor, if that is one module and not a package."""
     files = [_source_file(successor) or "" for successor in current_names(name)]
     is_package = _has_moved_members(name) or any(file.endswith("__init__.py") for file in files)
     if len(files) == 1 and not is_package:

@@ -6,5 +6,5 @@ _NAME = re.compile(r"(?<![\w.-])[\w.-]+(?=: )")
 
 
 def names_in_reason(reason: str) -> list[str]:
-    """Return the names of those files. Other words before a colon are among them."""
+    """Return the file names in a reason. The result may include other words that precede a colon."""
     return _NAME.findall(reason)

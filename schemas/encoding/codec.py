@@ -61,7 +61,7 @@ _UNIONS: Mapping[type[Record], tuple[str, ...]] = {
     Task: ("work",),
     DeadLetter: (),
 }
-"""The fields of each kind that are unions of records, outermost first. Each is in the last one found."""
+"""The fields of each kind of record that hold unions of records, from the outermost to the innermost."""
 
 _TAG = "-type"
 """The field in which a struct names its branch of a union."""

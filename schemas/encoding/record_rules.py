@@ -108,8 +108,10 @@ def _task_problem(task: tasks.Task) -> str:
 
 
 def _paths_problem(name: str, paths: Iterable[str]) -> str:
-    """Refuse what no git tree can hold. Names that only new files may not have are judged by the fold of the
-    workspace: the repository may hold such files already."""
+    """Return the reason if a git tree can't hold one of these paths.
+
+    The workspace's fold applies the stricter rules for new files, since existing files may break them.
+    """
     for path in paths:
         if not path or "\0" in path or not {"", ".", "..", ".git"}.isdisjoint(path.split("/")):
             return f"{name}: {path[:200]!a} is no path of a git tree"

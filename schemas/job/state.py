@@ -201,7 +201,7 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     former: EarlierProposal | None = None
     """The task's latest proposal."""
     change: int = 0
-    """The last change when the latest round landed, or that round's own."""
+    """The number of the latest round's change or, if it made none, of the last change when it landed."""
     changed: tuple[str, ...] = ()
     """All files that the task has changed."""
     overlaps: tuple[Overlap, ...] = ()
@@ -209,7 +209,7 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     weakened: tuple[CheckFinding, ...] = ()
     """The ways in which its landed changes have weakened tests or the check."""
     changed_tests: tuple[str, ...] = ()
-    """The tests that its landed changes have adapted to the code. They are no findings."""
+    """The tests that the task's landed changes have adapted to the code. They are not findings."""
     usd: float = 0.0
     """The cost that the latest proposal reported, if the job has a pull request."""
     commands: Mapping[str, str] = {}
@@ -284,7 +284,7 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
 
     @property
     def weakened_tests(self) -> tuple[CheckFinding, ...]:
-        """The findings about tests and the check. A campaign names what it has silenced apart."""
+        """The findings about tests and the check, without those about a campaign's finder."""
         return tuple(finding for finding in self.weakened if not finding.silences)
 
     @property
@@ -332,13 +332,13 @@ class Unit(_State, frozen=True, kw_only=True):
     untested: str = ""
     """The reason why no tests are kept, if they were asked for."""
     reviewed: int = -1
-    """The change as of which its file was approved; -1: it was not."""
+    """The change at which the unit's file was approved; -1 if it was not approved."""
     tested: int = -1
-    """The change as of which its tests were run; -1: they were not."""
+    """The change at which the unit's tests were run; -1 if they were not run."""
     visits: int = 0
     """The number of stages entered so far, which is part of the ids of their tasks."""
     is_test: bool = False
-    """Whether it is a test that is written side by side with edits."""
+    """Whether the unit is a test that is written side by side with edits."""
     reason: str = ""
 
 
@@ -426,7 +426,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     deadlines: PersistentHeap = msgspec.field(default_factory=PersistentHeap)
     """The deadlines of open tasks, with their ids. Entries after the first may be out of date."""
     passed: int = 0
-    """The latest deadline that has passed. Later waits end later, also by a clock that is behind."""
+    """The latest deadline that has passed. New deadlines are later, even if a clock is behind."""
     answered: Mapping[str, int] = {}
     """By role: the rounds that workers have answered, plus their reports that tasks wait for their turn."""
 

@@ -40,9 +40,9 @@ from codeconvoy.schemas.votes import Ballot
 MAX_FEEDBACK = 5
 """The number of reasons that a task carries. The task must fit into a record."""
 MAX_END_CHARS = 10_000
-"""The length of the reason that a job ends with, which goes into its last fact."""
+"""The most characters of the reason that a job ends with, which goes into its last fact."""
 MAX_OVERTAKEN = 8
-"""Rounds of a review, test run or rework that don't count, since its file changed meanwhile."""
+"""The most free rounds that a review, test run or rework gets because its file changed meanwhile."""
 _UNFINISHED = (TaskStatus.FAILED, TaskStatus.CANCELLED)
 _WAITS_FOR_TASKS = (TaskStatus.WAITING, TaskStatus.HELD)
 """These statuses have no deadline: those of other tasks limit the wait."""

@@ -557,8 +557,8 @@ def _on_conflict(
 def strategies_of(workspace: Workspace, proposed: Proposed) -> tuple[Strategy, ...]:
     """Return the strategies of the first conflicting file that has its own, or else the proposal's.
 
-    A strategy decides the whole proposal. So if some files may be overwritten, the file counts that allows it
-    last, or never.
+    A strategy decides the whole proposal. So if some files may be overwritten, the strictest file decides:
+    the one that allows overwriting last, or never.
     """
     moved = [edit.strategies for edit in proposed.edits if not _fits(workspace, proposed, edit)]
     first = next(filter(None, moved), proposed.terms.strategies)

@@ -91,7 +91,7 @@ class Base(_State, frozen=True, kw_only=True):
     owner: str | None = None
     """The owner of the job that opened the workspace. None: it is from before jobs had owners."""
     adopted_by: str = ""
-    """The owner who has claimed such a workspace."""
+    """The owner who has claimed a workspace from before jobs had owners."""
 
 
 class QueueEntry(_State, frozen=True, kw_only=True):
@@ -121,7 +121,7 @@ class RunningCheck(_State, frozen=True, kw_only=True):
     head: int
     tasks: tuple[str, ...]
     since: int
-    """Milliseconds since the epoch."""
+    """The run's start time, in milliseconds since the epoch."""
     step: str = ""
     commands: tuple[str, ...] = ()
 
@@ -130,7 +130,7 @@ class GateState(_State, frozen=True, kw_only=True):
     """The queue of a workspace's gate, and the results of its checks."""
 
     queue: tuple[QueueEntry, ...] = ()
-    """The oldest proposal comes first."""
+    """The waiting proposals, the oldest first."""
     turn: Turn | None = None
     green: int | None = None
     """The last change whose snapshot has passed the check; None: none has."""

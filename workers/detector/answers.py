@@ -21,9 +21,9 @@ from codeconvoy.schemas.workspace.landing import Verdict
 
 DETECTOR = "detector"
 MAX_FILES = 1_000
-"""Files that a fact or a merge task names. Who needs all of them reads the change."""
+"""The most files that a fact or a merge task names. The change itself has all of them."""
 MAX_STALE = 500
-"""Files that the shortened answer to a job's end names: with the longest paths they fit into a record."""
+"""The most stale files in the shortened answer to a close. They fit into a record with the longest paths."""
 MAX_SUMMARY_CHARS = 1_000
 TOO_LARGE = "its result is too large for the job's log. Name fewer files or tasks at a time"
 

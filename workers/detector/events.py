@@ -23,7 +23,7 @@ from codeconvoy.schemas.workspace.landing import Changed, Verdict, moved_files, 
 from codeconvoy.schemas.workspace.state import Workspace
 
 MAX_READS = 100
-"""Files that an event names as read by its author."""
+"""The most files that an event lists as read by its author."""
 MAX_SUMMARY_CHARS = 1_000
 
 _Make = Callable[..., Event]
@@ -33,10 +33,10 @@ def events_of(record: ProposalRecord, verdict: Verdict, before: Workspace, offse
     """Yield the events of a record, file by file. A duplicate record has none.
 
     Args:
-        record: the record, at this offset of `proposals`.
+        record: a record of `proposals`.
         verdict: what became of it.
         before: the workspace that it was folded into.
-        offset: see above.
+        offset: the record's offset on `proposals`.
     """
     answer = verdict.answer
     conflict = verdict.conflict
@@ -130,7 +130,7 @@ def _event(
     event_type: EventType,
     payload: Payload,
 ) -> Event:
-    """Return an event of a file. Its cause is the change that left the file as it was."""
+    """Return an event of a file. Its cause is the file's previous change."""
     proposed = record.payload if isinstance(record.payload, Proposed) else None
     latest = before.file(path).change if path in known else 0
     has_changed = isinstance(payload, FileChanged | ConflictResolved)

@@ -39,7 +39,7 @@ _GOVERNMENT_PERCENT = 120
 _MILLION = 1_000_000
 _VENDORS = {"claude": "anthropic", "gpt": "openai", "o": "openai", "gemini": "gemini"}
 _VENDORS_NAME = re.compile(r"(?:^|(?<=[/.:]))(claude|gpt(?!-oss)|gemini|o(?=\d)).*")
-"""Gateways put their own prefixes before it, as in `bedrock/us.anthropic.claude-opus-5`."""
+"""Finds a vendor's model name, also after a gateway's prefix as in `bedrock/us.anthropic.claude-opus-5`."""
 _CLOUDS_VERSION = re.compile(r"-v\d+(:\d+)?(?=@|$)")
 _NOT_A_FAMILY = frozenset(("latest", "preview", "exp", "v"))
 _PRICED_AS = {"claude-opus-5-6": "claude-opus-5-5"}
@@ -110,7 +110,7 @@ Price = OwnPrice | ListPrice
 
 
 def check_prices(role: Role) -> None:
-    """Refuse a role that gives some prices of its model, and not others that belong to them.
+    """Refuse a role whose options set an incomplete set of prices.
 
     Raises:
         BadInput: names the option.

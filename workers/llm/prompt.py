@@ -18,4 +18,4 @@ class Prompt:
     unmapped: int = 0
     """Files of the repository that are neither shown nor on the map."""
     before: tuple[Message, ...] = ()
-    """The conversation that the message goes on with."""
+    """The earlier messages of the conversation."""

@@ -92,10 +92,10 @@ for i = 3, #KEYS do drop(KEYS[1], KEYS[2], KEYS[i]) end
 
 @dataclass(frozen=True, slots=True)
 class Keep:
-    """How long, and how much."""
+    """The retention time and the size limit of the prompt store."""
 
     seconds: int = KEEP_SECONDS
-    """0: nothing is kept."""
+    """The retention time; 0 turns the store off."""
     megabytes: int = KEEP_MEGABYTES
     """Limit on the compressed size of the whole fleet's store."""
 
@@ -118,20 +118,20 @@ class KeptCall(msgspec.Struct, frozen=True, kw_only=True):
     """A model call of a task, and its outcome."""
 
     at: int
-    """When it ended, in milliseconds since the epoch."""
+    """The time when the call ended, in milliseconds since the epoch."""
     round: int
     server: str
     """Provider, host and model."""
     provider: str
     model: str
     prompt: str
-    """The prompt's SHA-256, as `Usage.prompt_sha256` has it: of what was sent, secrets and all."""
+    """The SHA-256 of the prompt before redaction, as in `Usage.prompt_sha256`."""
     reply: str = ""
     """The SHA-256 of the stored reply; empty if there was no reply, or an empty one."""
     outcome: str
     """Why the reply ended; or the failure's kind, or `cancelled`."""
     reason: str = ""
-    """Why it failed."""
+    """The reason why the call failed."""
     usage: Usage | None = None
     usage_estimated: bool = False
     request_id: str = ""

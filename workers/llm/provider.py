@@ -1,7 +1,6 @@
 """Model calls and replies, and the protocol of all providers.
 
-A provider makes one call: no retry, no cache, no budget. Those are providers too, which wrap one
-(so does the telling of a recorded reply by `fingerprint`).
+A provider makes one call, without retries, cache or budget. Each of those is a provider that wraps another.
 """
 
 import hashlib
@@ -103,10 +102,12 @@ class Meter(Protocol):
     """Counts what the requests of one call cost."""
 
     async def begin(self, estimate: Callable[[float], Amounts]) -> None:
-        """Note that a request is about to be sent. `estimate` gives its cost if it breaks in so many seconds.
+        """Record that a request is about to be sent.
+
+        `estimate` returns the request's cost if it breaks after a given number of seconds.
 
         Raises:
-            Unavailable: it must not be.
+            Unavailable: the request must not be sent.
         """
         ...
 
@@ -116,7 +117,7 @@ class Meter(Protocol):
 
 
 class Receiver(Protocol):
-    """The program whose request is forwarded: it gets the response while it comes."""
+    """The program whose request is forwarded. The response is streamed to it."""
 
     def is_gone(self) -> bool: ...
 
@@ -133,8 +134,7 @@ class Receiver(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Forwarded:
-    """A request of a program that calls the model's API itself. It is sent as it is, but for the key and
-    the limit of its output."""
+    """A program's own request to a model's API. It is forwarded with the real key and an output limit."""
 
     method: str
     target: str
@@ -142,25 +142,25 @@ class Forwarded:
     headers: Mapping[str, str]
     body: bytes
     identity: str
-    """Equal for requests that shall have the same reply."""
+    """A hash that is equal for requests which should get the same reply."""
     max_tokens_in: int
     """The most input tokens that the server can count."""
     is_stream: bool
-    """The response was asked for as events."""
+    """The program has asked for a streamed response."""
     receiver: Receiver
     limits: tuple[str, ...] = ()
-    """The fields of which one is added, to limit the output tokens. Empty: no limit is needed."""
+    """The request fields that can limit the output tokens, of which one is added; empty if none is needed."""
     own_limit: int | None = None
     """The limit that the program has set, in the fields of `limits`. It is lowered to the call's."""
     needed_output: int = 0
-    """Output tokens for which the call rather waits than go with fewer."""
+    """The output tokens that the call needs. It waits for other calls before it accepts a lower limit."""
     surcharges: Surcharges = NO_SURCHARGES
-    """The most that the request can bring."""
+    """The highest surcharges that the request can incur."""
     hides_usage: bool = False
-    """The usage is asked for, which the program has not done: so it does not get it."""
+    """Only the proxy has asked for the usage, so it is removed from the program's response."""
     input_size: InputSize = field(default_factory=InputSize)
     full_output: int = 0
-    """If the program has set no limit, the one that it gets from a budget with money to spare."""
+    """The output limit that an ample budget would set, if the program has set none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,21 +172,23 @@ class Call:
     messages: tuple[Message, ...]
     max_output_tokens: int = DEFAULT_MAX_OUTPUT_TOKENS
     temperature: float | None = None
-    """Sent where the API takes it; None: the model's own default."""
+    """The sampling temperature, if the API accepts one; None for the model's default."""
     seed: int | None = None
-    """Sent where the API takes it."""
+    """The sampling seed, which is sent if the API accepts one."""
     json_schema: Mapping[str, object] | None = None
     """The reply must be JSON of this schema: objects closed, every property required."""
     deadline_seconds: float = 120.0
     """Timeout for the whole call, not for one read."""
     origin: Origin | None = None
     meter: Meter | None = None
-    """Set inside of the chain, where the call is paid for by a budget."""
+    """Counts the cost of the call's requests. The safeguards set it."""
     left_out: frozenset[str] = frozenset()
-    """Features of the API that its server does not take (see `dialect`). Set inside of the chain."""
+    """The API features that the server refuses (see `dialect`). The safeguards set them."""
     forwarded: Forwarded | None = None
-    """The request of another program, if it is one. Then `system` and `messages` are what is new in it, for
-    people who read the conversation."""
+    """The request of another program, if the call forwards one.
+
+    `system` and `messages` then hold only its new parts, for people who read the conversation.
+    """
     partial: PartialReply | None = None
     """The reply is read into this, so that its cost is known if it breaks. Set inside of the chain."""
 
@@ -210,7 +212,7 @@ class Reply:
 
     text: str
     usage: Usage
-    """`tokens_in` counts all input, with `tokens_cached` among it, whatever the API's own way."""
+    """The call's usage. For every API, `tokens_in` includes `tokens_cached`."""
     stop: Stop
     request_id: str = ""
     usage_estimated: bool = False
@@ -240,9 +242,9 @@ class Failure(StrEnum):
     """The kind of a call's failure, which decides about retrying."""
 
     KEY = "key"
-    """Missing, wrong or without rights: never an outage, and trying again won't help."""
+    """The key is missing, wrong or lacks permissions. A retry does not help."""
     QUOTA = "quota"
-    """The account has nothing left."""
+    """The account's credit or quota is used up."""
     REJECTED = "rejected"
     """The server does not take this request: unknown model, bad parameter, prompt too long."""
     RATE_LIMITED = "rate_limited"
@@ -250,7 +252,7 @@ class Failure(StrEnum):
     SERVER = "server"
     TIMEOUT = "timeout"
     CONNECTION = "connection"
-    """Refused, cut, or not reachable."""
+    """The connection was refused or cut, or the server is unreachable."""
     GARBLED = "garbled"
     """The response is not a valid reply of the server's API, or may be incomplete."""
     INTERRUPTED = "interrupted"
@@ -284,19 +286,19 @@ class CallFailed(AgentError):
         message = f"{server}: {self.cause}" if server else self.cause
         super().__init__(message, retryable=failure not in FINAL)
         self.status = status
-        """The HTTP status; 0 where there was none."""
+        """The HTTP status; 0 if there was none."""
         self.code = code
         """The server's own error code, if it has one."""
         self.retry_after = retry_after
         """Seconds that the server asked to wait; None if it gave no time."""
         self.is_sent = is_sent
-        """False where it is certain that no byte of the request reached the server."""
+        """False if it is certain that no byte of the request reached the server."""
         self.body = body
         """The server's error, as it was decoded."""
         self.refused = refused
         """Features of the API that the server does not take: another request should do without them."""
         self.at_once = at_once
-        """The requests that the server takes at a time, if it refused one more; 0: it named no number."""
+        """The server's limit on concurrent requests, if this one exceeded it; 0 if no number is given."""
         self.usage_limit: float | None = None
         """Seconds until the account may call again, if it has reached a usage limit."""
 

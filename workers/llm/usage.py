@@ -42,13 +42,13 @@ class InputSize:
     counted: int = 0
     """The tokens that the server has counted in an earlier request of the conversation."""
     new: int = 0
-    """The most tokens that the rest can have."""
+    """An upper bound on the tokens of the request's new parts."""
     is_cached: bool = False
     """The server is expected to have the earlier request in its cache."""
 
 
 _TOO_MANY = 2**40
-"""Tokens that no request can have."""
+"""A reported token count of this size or more is invalid."""
 
 
 def valid_tokens(into: object, cached: object, out: object, written: object) -> Tokens | None:

@@ -1,5 +1,4 @@
-"""Prometheus metrics: calls whose files have changed meanwhile, and what they cost for nothing. No job id or
-path is a label."""
+"""Prometheus metrics of the calls that were wasted because their files changed meanwhile."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -15,7 +14,7 @@ from codeconvoy.workers.llm.provider import Call, input_tokens
 
 @dataclass(slots=True, eq=False)
 class Spent:
-    """Tokens of one go at a task."""
+    """The tokens of one attempt at a task."""
 
     role: str
     used: int = 0

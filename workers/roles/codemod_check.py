@@ -1,7 +1,7 @@
 """Checks whether the provider `codemod` can do a role.
 
-What only ruff knows, its rules and versions of Python, is asked of the ruff that will do the work: a
-list of ours would be wrong after its next release. Each question is asked once in a process.
+The installed ruff validates rule codes and Python versions, since a fixed list would be outdated by its next
+release. Each result is cached in the process.
 """
 
 import re
@@ -47,7 +47,7 @@ def check_codemod(role: Role) -> None:
     """Check that a role's rule set suits its kind, and that ruff knows its codes and its version.
 
     Raises:
-        BadInput: it is not, ruff does not, or ruff can't be asked.
+        BadInput: the rule set does not suit the role, ruff rejects it, or ruff can't be run.
     """
     field = f"roles.{role.name}.options"
     rules = role.options.get("rules", "")

@@ -48,10 +48,9 @@ MAX_FILE_BYTES = 1024 * 1024
 """The size limit of a roles file or a prompt file."""
 MAX_CONCURRENCY = 1_000
 MAX_NEXT = 8
-"""Further providers of one role."""
+"""The most fallback providers of one role."""
 TAKEN = frozenset({GIT_ROLE, RUNNER_ROLE, MERGE_ROLE, "orchestrator", "projector", "detector", "human"})
-"""Names that no role can have: queues, logs and events would mix up its work with that of a process of
-ours, or of a person."""
+"""Reserved names. A role with one of them would be confused with a service or a person in the logs."""
 
 Options = dict[str, str | bool | int | float | list[str]]
 
@@ -88,7 +87,7 @@ class _Defaults(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _RolesFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A roles file, its tables not looked into yet, so that an error can name the role."""
+    """A roles file whose tables are validated later, one by one, so that an error can name the role."""
 
     defaults: dict[str, object] = {}
     roles: dict[str, object] = {}

@@ -77,7 +77,7 @@ def _start(step: Step, change: CarriedChange) -> str:
 
 
 def _interrupted(step: Step, goal_id: str) -> RetriedTask | None:
-    """Return the job's own task that goes on with carrying a goal, from a draft or with an answer."""
+    """Return the job's own task that resumes carrying a goal, from a draft or with an answer."""
     retried = (task for task in step.spec.retry.tasks if task.is_carrying)
     return next((task for task in retried if task.continues[-1:] == (goal_id,)), None)
 

@@ -12,7 +12,10 @@ from codeconvoy.schemas.tasks import EditWork
 
 
 def awaits_groundwork(step: Step) -> bool:
-    """Return whether no other task may start. The first count shows whether an earlier job has laid it."""
+    """Return whether other tasks must wait for the groundwork.
+
+    The finder's first run shows whether an earlier job has done the groundwork.
+    """
     campaign = step.job.campaign
     is_open = any(share.attempt.task_id == campaign.groundwork for share in campaign.open)
     return bool(step.spec.groundwork) and (is_open or not campaign.curve)

@@ -1,4 +1,4 @@
-"""What a retry knows of the earlier jobs of its campaign, so that it begins with what nobody has tried."""
+"""Passes a campaign's failed attempts on to its retry, which then begins with untried problems."""
 
 from collections.abc import Iterator
 from itertools import accumulate
@@ -27,7 +27,7 @@ def why_resisted(job: JobState | Step, task_id: str) -> str:
 
 
 def with_memory(retry: Retry, job: JobState) -> Retry:
-    """Add what an ended campaign has tried. If it has not begun, `retry` holds all that it knew."""
+    """Add the attempts of an ended campaign to its retry. A campaign that never began adds nothing."""
     campaign = job.campaign
     if not campaign.curve:
         return retry
@@ -46,7 +46,7 @@ def with_memory(retry: Retry, job: JobState) -> Retry:
 
 
 def _failed_tasks(job: JobState) -> Iterator[FailedTask]:
-    """A task that was open at the end counts only if its agent has given up, and was not cut off."""
+    """Yield the failed tasks. A task that was open at the end counts only if its agent has given up."""
     late = ((share.attempt, job.tasks[share.attempt.task_id]) for share in job.campaign.open)
     given_up = (attempt for attempt, state in late if state.status is TaskStatus.DONE and not state.changed)
     for attempt in (*job.campaign.failed, *given_up):

@@ -38,11 +38,11 @@ from codeconvoy.schemas.results import Found
 from codeconvoy.schemas.tasks import FindWork
 
 MAX_TASKS = 20_000
-"""Tasks of one campaign. Larger campaigns get larger tasks, so this suffices for `MAX_PROBLEMS`."""
+"""The most tasks of one campaign. Larger campaigns get larger tasks, so this covers `MAX_PROBLEMS`."""
 MAX_KEYS = 20_000
-"""Problems of the open tasks, and as many of the failed ones. Their digests travel in one record."""
+"""The limit on the problems of open tasks, and on those of failed tasks. Their digests share one record."""
 IDLE_TASKS = 20
-"""Tasks that may end without progress, besides two for each agent."""
+"""A campaign stops after this many tasks without progress, plus two for each agent."""
 REMEMBERED_STOPS = 100
 REMEMBERED_LISTS = 100
 MIN_ATTEMPTS = 2
@@ -50,7 +50,7 @@ MIN_ATTEMPTS = 2
 MAX_ATTEMPTS = 3
 """The most tasks that may fail on one problem. Up to here, each of the campaign's roles gets a turn."""
 CAUSE_SECONDS = 55
-"""The time for which problems wait for the task that looks for their cause: just under a heartbeat."""
+"""The seconds that problems wait for the task that looks for their cause: just under a heartbeat."""
 _WITHOUT_AGENT = (TaskStatus.QUEUED, TaskStatus.HELD, TaskStatus.HUMAN, TaskStatus.ASKING)
 
 
@@ -309,7 +309,10 @@ def _note_ended(step: Step) -> None:
 
 
 def without_claims(state: TaskState) -> TaskState:
-    """Return a task that owes no fix if a user continues it: its problems are gone, or belong to others."""
+    """Return a task without its claims, so that it need not fix a problem if a user continues it.
+
+    Its problems are fixed by then, or belong to other tasks.
+    """
     if (quota := (terms := state.task.terms).quota) is None:
         return state
     quota = replace(quota, claims=(), earlier_lists=())

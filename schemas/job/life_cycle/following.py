@@ -21,9 +21,12 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork
 
 MAX_IMPORTS = 6
-"""Further imports of a job. They end the chase after a branch that keeps moving."""
+"""The most times that a job reads its ref again, so that it ends even if the branch keeps moving."""
 _MAX_IMPORTS_BEFORE_CHASE = 2
-"""After more, commits that came during a passed check are left to `apply`. A failure needs the rest."""
+"""The most repeated imports after which a passed check still triggers another import.
+
+Later commits are left to `convoy apply`. The remaining imports are reserved for a failed check.
+"""
 _OUTPUT_CHARS = 8_000
 
 
@@ -41,7 +44,7 @@ def follow_ref(step: Step) -> None:
 
 
 def _take_step(step: Step) -> bool:
-    """Return whether there was a step to take."""
+    """Take the next step towards the tip of the ref. Return False if there is none."""
     following = step.job.following
     if following.pending:
         if not start_preflight(step):
@@ -59,9 +62,10 @@ def _take_step(step: Step) -> bool:
 
 
 def _may_have_moved(step: Step) -> bool:
-    """Return whether the ref is read again.
+    """Return whether the job should read its ref again.
 
-    A campaign's counts belong to its workspace. A pull request must not get the user's unpushed commits.
+    A campaign never does, because its counts belong to its workspace. Nor does a job with a pull request,
+    which must not get the user's unpushed commits.
     """
     following = step.job.following
     spec = step.spec

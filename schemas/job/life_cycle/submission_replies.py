@@ -14,7 +14,7 @@ from codeconvoy.schemas.job_spec import JobSpec, complete
 from codeconvoy.schemas.tasks import ImportWork
 
 MAX_WAITING = 100
-"""Submissions of one job that wait for their answer."""
+"""The most submissions of one job that can wait for their answer."""
 _NEW_KEY = "Use another key for another job"
 
 
@@ -49,7 +49,7 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
 
 
 def _is_same(again: JobSpec, first: JobSpec) -> bool:
-    """Compare two jobs. An owner that a client has filled in is no difference: keys outlive logins."""
+    """Compare two jobs, ignoring a default owner: the same key may be submitted from another login."""
     if again.has_default_owner:
         again = msgspec.structs.replace(again, owner=first.owner, has_default_owner=first.has_default_owner)
     return again == first

@@ -25,7 +25,7 @@ ENOUGH_RUNS = 2
 """If this many test runs can't execute for one cause, and none has executed, no more tests are written. A
 single failure may be specific to its file."""
 MAX_OBSTACLES = 20
-"""The number of such causes that a job keeps count of."""
+"""The most distinct causes of tests that can't run which a job counts."""
 
 
 def failures_of(states: Sequence[TaskState]) -> str:

@@ -25,7 +25,7 @@ from codeconvoy.schemas.proposals import Judged
 from codeconvoy.schemas.tasks import EditWork
 
 GOAL = "goal"
-"""The id of a unit without a path is this word and a number."""
+"""The prefix of the id of a unit without a path. A number follows it."""
 _NEW = RetriedTask(index=-1)
 """A task that no earlier job has worked on."""
 

@@ -9,7 +9,7 @@ import re
 import shlex
 
 _PLAIN = re.compile(r"[a-z0-9]+(?:/[a-z0-9]+)*\.py\Z")
-"""Paths that stay apart when their slashes become underscores, on every file system."""
+"""Matches paths that stay distinct on every file system when their slashes become underscores."""
 _PLAIN_MAX = 120
 _SLUG_MAX = 100
 _HASH_LENGTH = 12

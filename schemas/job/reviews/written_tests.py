@@ -16,7 +16,7 @@ class KeptTests(msgspec.Struct, frozen=True, kw_only=True):
     kept: int
     """The number of test files on the branch."""
     missing: Mapping[str, int]
-    """The others by cause, the most frequent first."""
+    """The number of missing test files by cause, the most frequent cause first."""
 
     def __str__(self) -> str:
         """Format the counts, such as `12 of 17 kept: no module named torch (4), tester wrote none (1)`."""

@@ -19,9 +19,12 @@ from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 
 LABEL = "group"
 NAME = re.compile(r"(?![0-9a-f]+\Z)[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
-"""Commands take a group's name in place of a job's id, so it is never hexadecimal."""
+"""Matches a group's name. It is never hexadecimal, since commands accept it in place of a job's id."""
 MARGIN = 2
-"""A target starts beside others only if the rest of the budget pays this many times for all of them."""
+"""A further target starts only if the remaining budget covers this multiple of the expected cost.
+
+That cost includes the targets that are running.
+"""
 _REASON_CHARS = 500
 
 
@@ -119,7 +122,7 @@ class GroupTarget:
 
     @property
     def has_work(self) -> bool:
-        """Whether agents have worked on it, which they don't if it is clean or red."""
+        """Whether the target's jobs have spent money or made changes."""
         return self.usd > 0 or any(job.has_changes for job in self.jobs)
 
     @property
@@ -226,7 +229,10 @@ def needs_command(group: JobGroup) -> bool:
 
 
 def _can_afford_another(group: JobGroup, working: Sequence[GroupMember]) -> bool:
-    """Return whether the budget is likely to finish one more. Until a cost is known, one works alone."""
+    """Return whether the budget is likely to cover one more target.
+
+    Until the cost of a target is known, only one runs at a time.
+    """
     if not group.spec.usd:
         return True
     rest = group.spec.usd - group.ledger.total.usd

@@ -1,7 +1,8 @@
-"""Decides how many goals a budget lets work at once, so that it buys finished goals instead of drafts.
+"""Decides how many goals may run at once, so that a budget pays for finished goals instead of drafts.
 
-Unless the rest pays for all goals, a further one starts only with money to spare. If the rest does not even
-pay for the goals that work, those that are least far along pause. Amounts are billionths of a dollar.
+A further goal starts only if the remaining budget covers it with a margin, or covers all of a few goals. If
+the budget is too low for the running goals, the least advanced ones pause. Amounts are billionths of a
+dollar.
 """
 
 from collections.abc import Sequence
@@ -11,15 +12,18 @@ from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.state_parts.features import GoalCosts
 
 FIRST_GUESS = 1.5 * NANO
-"""The cost of a goal, until one has ended."""
+"""The lowest expected cost of a goal until the first goal has ended, in billionths of a dollar."""
 GROWTH = 2
-"""Until one has ended, goals are expected to cost at least this multiple of the most that one has spent."""
+"""The factor from an expensive open goal's cost so far to its expected total cost."""
 LEAST_REMAINING = 0.25
-"""A goal is expected to cost at least this share of its cost so far once more."""
+"""The lowest expected remaining cost of a goal, as a fraction of its cost so far."""
 MARGIN = 4
-"""A goal starts only if the rest pays this many times for it and for those that work."""
+"""A goal starts if the remaining budget covers this multiple of what it and the running goals need."""
 FEW_GOALS = 10
-"""So many need no margin to go on, nor to start if no others are left. More need half of it to go on."""
+"""Up to this many goals keep running without a margin, and start without one if no other goal is left.
+
+A larger number of goals needs half of `MARGIN` to keep running.
+"""
 
 
 def expected_cost(costs: GoalCosts) -> float:
@@ -33,9 +37,9 @@ def expected_cost(costs: GoalCosts) -> float:
 
 
 def affordable_goals(rest: int, costs: GoalCosts, working: Sequence[int], waiting: Sequence[int]) -> int:
-    """Return how many goals the rest is likely to pay for: the first of `working`, and then of `waiting`.
+    """Return how many goals the remaining budget is likely to cover, counting `working` before `waiting`.
 
-    Both list what each goal has cost so far, in the order in which the goals are served.
+    Both sequences hold each goal's cost so far, in the order in which the goals are served.
     """
     expected = expected_cost(costs)
     remaining = (max(expected - spent, LEAST_REMAINING * spent) for spent in (*working, *waiting))

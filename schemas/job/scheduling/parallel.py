@@ -103,7 +103,7 @@ def _spent(step: Step, task_id: str) -> int:
 
 
 def _pace(step: Step, working: Sequence[str], queue: Sequence[str]) -> frozenset[str]:
-    """Pause the working goals that the budget is unlikely to pay for. Return such goals of the queue."""
+    """Pause the running goals that the budget is unlikely to cover. Return the unaffordable queued goals."""
     slots = step.job.slots
     tasks = step.tasks
     pausing = [task_id for task_id in slots.pausing if tasks[task_id].status is TaskStatus.VOIDED]

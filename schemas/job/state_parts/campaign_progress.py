@@ -12,9 +12,9 @@ MAX_POINTS = 200
 DEFAULT_AGENTS = 4
 """Agents of each role that work at once, unless the job sets `parallel`. A worker runs as many by default."""
 MIN_RISES = 20
-"""The number of rises that always count as progress after each lowest count."""
+"""After each new lowest count of problems, at least this many rises still count as progress."""
 PROBLEMS_PER_RISE = 4
-"""One more rise counts as progress for each time that so many problems are left."""
+"""The number of remaining problems that allow one rise in addition to `MIN_RISES`."""
 
 
 class Pilot(StrEnum):
@@ -36,7 +36,7 @@ class CountPoint(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Miscount(msgspec.Struct, frozen=True, gc=False):
-    """The total that a finder has printed, and the other number of problems that were read."""
+    """The total that a finder has printed, and the differing number of problems that were parsed."""
 
     own_total: int
     count: int
@@ -54,11 +54,11 @@ class OpenShare(Part, frozen=True, kw_only=True):
     example_claims: tuple[int, ...] = ()
     """See `Share.example_claims`."""
     is_slow: bool = False
-    """It has looked for a common cause for so long that it keeps only its examples."""
+    """The task has searched too long for a common cause, and now claims only its examples."""
 
 
 class Trend(Part, frozen=True, kw_only=True):
-    """Tells a count that rises because fixes reveal problems from one that goes round in circles.
+    """Distinguishes a count that rises because fixes reveal problems from one that only oscillates.
 
     Each advance makes `(lowest, rises_left, mark)` smaller in lexicographic order. So there are finitely
     many, and a campaign stops a few tasks after the last one.
@@ -67,9 +67,9 @@ class Trend(Part, frozen=True, kw_only=True):
     lowest: int = 0
     """The lowest count so far."""
     rises_left: int = 0
-    """How often changes may still raise the count, or leave it as it is, until it is below `lowest`."""
+    """The number of rises or unchanged counts that still count as progress. A new `lowest` resets it."""
     mark: int = 0
-    """The lowest count since the last of those rises."""
+    """The lowest count since the last rise that counted as progress."""
     changes: int = 0
     """The number of the job's changes at the latest count."""
     risen: int = 0
@@ -95,7 +95,7 @@ class Campaign(Part, frozen=True, kw_only=True):
     """The id of the open task that runs the finder."""
     seen_ended: int = 0
     seen_changes: int = 0
-    """`ended`, and the job's changes, when the finder was last asked."""
+    """The number of the job's changes when the finder was last dispatched."""
 
     open: tuple[OpenShare, ...] = ()
     failed: tuple[ShareAttempt, ...] = ()
@@ -104,12 +104,12 @@ class Campaign(Part, frozen=True, kw_only=True):
     """See `Demand.causes`."""
     started: int = 0
     ended: int = 0
-    """The numbers of tasks that have started and ended."""
+    """The number of tasks that have ended."""
     ended_at_fall: int = 0
     """The number of tasks that had ended when the trend last advanced, or the finder got to a new stop."""
     trend: Trend = Trend()
     stops: tuple[int, ...] = ()
-    """The latest values of `Found.stop`. To come back to one of them is no progress."""
+    """The latest values of `Found.stop`. Returning to one of them does not count as progress."""
     task_ms: int = 0
     """The durations of the ended tasks, added up. No rule of the fold reads it."""
 
@@ -119,9 +119,9 @@ class Campaign(Part, frozen=True, kw_only=True):
     accepted: int = 0
     """The number of problems that the latest count leaves out, because users have accepted them."""
     stops_early: bool = False
-    """The finder has stopped early in that count, perhaps at one of those."""
+    """The finder has stopped early in the latest count, perhaps at an accepted problem."""
     has_finder_failed: bool = False
-    """The finder's exit status in that count was not 0."""
+    """The finder's exit status in the latest count was not 0."""
     lists: tuple[int, ...] = ()
     """See `Quota.earlier_lists`."""
 
@@ -163,7 +163,7 @@ def follow_trend(campaign: Campaign, count: int) -> tuple[Trend, bool]:
 
 
 def with_point(curve: tuple[CountPoint, ...], point: CountPoint) -> tuple[CountPoint, ...]:
-    """Add a count to a curve. If that is full, it keeps the last count of each hundredth of its time."""
+    """Add a count to a curve. A full curve is thinned to the last count in each hundredth of its time."""
     if curve and curve[-1].left == point.left:
         return curve
     # Facts come from several clocks, and the curve must not turn back.

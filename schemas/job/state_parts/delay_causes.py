@@ -11,7 +11,7 @@ from collections.abc import Iterable
 import msgspec
 
 MAX_TROUBLES = 5
-"""Causes that are remembered of a task, the latest ones."""
+"""The number of latest causes of delay that are kept for a task."""
 
 _TIMESTAMP = r"\d{4}-\d\d-\d\d(?:[T ][\d:.,]+(?:Z|[+-]\d\d:?\d\d)?)?|\b\d\d:\d\d:\d\d(?:[.,]\d+)?"
 _ID = r"\b[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}\b|\b(?=\w*\d)[0-9a-f]{12,}\b|\b0x[0-9a-f]+\b"
@@ -29,7 +29,7 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=Fal
     reason: str
     """The text of the latest report."""
     round: int
-    """The last round that had it."""
+    """The last round that had this cause."""
     rounds: int = 1
     """The number of rounds that had this cause."""
 

@@ -68,7 +68,7 @@ class GoalCosts(Part, frozen=True, kw_only=True):
     """The cost of each goal that has started and not ended, by the id of its unit."""
     ended: int = 0
     ended_nano_usd: int = 0
-    """The number of goals that have ended, and their cost together."""
+    """The total cost of the goals that have ended."""
 
 
 class AgentSlots(Part, frozen=True, kw_only=True):
@@ -108,11 +108,11 @@ class Following(Part, frozen=True, kw_only=True):
     needs_check: bool = False
     """The kept changes are still to be checked with the ref's new commits."""
     delays_start: bool = False
-    """The job's own work starts after all this."""
+    """The job's own work waits until the kept changes are carried and checked."""
     imports: int = 0
     """The number of times that the ref was read again."""
     seen_changes: int = 0
-    """The number of the job's changes when that was last done; -1: it has to be repeated."""
+    """The number of the job's changes when the ref was last read; -1 if it must be read again."""
 
 
 class InboxState(Part, frozen=True, kw_only=True):
@@ -131,7 +131,7 @@ class Membership(Part, frozen=True, kw_only=True):
 
     group: GroupSpec | None = None
     stated_at: int = 0
-    """When these limits were stated; 0 if they are only a copy of an earlier job's."""
+    """The time when the group's limits were set; 0 if they are only a copy of an earlier job's."""
     is_waiting: bool = False
     chooses_workspace: bool = False
     """The flag of the job's submission, kept for its import."""
@@ -197,7 +197,7 @@ class WaitState(Part, frozen=True, kw_only=True):
     """A worker has begun the merge, and can't finish it now."""
 
     def reminded(self) -> Self:
-        """Return the part after one more of those deadlines."""
+        """Return a copy with one more reminder."""
         return self.updated(reminders=self.reminders + 1)
 
 
@@ -256,7 +256,7 @@ class TaskControl(Part, frozen=True, kw_only=True):
     stop_reason: str = ""
     """Set from the request to stop the task until it is continued, unless it lands first."""
     nano_usd: int = 0
-    """The cost of its calls since it was last continued, if the job limits that."""
+    """The cost of the task's calls since it was last continued, if the job limits the cost of a task."""
     escalated_from: str = ""
     """The role that has failed at the task."""
     dropped_round: int | None = None

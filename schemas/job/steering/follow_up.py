@@ -63,7 +63,7 @@ def follow_up(
 
 
 def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState]:
-    """Yield the authors that have never started, and lack nothing but these tasks."""
+    """Yield the authors that have never started, and whose only unmet needs are these tasks."""
     included = {state.task.task_id for state in states}
     pending = [state for state in states if state.task.job_id == job.job_id]
     while pending:

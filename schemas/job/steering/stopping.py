@@ -18,14 +18,14 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus, StopRequested, TaskDropped
 
 _NOT_DISPATCHED = (TaskStatus.WAITING, TaskStatus.HELD, TaskStatus.ASKING)
-"""No worker and no person has the open round of such a task, so it needs no void."""
+"""The statuses in which no worker or person has the task's open round, so it need not be voided."""
 
 
 def author_of(job: JobState | Step, state: TaskState) -> TaskState:
     """Return the task that `convoy cancel` and `convoy retry` apply to: a reviewer stands for its author.
 
     Raises:
-        BadInput: the task is no part of an author's work.
+        BadInput: the task is not part of an author's work.
     """
     author = job.tasks[state.author] if state.author else state
     if not kind_of(author.task.work).takes_messages:
@@ -38,7 +38,7 @@ def on_stop_requested(step: Step, state: TaskState, request: StopRequested) -> N
     """Stop an author, with the tester and the reviewers of its proposal. One that has ended stays as it is.
 
     Raises:
-        BadInput: the task is no author.
+        BadInput: the task is not an author.
     """
     author = author_of(step, state)
     if not author.status.is_open or author.is_stopped:

@@ -33,7 +33,7 @@ from codeconvoy.schemas.job_facts import (
 )
 
 MAX_COMMANDS = 1_000
-"""Commands for one task. Each is remembered, to recognise its repetitions."""
+"""The most commands for one task. Each is stored, so that a repetition is recognised."""
 
 
 def takes_messages(job: JobState) -> bool:

@@ -52,14 +52,14 @@ def on_dispatched(step: Step, fact: TaskDispatched) -> None:
 
 
 def on_waiting(step: Step, fact: TasksWaiting) -> None:
-    """Note that a queue moves, as an answer from it does. An author's round may wait for a merge worker."""
+    """Record that a role's queue is moving. An author's round may be in the queue of a merge worker."""
     dispatched = (state for state in step.tasks.values() if state.status is TaskStatus.DISPATCHED)
     for role in sorted({state.task.role for state in dispatched if task_for_worker(state).role == fact.role}):
         step.change(answered=more(step.job.answered, role))
 
 
 def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
-    """End a wait that was too long. If the timestamp is before the deadline, that has moved since."""
+    """End a wait whose deadline has passed, unless the deadline has since moved beyond `timestamp`."""
     job = step.job
     if not fact.task_id:
         if fact.round == 0 and job.status is JobStatus.RUNNING and 0 <= job.deadline <= timestamp:

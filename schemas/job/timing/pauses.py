@@ -1,4 +1,4 @@
-"""Keeps the time in which a job could not run out of its deadlines.
+"""Extends a job's deadlines by the time in which it could not run.
 
 While a job is open, the orchestrator writes to its log at least once a beat. If it finds that it is late for
 that, the fleet has not run since the last such fact: the machine slept, the fleet was stopped, or its broker
@@ -19,11 +19,11 @@ from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import FleetPaused, WorkPaused
 
 BEAT_SECONDS = (2, 60)
-"""The shortest and the longest beat."""
+"""The shortest and the longest interval between two heartbeats, in seconds."""
 BEATS_PER_DEADLINE = 20
-"""Pauses are measured to a beat, so a job with short deadlines has a short beat."""
+"""Heartbeats within the shorter of a job's and a round's time limit. They set the precision of pauses."""
 LATE_SECONDS = 5
-"""An orchestrator that runs is never so late."""
+"""If the orchestrator is more than this many seconds late, the fleet counts as having been paused."""
 
 
 def beat_of(job: JobState) -> int:
@@ -71,8 +71,8 @@ def on_fleet_paused(step: Step, fact: FleetPaused) -> None:
 def _on_work_paused(step: Step, fact: WorkPaused, timestamp: int) -> None:
     """Move the deadlines by the time for which a worker waits.
 
-    The worker's clock may differ from the one that sets deadlines, by which it is at most a beat after
-    `seen_at` now.
+    The worker's clock may differ from the orchestrator's, which sets the deadlines. So the pause is counted
+    from the next heartbeat, the latest time that the orchestrator's clock can show now.
     """
     job = step.job
     length = 1000 * fact.seconds

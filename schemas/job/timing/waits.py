@@ -24,7 +24,7 @@ from codeconvoy.schemas.job_facts import (
 from codeconvoy.schemas.job_spec import JobSpec
 
 GRACE_SECONDS = 30
-"""The time that a round may exceed its deadline, and after which a void or a close is repeated."""
+"""The seconds by which a round may exceed its deadline, and after which a void or a close is repeated."""
 MAX_DOUBLINGS = 10
 """The number of times that the wait for a merge or for the gate doubles."""
 ROUNDS_AT_ONCE = 500

@@ -61,7 +61,7 @@ class AccessGrant(msgspec.Struct, frozen=True, kw_only=True):
     project: str = ""
     quota_project: str = ""
     printed: str = ""
-    """The output from which the others were read."""
+    """The command's output, from which the other fields were parsed."""
 
     def __repr__(self) -> str:
         return "AccessGrant()"

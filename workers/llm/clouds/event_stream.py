@@ -16,7 +16,7 @@ _ERROR_TYPES = {
 }
 _EXCEPTIONS = {kind: name for name, kind in _ERROR_TYPES.items()}
 _STRING = 7
-"""The type of a header's value."""
+"""The type code of a header whose value is a string."""
 _PRELUDE_BYTES = 12
 _CHECKSUM_BYTES = 4
 

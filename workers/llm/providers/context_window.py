@@ -1,4 +1,4 @@
-"""How much a model takes, by the data that genai-prices ships."""
+"""Looks up the size of a model's context window in the data of genai-prices."""
 
 
 def context_window(provider: str, model: str) -> int | None:

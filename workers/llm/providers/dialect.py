@@ -38,7 +38,7 @@ GEMINI_CONFIG = "generationConfig"
 GEMINI_LIMIT = "maxOutputTokens"
 """The field of Gemini's output limit, within `GEMINI_CONFIG`."""
 PAIRS = (frozenset(LIMITS), frozenset((STREAM, WHOLE)))
-"""A request needs one of each."""
+"""Pairs of alternative features. A request needs one feature of each pair."""
 
 SCHEMAS = ("response_format", "text", "output_config")
 """The field for a JSON schema, by API."""
@@ -64,7 +64,7 @@ _WORDS = {
 """Patterns for features that errors name in other words than their field."""
 _FIELDS = {"system": (BLOCKS,), "stream": (STREAM, WHOLE), "role": (SYSTEM, DEVELOPER)}
 _IN_TEXT = re.compile(r"""['"]loc['"]: ?[\[(]['"]body['"], ?(.+?)[\])]""")
-"""A field in pydantic's errors that were written as one text."""
+"""Finds a field's name in a pydantic error that was formatted as a string."""
 _REFUSED = re.compile(
     r"unsupported|unrecogni[sz]ed|unknown|unexpected|unavailable|deprecated|forbidden|\binvalid|\bextra[ _]"
     r"|\bnot (\w+ ){0,2}(support|permit|allow|enabled|available|implemented|recogni|accept|known|valid)"
@@ -77,7 +77,7 @@ _OF_VALUE = re.compile(
     r"|maximum|between|range|<|>",
     re.IGNORECASE,
 )
-"""A limit that is too high is not a limit that is not known."""
+"""Matches errors about a field's value, which don't mean that the server lacks the field."""
 _OUTPUT_LIMIT = re.compile(r"max_?(output_?|completion_?)?tokens|in the (completion|output)\b", re.IGNORECASE)
 _OVER_WHOLE_RATE = re.compile(r"request too large\b.*\btokens per min", re.IGNORECASE)
 _ALTERNATIVES = re.compile(
@@ -181,7 +181,7 @@ class Dialect(msgspec.Struct, frozen=True, array_like=True):
 
 
 def by_options(options: Mapping[str, str]) -> tuple[frozenset[str], frozenset[str]]:
-    """Return what the options of a role leave out of its requests, and all that they decide about."""
+    """Return the features that a role's options turn off, and all features that these options control."""
     left_out = set[str]()
     decided = set[str]()
     for option, (features, taken) in _OPTIONS.items():
@@ -203,8 +203,8 @@ _OPTIONS: Mapping[str, tuple[tuple[str, ...], Mapping[str, tuple[str, ...]]]] = 
 def adapted(known: frozenset[str], refused: frozenset[str]) -> frozenset[str]:
     """Return what to leave out of requests after a refusal.
 
-    Unchanged if that would leave out the output limit, or both ways of a reply: then the request fails with
-    the server's error, and an option of the role can decide.
+    Unchanged if that would leave out the output limit, or both streamed and whole replies: then the request
+    fails with the server's error, and an option of the role can decide.
     """
     if WHOLE in refused:
         known -= {STREAM}  # It was only asked for whole replies to be sure of their end.

@@ -1,8 +1,8 @@
 """Sends one request to a model API through its SDK, and reads the JSON documents of the reply.
 
-Compatible servers stream where they were asked not to, and the other way round, so what comes decides:
-server-sent events, or one document. The SDK does what comes before the reply: connections, keys, errors.
-Its own reading of streams hides their end ([DONE]), which some servers have instead of a finish reason.
+Compatible servers may ignore whether a stream was requested, so the format is detected from the response:
+server-sent events, or one document. The SDK handles connections, keys and errors. Its stream reader is not
+used, because it hides the final [DONE], which some servers send instead of a finish reason.
 """
 
 import json
@@ -27,7 +27,7 @@ Document = dict[str, Any]
 DONE: Document = {}
 """The end of a chat stream."""
 UNNAMED = 2
-"""Streams without a finish reason, after which a server is taken to have none."""
+"""The number of streams without a finish reason after which a server is assumed never to send one."""
 _NOT_THE_REQUEST = (Failure.KEY, Failure.QUOTA, Failure.RATE_LIMITED)
 _EVENT_FIELDS = (b"", b"id", b"retry")
 
@@ -71,9 +71,9 @@ class Server:
     key: str
     idle_seconds: float
     _names_reasons: bool = False
-    """A stream of it had a finish reason."""
+    """Whether any stream of this server has had a finish reason."""
     _unnamed: int = 0
-    """Streams without one until then."""
+    """The number of streams that have ended without a finish reason."""
 
     async def ask(
         self,
@@ -138,8 +138,7 @@ class Server:
         return End.CUT
 
     def _no_answer(self, document: Document) -> CallFailed:
-        """Return the failure of a document that holds something else; perhaps an error in a form of its
-        own."""
+        """Return the failure for a document that is not a reply, such as an error in an unknown format."""
         text = explained(document).replace(self.key or "[key]", "[key]")[:MAX_CAUSE_CHARS]
         cause = f"the reply holds no answer{f': {text}' if text else '. Check base_url'}"
         return CallFailed(Failure.GARBLED, cause, server=self.name)
@@ -156,11 +155,11 @@ class Server:
         return reply
 
     def _without_reason(self, request: Call, reply: Reply, end: End) -> Reply:
-        """Return the reply, if it is complete without a finish reason.
+        """Return a reply that has no finish reason, unless its stream may have been interrupted.
 
-        A whole one is, below its limit. The end of a stream proves nothing: llama-cpp-python also writes
-        [DONE] when it drops a reply for the next request. So from a server that never names a reason whole
-        replies are asked for, if it can do that.
+        A reply that is not streamed is complete if it is below its output limit. The end of a stream proves
+        nothing: llama-cpp-python also writes [DONE] when it drops a reply for the next request. So streaming
+        is turned off, if possible, for a server that never sends a finish reason.
         """
         if end is End.CUT or (end is End.CLOSED and not {STREAM, WHOLE} & request.left_out):
             if end is End.CLOSED:
@@ -252,7 +251,7 @@ async def documents(chunks: AsyncIterator[bytes]) -> AsyncIterator[tuple[Documen
 
 
 async def _lines(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """Lines without their ends; not those of `str.splitlines`, which JSON texts may hold."""
+    """Yield lines without their endings. `str.splitlines` would also split inside JSON strings."""
     rest = b""
     async for chunk in chunks:
         *lines, rest = (rest + chunk).split(b"\n")

@@ -42,7 +42,7 @@ MESSAGES = _table(
     (Stop.TOOLS, "tool_use"),
     (None, "pause_turn"),
 )
-"""Anthropic's Messages."""
+"""The finish reasons of Anthropic's Messages API."""
 
 RESPONSES = _table(
     (Stop.FINISHED, "completed"),
@@ -64,7 +64,7 @@ def stop_for(table: Finish, reason: str, server: str) -> Stop:
     """Return why a reply ended.
 
     Args:
-        table: of the API.
+        table: the API's finish reasons.
         reason: as the server wrote it.
         server: named in the error.
 

@@ -24,7 +24,7 @@ from codeconvoy.workers.llm.providers.usage_limits import LONGEST_USAGE_LIMIT, u
 DRAIN_SECONDS = 0.1
 MAX_CAUSES = 10
 NEVER_SENT = frozenset(("ConnectError", "ConnectTimeout", "ProxyError"))
-"""Causes of a failed connection, by the HTTP client's names: there was none to send a request over."""
+"""The names of the HTTP client's errors which mean that no connection was made, so nothing was sent."""
 
 _BY_STATUS = {
     401: Failure.KEY,
@@ -70,7 +70,7 @@ _QUOTA_MESSAGE = re.compile(
 _RETRY_DELAY = re.compile(
     r"(?:'retryDelay': '|try again in ?)(?:(\d{1,4})m)?(\d{1,6}(?:\.\d+)?) ?(ms|s)", re.IGNORECASE
 )
-"""Gemini names the pause in its error instead of a header, and so does OpenAI inside a stream."""
+"""Finds the retry delay in an error's text. Gemini puts it there, and so does OpenAI inside a stream."""
 _CONFLICTS = (400, 423)
 """Further statuses of servers that are busy with another request."""
 _REQUEST = r"(\w+ )?(request|generation|completion|prediction|inference)s?"
@@ -232,8 +232,10 @@ def body_failure(provider: str, body: object, key: str) -> CallFailed:
 
 
 async def drain(response: httpx2.Response) -> None:
-    """Read what comes after the API's last event, which is nothing or little: so that the connection can
-    be used again. The reply is whole, so it does not matter how this ends."""
+    """Read the rest of a response, so that its connection can be reused.
+
+    The reply is already complete, so errors don't matter.
+    """
     with suppress(TimeoutError, httpx2.HTTPError, httpx2.StreamError):
         async with asyncio.timeout(DRAIN_SECONDS):
             async for _ in cast(AsyncIterator[bytes], response.stream):

@@ -1,4 +1,4 @@
-"""Puts together what four model APIs reply, whole or in events, from the shapes that servers really send.
+"""Assembles the replies of four model APIs, from whole documents or from streamed events.
 
 Each API has a `ReplyReader`. Only the output text counts: reasoning is ignored, and so are tool calls, since
 no tools are offered.
@@ -25,7 +25,7 @@ _LAST = ("response.completed", "response.incomplete", "response.failed", "respon
 
 @dataclass(slots=True)
 class Completion(ReplyReader):
-    """Chat Completions."""
+    """Reads a reply of the Chat Completions API."""
 
     finish = CHAT
     partial: PartialReply = field(default_factory=PartialReply)
@@ -66,7 +66,7 @@ class Completion(ReplyReader):
 
 @dataclass(slots=True)
 class Response(ReplyReader):
-    """OpenAI's Responses."""
+    """Reads a reply of OpenAI's Responses API."""
 
     finish = RESPONSES
     partial: PartialReply = field(default_factory=PartialReply)
@@ -111,7 +111,7 @@ class Response(ReplyReader):
 
 @dataclass(slots=True)
 class MessagesReader(ReplyReader):
-    """Anthropic's Messages."""
+    """Reads a reply of Anthropic's Messages API."""
 
     finish = MESSAGES
     partial: PartialReply = field(default_factory=PartialReply)
@@ -217,7 +217,7 @@ def _chars(delta: object) -> int:
 
 
 def text_of(content: object) -> str:
-    """Return the text of a content: a text, or parts of which those that are reasoning are left out."""
+    """Return the text of a message's content, which is a string or a list of parts, without reasoning."""
     match content:
         case str():
             return content

@@ -19,14 +19,14 @@ _SDK_HEADERS = re.compile(
     r"host|accept.*|content-.*|connection|user-agent|x-stainless-.*|anthropic-version|openai-(organization|project)"
 )
 _CLOUD_HEADERS = ("x-amz", "x-goog-user-project", "x-vertex-")
-"""They choose guardrails, tiers and who pays, so only the worker's settings may set them."""
+"""Prefixes of the headers that choose guardrails, tiers and the payer. Only the worker may set them."""
 _AWS_SERVICES = {Platform.BEDROCK: "bedrock", Platform.MANTLE: "bedrock-mantle"}
 _AWS_REFUSAL = re.compile(
     r"ExpiredToken|UnrecognizedClient|InvalidSignature|InvalidClientTokenId"
     r"|token (included in the request )?(is|has) (expired|invalid)|API Key is valid",
     re.IGNORECASE,
 )
-"""AWS answers 403 both to error credentials and to a missing permission."""
+"""Matches AWS's errors for invalid credentials. Status 403 alone may also mean a missing permission."""
 
 
 class NoCredentials(CallFailed):

@@ -49,14 +49,14 @@ class Account:
     name: str
     """The value of the option `key` that selects the secrets."""
     url: str = field(default="", repr=False)
-    """Empty: the vendor's server."""
+    """The server's base URL; empty for the vendor's server."""
     key: str = field(default="", repr=False)
     token: str = field(default="", repr=False)
     """A bearer token."""
     headers: str = field(default="", repr=False)
     """Lines of `Name: value`."""
     unsupported: str = ""
-    """A setting that selects a way to the model which the worker lacks."""
+    """The name of a setting that selects a kind of access which the worker does not support."""
     remedy: str = ""
     """What to do about `unsupported`."""
     query: Mapping[str, str] = field(default_factory=dict, repr=False)

@@ -16,7 +16,7 @@ class Tls(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The paths of PEM files, from the variables of Claude Code and Codex."""
 
     authorities: tuple[str, ...] = ()
-    """Trusted in addition to the system's."""
+    """The certificate authorities that are trusted in addition to the system's."""
     certificate: str = ""
     key: str = ""
     passphrase: str = ""

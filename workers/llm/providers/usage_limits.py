@@ -6,9 +6,9 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 LONGEST_RATE_LIMIT = 60.0
-"""Rates are per minute. A server that asks for a longer wait has a usage limit."""
+"""The longest wait, in seconds, that counts as a rate limit. A longer one indicates a usage limit."""
 LONGEST_USAGE_LIMIT = 8 * 86_400.0
-"""Weekly limits are waited for. An account that is closed for longer counts as empty."""
+"""The longest usage limit that is waited for, in seconds. A longer one counts as an empty account."""
 SHORTEST_WAIT = 5.0
 """Minimum wait, even if the limit has ended by this machine's clock, which may be ahead of the server's."""
 UNKNOWN_WAIT = 900.0

@@ -56,25 +56,28 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 MAX_OUTPUT_TOKENS = 128_000
-"""The highest limit for a request that names none, under a budget: the most that OpenAI's models write."""
+"""The highest output limit that a budget adds to a request without one: the maximum of OpenAI's models."""
 FIRST_OUTPUT_TOKENS = 16_000
-"""The same limit until a reply reaches it. OpenAI counts all of it against the tokens per minute."""
+"""The initial output limit for a request without one. OpenAI counts all of it against the rate limit."""
 UNKNOWN_WINDOW = 1_000_000
 """The context window, in tokens, that is assumed for an unknown model."""
 USUAL_OUTPUT_TOKENS = 8_192
-"""A request waits for the other calls of its job rather than go with a lower limit."""
+"""The output tokens that a request needs. It waits for other calls before it accepts a lower limit."""
 GROWTH = 4
-"""After a longer reply, which may have been cut off, a request waits for this multiple of its length."""
+"""The factor by which the added output limit grows when a reply reaches it.
+
+A request also waits until its budget covers this multiple of the previous reply's length.
+"""
 MAX_SEARCHES = 20
-"""Held for a request with a web tool."""
+"""The number of searches whose fees are reserved for a request with a web tool."""
 CACHE_SECONDS = 300.0
 """The shortest time for which vendors keep a request in their cache."""
 CLOSE_SECONDS = 2.0
 """Grace period before requests in flight are cancelled."""
 FLUSH_SECONDS = 0.5
-"""Agents write their conversation to disk in the background."""
+"""The seconds that a paused agent gets to write its conversation to disk."""
 RECENT_REQUESTS = 4
-"""Programs make requests beside their conversation, such as for a title."""
+"""The number of request bodies that are kept. The latest may be a side request, such as for a title."""
 _CACHED_FOR_AN_HOUR = re.compile(rb'"ttl": ?"1h"')
 _COMPACTS = re.compile(rb'"type": ?"compact_\d')
 
@@ -94,7 +97,7 @@ class AgentCalls:
         self._pause = pause or Pause()
         self._closing = asyncio.Event()
         self._held_at: list[float] = []
-        """When each request came that the pause holds back."""
+        """The arrival time of each request that the pause holds back."""
         self._models = models
         self._origin = origin
         self._seconds = seconds
@@ -103,7 +106,7 @@ class AgentCalls:
         self._waits = Waits(server_of(models.role), wait_seconds)
         self._last_output = 0
         self._added_limit = FIRST_OUTPUT_TOKENS
-        """It never falls again, since each reply that it cuts off is paid for twice."""
+        """The output limit for requests without one. It never falls: a truncated reply is paid twice."""
         self._ceilings: dict[str, int] = {}
         """The output limits for the models whose server has refused a higher one."""
         self._server_cuts = False
@@ -113,7 +116,7 @@ class AgentCalls:
         self._conversation = Conversation()
         self._identities = Identities()
         self._delivered: Counter[str] = Counter()
-        """Replies that the agent has got, by request: if it asks the same again it wants another one."""
+        """The number of replies delivered for each request. A repeated request needs a new reply."""
         self._running: dict[asyncio.Task[web.StreamResponse], HttpReceiver] = {}
         self.spent: Usage | None = None
         """The total cost of all calls; None before the first one. It is final once the proxy is closed: an
@@ -121,7 +124,7 @@ class AgentCalls:
         self.recent_requests: deque[object] = deque(maxlen=RECENT_REQUESTS)
         """The bodies of the last requests, until the agent's watcher takes them."""
         self.has_new_reply = False
-        """Whether a reply came from the server: all earlier ones were recorded before a crash."""
+        """Whether any reply has come from the server, and not from the recorded replies."""
         self.failure: AgentError | Paused | None = None
         """Why no further call will be made: the budget or the account is used up, or the key is wrong."""
         self.failed = asyncio.Event()

@@ -27,7 +27,7 @@ class Waits:
         self._seconds = seconds
         self._receivers: set[HttpReceiver] = set()
         self._last: CallFailed | Unavailable | None = None
-        """Kept until a reply comes: between two requests the agent waits for the same cause."""
+        """The latest failure. It is kept until a reply comes, to explain waits between requests."""
 
     @property
     def cause(self) -> str:

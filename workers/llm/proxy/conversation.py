@@ -21,13 +21,13 @@ from codeconvoy.workers.llm.safeguards.worst_case import MESSAGE_TOKENS, OVERHEA
 from codeconvoy.workers.llm.usage import InputSize
 
 REMEMBERED = 16
-"""Requests that are compared with: the main conversation, and those of agents that it has started."""
+"""The number of earlier requests kept for comparison, from the main conversation and from subagents."""
 COUNTS = "counted"
 """The name of the shared map of `CountedRequest`s."""
 PICTURE_TOKENS = 16_000
-"""Servers scale larger pictures down. Anthropic's models count at most 4,784."""
+"""The most tokens assumed for a picture. Servers scale large ones down; Anthropic counts at most 4,784."""
 PAGE_TOKENS = 8_000
-"""The text of a dense page, and its picture."""
+"""The most tokens assumed for a page of a PDF file: dense text, plus the page's picture."""
 _PAGE = re.compile(rb"/Type\s*/Page\b")
 _ITEMS = ("messages", "input", "contents")
 _SYSTEM = ("system", "instructions", "systemInstruction", "system_instruction")
@@ -49,7 +49,7 @@ class RequestPart:
     message: Message | None
     """The part as a readable message; None if it is not a message."""
     most_tokens: int
-    """A token is at least one byte, except in attachments."""
+    """An upper bound on the part's tokens: one for each byte, except in attachments."""
 
 
 class CountedRequest(msgspec.Struct, frozen=True, array_like=True):

@@ -19,7 +19,7 @@ from codeconvoy.workers.llm.providers.servers import VERSIONS
 MAX_MODEL_CHARS = 200
 _MODEL = re.compile(r"/models(/\w[\w.:@-]*){1,2}")
 _MODEL_ACTION = re.compile(r"/models/(?P<model>\w[\w.-]*)(?P<action>:\w+)")
-"""Gemini's paths name the model."""
+"""Matches the paths of Gemini's API, which name the model."""
 _STREAM = ":streamGenerateContent"
 
 
@@ -28,7 +28,7 @@ class Endpoint:
     """One endpoint of a model API."""
 
     reader: Callable[[], ReplyReader] | None = None
-    """Reads its replies. None: a request costs nothing."""
+    """Creates a reader for the endpoint's replies; None if its requests are free."""
     limits: tuple[str, ...] = ()
     """The fields that may limit the output tokens."""
 
@@ -67,7 +67,7 @@ class ProxyRequest:
     document: Mapping[str, Any]
     """The body as JSON; empty without one."""
     model: str = ""
-    """Empty if the request names none."""
+    """The requested model; empty if the request names none."""
 
     @property
     def limits(self) -> Mapping[str, int]:
@@ -99,9 +99,9 @@ def read_request(api: str, method: str, path: str, headers: Mapping[str, str], b
 
     Args:
         api: the provider whose API it is.
-        method: of HTTP.
+        method: the HTTP method.
         path: with the query, as the agent sent it.
-        headers: of the request.
+        headers: the request's headers.
         body: decompressed.
 
     Raises:

@@ -21,7 +21,7 @@ from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.chain import Chain
 
 MAX_BODY_BYTES = 32 * 2**20
-"""The APIs take no more."""
+"""The size limit of a request's body. The model APIs accept no more."""
 
 
 class ModelProxy:
@@ -57,7 +57,7 @@ class ModelProxy:
 
         Args:
             origin: the task.
-            path: of the socket. It is created, for this user only, and removed in the end.
+            path: the socket's path. It is created, for this user only, and removed in the end.
             seconds: the time that the task has. A reply may take all of it.
             report: called with the cause if a request has waited in vain.
 

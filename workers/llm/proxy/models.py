@@ -17,7 +17,7 @@ from codeconvoy.workers.redact import Redactor
 MAX_MODELS = 32
 """Limit on the models in one process, since each has a rate, a breaker and metrics."""
 REPLY_TTL_SECONDS = 3 * 3_600
-"""An agent works for an hour by default, and its task may begin again after a crash."""
+"""The seconds that a reply stays recorded: enough to restart an hour-long task after a crash."""
 KEEP_COUNTS_SECONDS = 30 * 86_400
 """Token counts are kept for as long as a conversation can be continued."""
 
@@ -45,7 +45,7 @@ class Models:
         return self._chain.redact
 
     def provider_of(self, model: str) -> Provider:
-        """Return who calls a model.
+        """Return the provider that calls a model.
 
         Raises:
             BadInput: the agents have asked for too many models.

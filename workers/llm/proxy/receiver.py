@@ -1,6 +1,6 @@
 """Passes a response on to an agent, over HTTP.
 
-aiohttp is imported when the first one is: only workers with coding agents need it.
+aiohttp is imported at the first response, since only workers with coding agents need it.
 """
 
 import time
@@ -69,7 +69,7 @@ class HttpReceiver(Receiver):
                 await self._response.write_eof()
 
     async def complete(self, reply: Reply) -> "web.StreamResponse":
-        """Return the response. A recorded reply is sent now, others were while they came."""
+        """Return the response. A recorded reply is sent now; any other reply was streamed already."""
         if self._response is None:
             is_document = reply.body.lstrip().startswith(b"{")
             kind = "application/json" if is_document else "text/event-stream"

@@ -10,7 +10,7 @@ from codeconvoy.workers.llm.provider import Call, Forwarded
 from codeconvoy.workers.llm.providers.dialect import GEMINI_CONFIG, GEMINI_LIMIT
 
 LEAST_THINKING_TOKENS = 1_024
-"""Anthropic's API refuses a lower `budget_tokens`."""
+"""The lowest `budget_tokens` that Anthropic's API accepts."""
 
 
 def added_fields(request: Call, sent: Forwarded) -> dict[str, object]:

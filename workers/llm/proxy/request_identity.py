@@ -42,7 +42,7 @@ class Identities:
 
     def __init__(self) -> None:
         self._known: dict[bytes, bytes] = {}
-        """Hashes of parts without noise, by those with it."""
+        """Maps each part's hash to the hash of that part without noise."""
 
     def of(self, target: str, document: Mapping[str, Any], parts: Sequence[RequestPart]) -> str:
         """Return the hex SHA-256 of what a request asks, without what differs between two runs.

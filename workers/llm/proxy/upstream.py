@@ -58,7 +58,7 @@ _OF_CONNECTION = frozenset(
         *("forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"),
     )
 )
-"""Headers that belong to one of the two connections."""
+"""The headers that apply to a single connection, and are not forwarded."""
 _KEYS = frozenset(("authorization", "x-api-key", "api-key", "x-goog-api-key"))
 _PAUSED = "pause_turn"
 """The finish reason of Anthropic's API if the agent shall send the reply back, for the server to go on."""

@@ -14,7 +14,7 @@ MOST_REFUSALS = 8
 
 
 class AdaptingProvider(ProviderWrapper):
-    """A provider that sends a request again without what its server refused of it."""
+    """A provider that repeats a request without the features that the server has refused."""
 
     def __init__(
         self, provider: Provider, name: str, states: AtomicMap[Dialect], options: Mapping[str, str]

@@ -51,7 +51,7 @@ class BreakerState(msgspec.Struct, frozen=True, array_like=True):
     """Number of consecutive failures."""
     opened_at: float | None = None
     probe_until: float = 0.0
-    """A probe is on its way, and counts as lost after this."""
+    """The time after which the probe in flight counts as lost."""
     cause: str = ""
     """The cause of the last call's failure, even if that failure does not count against the service."""
     recent: RecentRequests = RecentRequests()

@@ -77,12 +77,12 @@ READING_SECONDS = 60.0
 """Time that one process may take to read a budget from the log before another one takes over."""
 LOOKS = 20
 LOOK_SECONDS = 0.1
-"""Number and interval of the polls while another call reads the budget."""
+"""The seconds between two polls while another call reads the budget from the log."""
 WAIT_SECONDS = 3.0
 """The pause before a call tries again if other calls hold the money. They may end at any moment."""
 RENEW_SECONDS = LEASE_SECONDS / 3
 START_SHARE = 0.1
-"""While this share of a daily ceiling is left, one task's refused call keeps no other agent from starting."""
+"""While this fraction of a daily ceiling is left, agents start even if another task's call was refused."""
 MAX_WAITING_TASKS = 10_000
 
 logger = logging.getLogger(__name__)
@@ -100,12 +100,12 @@ class BudgetLog(Protocol):
         ...
 
     async def group_ledger(self, owner: str, name: str) -> Ledger:
-        """Read the costs of all jobs of a group likewise."""
+        """Read the costs of all jobs of a group from the log, at least up to its current end."""
         raise _unknown()
 
 
 class _NoLog(BudgetLog):
-    """The log of a process that has none: nothing is admitted there."""
+    """The placeholder in a process without a log. It admits no call."""
 
     @override
     async def write(self, job_id: str, fact: CallBegun | CallEnded) -> None:
@@ -406,7 +406,7 @@ class BudgetMeter(Meter):
         self.assumed: tuple[Assumed, ...] = ()
         self.spent = Amounts()
         self.is_logged = False
-        """Something of this call may be on the log."""
+        """Whether a fact about this call may be on the log."""
         self._has_begun = False
         self._running: Callable[[float], Amounts] | None = None
         """Estimates the request in flight."""

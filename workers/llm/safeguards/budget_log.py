@@ -18,7 +18,7 @@ from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
 
 class JobBudgetLog(BudgetLog):
-    """The log of all jobs, as far as budgets are concerned, for one process (see `llm.budget.BudgetLog`)."""
+    """The implementation of `budget.BudgetLog` on the `jobs` topic, for one process."""
 
     def __init__(
         self,

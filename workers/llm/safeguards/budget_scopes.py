@@ -16,7 +16,7 @@ from codeconvoy.workers.llm.provider import Origin
 
 DAY_MS = 86_400_000
 ANYTHING = Amounts(nano_usd=1, tokens=1, ms=1)
-"""The need of an agent whose calls can't be reserved."""
+"""The smallest possible need, which is used for an agent whose calls can't be reserved."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

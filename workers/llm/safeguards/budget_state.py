@@ -28,15 +28,17 @@ from codeconvoy.schemas.job_spec import Budget
 
 LEASE_SECONDS = 45.0
 SHARES = 4
-"""In addition to its need, a call gets one of this many shares of what a second, equal call would leave
-free."""
+"""The divisor of the spare budget that a call may hold in addition to its need.
+
+The spare budget is what is free after subtracting the need twice, which leaves room for a second call.
+"""
 
 
 class Need(msgspec.Struct, frozen=True):
     """How far the hold of a call can be reduced below its worst case."""
 
     usual: Amounts
-    """The call waits for other calls rather than take less."""
+    """The amounts that the call needs. It waits for other calls before it accepts less."""
     least: Amounts
 
 
@@ -45,16 +47,16 @@ class Hold(msgspec.Struct, frozen=True, array_like=True):
 
     worst: Amounts
     until: float
-    """A time in seconds on the shared clock."""
+    """The end of the hold's lease, in seconds on the shared clock."""
     estimate: Amounts | None = None
     """The cost that is assumed after `until`; None means the worst case."""
 
 
 class BudgetState(msgspec.Struct, frozen=True, array_like=True):
-    """What a scope has spent and holds. Without an epoch it is lost."""
+    """The spending and the holds of a scope. A state without an epoch must be rebuilt from the log."""
 
     epoch: str = ""
-    """Changes whenever the state is read from the log."""
+    """An id that changes whenever the state is rebuilt from the log."""
     reading_until: float = 0.0
     """If above 0, the owner of the epoch is reading the budget, and no other process starts before this
     time."""
@@ -64,8 +66,10 @@ class BudgetState(msgspec.Struct, frozen=True, array_like=True):
     settled: Mapping[str, Amounts] = {}
     """Calls that ended while the state was being read."""
     refused: int = 0
-    """The smallest need, in billionths of a dollar, that the cap could cover but the rest did not; 0 if a
-    call has been admitted since."""
+    """The smallest refused need that was within the cap, in billionths of a dollar.
+
+    It is 0 if a call has been admitted since.
+    """
 
 
 LOST = BudgetState()
@@ -76,7 +80,7 @@ class Admission(Enum):
 
     HELD = auto()
     WAIT = auto()
-    """Others hold what is left."""
+    """Other calls hold the remaining budget."""
     REFUSED = auto()
     LOST = auto()
     """The budget must be read from the log."""
@@ -92,7 +96,7 @@ def reserve(
     worst: Amounts,
     need: Need | None = None,
 ) -> tuple[BudgetState, tuple[Admission, str, Amounts]]:
-    """Ask for what a call may cost; without `need`, for all of it.
+    """Reserve the cost of a call. Without `need`, only its whole worst case is accepted.
 
     Returns:
         The new state, which has the hold; and the answer, the state's epoch and what is spent.
@@ -139,13 +143,13 @@ class Room(NamedTuple):
 
 
 def room(state: BudgetState | None, now: float, budget: Budget) -> tuple[BudgetState, Room]:
-    """Return what is left of a cap in dollars, and reserve nothing. A lost state has all of it left."""
+    """Return the money that is left of a cap, without reserving any. A lost state counts as unspent."""
     state = _seen(state, now)
     return state, Room(cap_of(budget).nano_usd - _spent(state, now).nano_usd, state.refused)
 
 
 def _granted(cap: int, taken: int, usual: int, worst: int) -> int:
-    """Return how much of one unit a call holds. A cap of 0 is none."""
+    """Return the amount that a call may hold of one cap. A cap of 0 means no limit."""
     free = cap - taken
     if cap:
         return min(worst, free, usual + max(0, free - 2 * usual) // SHARES)
@@ -167,7 +171,7 @@ def renew(
 
 
 def shortened(worst: Amounts, spent: Amounts, budget: Budget) -> Amounts:
-    """Return the most that a call can cost if it ends when the budget's seconds do."""
+    """Return a call's worst case, with its time limited to the seconds that are left of the budget."""
     left = cap_of(budget).ms - spent.ms
     if 0 < left < worst.ms:
         return msgspec.structs.replace(worst, ms=left)

@@ -175,7 +175,7 @@ class Chain:
     prompts: PromptStore | None = None
     """Stores copies of prompts; None if no copies are kept."""
     now: Callable[[], int] = lambda: time.time_ns() // 1_000_000
-    """Milliseconds since the epoch."""
+    """Returns the current time, in milliseconds since the epoch."""
     ceilings: CeilingSource = NO_CEILINGS
     _budgets: Budgets | None = field(default=None, init=False)
     _is_shared: bool = field(default=True, init=False)

@@ -27,16 +27,16 @@ from codeconvoy.workers.llm.provider import (
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 
 LEASE_SECONDS = 15.0
-"""How long a dead process keeps its place."""
+"""The seconds after which the place of a dead process becomes free."""
 LEARNED_SECONDS = 600.0
 CUTS = 2
-"""Replies cut by another request, after which there is a limit."""
+"""The number of replies cut off by another request after which a limit of one request is assumed."""
 OVERLAP_SECONDS = 0.5
-"""Two requests that ran side by side for so long do not disturb each other."""
+"""The seconds that two requests must overlap to show that the server handles them concurrently."""
 LONGEST_WAIT = 30.0
 """Seconds that a call waits with its slot; after that its task waits without one."""
 LOOK_WITHIN = 5.0
-"""Seconds after which a task that waits looks again."""
+"""The seconds after which a waiting task checks for a free place again."""
 _PAUSES = (0.02, 0.5)
 """First and longest pause between two looks for a free place, in seconds."""
 _CUT = frozenset((Failure.CONNECTION, Failure.INTERRUPTED))
@@ -49,15 +49,15 @@ class RunningRequests(msgspec.Struct, frozen=True, array_like=True):
     """The limit that the server was found to have; 0: none."""
     learned_until: float = 0.0
     leases: dict[str, float] = {}
-    """When each place is free again at the latest, by call. Kept only if there is a limit."""
+    """The expiry time of each call's place. Leases are stored only if there is a limit."""
     began: float = 0.0
-    """The last request."""
+    """The start time of the latest request."""
     cuts: int = 0
     takes_many: bool = False
     is_guessed: bool = False
     """The limit was learned from cut replies, which a bad network causes, too."""
     broke_at: float = 0.0
-    """When the newest request was last cut. No other request caused that, nor the cuts that came with it."""
+    """The last time that the newest request was cut off, which no later request can have caused."""
 
 
 def limit_of(state: RunningRequests | None, now: float, option: int) -> int:
@@ -72,7 +72,7 @@ def limit_of(state: RunningRequests | None, now: float, option: int) -> int:
 def enter(
     state: RunningRequests | None, now: float, call: str, option: int
 ) -> tuple[RunningRequests, float | None]:
-    """Take a place: the new state, and the time; None if all places are taken."""
+    """Take a place. Return the new state and the start time, which is None if all places are taken."""
     state = state or RunningRequests()
     limit = limit_of(state, now, option)
     leases = {name: until for name, until in state.leases.items() if until > now} if limit else {}
@@ -93,7 +93,7 @@ def renew(state: RunningRequests | None, now: float, call: str) -> tuple[Running
 def leave(
     state: RunningRequests | None, now: float, call: str, began: float, failed: CallFailed | None
 ) -> tuple[RunningRequests, None]:
-    """Free the place of a call that began then, and learn from how it ended."""
+    """Free a call's place, and update the learned limit from the call's outcome."""
     state = state or RunningRequests()
     leases = {name: until for name, until in state.leases.items() if name != call}
     state = msgspec.structs.replace(state, leases=leases)

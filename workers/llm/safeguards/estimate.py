@@ -16,7 +16,7 @@ from codeconvoy.workers.llm.safeguards.worst_case import OVERHEAD_TOKENS, most_i
 from codeconvoy.workers.llm.usage import NO_SURCHARGES, Tokens
 
 BYTES_PER_TOKEN = 2
-"""Code and prose have three to four."""
+"""A cautious number of bytes per token. Code and prose have three to four."""
 MARGIN = 1.5
 """The factor on the length and the speed of a model's recent replies."""
 SPEEDS = (150, 400)
@@ -31,7 +31,7 @@ class ReplySize(NamedTuple):
 
 
 _USUAL_REPLY = ReplySize(tokens=1_500, seconds=12.0)
-"""Assumed until a model has completed a reply."""
+"""The size of a reply that is assumed until a model has completed one."""
 
 
 def reported_tokens(partial: PartialReply) -> Tokens | None:

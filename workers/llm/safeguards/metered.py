@@ -27,7 +27,7 @@ from codeconvoy.workers.llm.safeguards.worst_case import cost_of
 from codeconvoy.workers.llm.usage import Tokens
 
 RECENT_REPLIES = 32
-"""The replies of a model by which its broken ones are estimated."""
+"""The number of a model's recent replies from which the cost of a broken reply is estimated."""
 _ESTIMATED = "the cost of replies that broke off, or had no usage, is estimated"
 _MAY_STILL_RUN = (408, 504, 524)
 """Statuses of a gateway that has stopped waiting for the model. Any other error status means that there was
@@ -35,7 +35,10 @@ no reply, and nothing is charged."""
 
 
 def price_for(request: Call, role: Role, price: Price | None) -> Price | None:
-    """Return the price of a call. A model without any gets one only for a budget in money: it may be free."""
+    """Return the price of a call.
+
+    A model without a price may be free, so a price is assumed only if a budget limits money.
+    """
     needs_one = request.origin is not None and request.origin.limits_money
     if price is None and needs_one:
         return budget_price(role)

@@ -27,7 +27,7 @@ from codeconvoy.workers.redact import Redact
 AT_ONCE = 64
 """The limit on copies that are written at once. Further ones are dropped."""
 CLOSE_SECONDS = 2.0
-"""How long the last ones may take when the provider is closed."""
+"""The seconds that closing the provider waits for pending copies."""
 
 
 class StoringProvider(ProviderWrapper):
@@ -42,7 +42,7 @@ class StoringProvider(ProviderWrapper):
         redact: Redact,
         now: Callable[[], int],
     ) -> None:
-        """`server` is what a call is shown to have gone to; `now` gives milliseconds since the epoch."""
+        """`server` names the server in stored calls. `now` returns milliseconds since the epoch."""
         super().__init__(provider)
         self._server = server
         self._store = store

@@ -39,7 +39,7 @@ BURST_SECONDS = 2.0
 COOL_SECONDS = 1.0
 """Pause after a 429 that gives no time to wait."""
 LONGEST_WAIT = 30.0
-"""Seconds that a call waits in line with its slot; behind that its task waits without one."""
+"""The most seconds that a call waits in line. For a longer wait, its task gives up its slot."""
 _COUNTS_NEW_TOKENS = "anthropic"
 """The provider whose rate limits count neither cache reads nor unused output allowance."""
 
@@ -61,9 +61,9 @@ class LineState(msgspec.Struct, frozen=True, array_like=True):
     """The fraction of the configured rates that is left after 429 responses."""
     halved_at: float = 0.0
     closed_until: float = 0.0
-    """The server asked to be left alone until then."""
+    """The end of the pause that the server has asked for."""
     recent: RecentRequests = RecentRequests()
-    """Only a 429 counts as a failure."""
+    """The counts of recent requests, in which only status 429 is a failure."""
 
 
 def take_place(
@@ -140,8 +140,10 @@ def left_line(state: LineState | None, rates: Rates, reserved: int) -> LineState
 
 
 class LineTooLong(ModelUnavailable):
-    """No call was made: the model's rate lets it through too late. The task waits, without using up an
-    attempt, and without its slot."""
+    """No call was made, because the wait for the model's rate limit is too long.
+
+    The task gives up its slot and waits, without using up an attempt.
+    """
 
     def __init__(self, name: str, seconds: float) -> None:
         super().__init__(name, f"its rate allows the next call in {seconds:.0f} s", "Wait, or raise the rate")
@@ -171,7 +173,7 @@ class LimitedProvider(ProviderWrapper):
         """
         Raises:
             LineTooLong: no call was made.
-            Unavailable: nor was one, and the place in line is given back.
+            Unavailable: no call was made, and the place in line is given back.
             CallFailed: the call failed.
         """
         reserved = estimate(request, self.name)

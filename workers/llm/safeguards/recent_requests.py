@@ -11,7 +11,10 @@ import msgspec
 FADE_SECONDS = 5.0
 """The time constant with which a request loses its weight."""
 LEAST_SAMPLE = 10.0
-"""Requests don't fade below this number, or a few refusals would be most of a quiet fleet's requests."""
+"""The weight below which the count of requests does not fade.
+
+Otherwise a few refusals would be the majority of a quiet fleet's requests.
+"""
 
 
 class RecentRequests(msgspec.Struct, frozen=True, array_like=True):

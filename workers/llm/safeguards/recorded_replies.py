@@ -118,7 +118,7 @@ def _for_nothing(kept: Reply) -> Reply:
 
 
 class RecordedProvider(ProviderWrapper):
-    """A provider that asks nothing twice."""
+    """A provider that answers a repeated prompt with its recorded reply."""
 
     def __init__(
         self,

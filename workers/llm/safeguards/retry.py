@@ -32,12 +32,12 @@ from codeconvoy.workers.llm.provider import (
 )
 
 ATTEMPTS = 3
-"""HTTP requests of one logical call."""
+"""The most HTTP requests of one logical call."""
 LONGEST_PAUSE = 30.0
-"""Seconds that a call waits with its slot."""
+"""The longest pause before a retry, in seconds, for which a call keeps its slot."""
 _PAUSES = (0.5, 10.0)
 _BUDGET_PAUSES = (0.05, 0.5)
-"""Short pauses, because a budget has room again as soon as another call ends."""
+"""The first and the longest pause for a budget, in seconds. It has room as soon as another call ends."""
 
 
 def retrying(

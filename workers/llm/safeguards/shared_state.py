@@ -158,7 +158,7 @@ class FallbackAtomicMap(AtomicMap[S]):
 
     @override
     async def change(self, name: str, change: "Change[S, R]") -> R:
-        """Never raises Unavailable."""
+        """Change the shared value or, if that is unavailable, the local one."""
         try:
             answer = await self._shared.change(name, change)
         except Unavailable:

@@ -19,7 +19,7 @@ MESSAGE_TOKENS = 50
 LEAST_OUTPUT_TOKENS = 4_096
 """A budget that can't pay for a call's input and this much output is used up."""
 USUAL_AGENT_SECONDS = 600.0
-"""The seconds of a budget that a coding agent's call waits for. Its deadline is that of its task."""
+"""The seconds of a time budget that a coding agent's call needs, although its deadline is its task's."""
 
 
 def cost_of(tokens: Tokens, price: Price | None) -> Amounts:
@@ -40,7 +40,7 @@ def worst_of(request: Call, price: Price | None) -> Amounts:
 
 
 def demand_of(request: Call, price: Price | None, attempts: int) -> tuple[Amounts, Need]:
-    """Return the worst case of all attempts of a call, and how far the call can do with less."""
+    """Return the worst case of all attempts of a call, and the smaller amounts that it can accept."""
 
     def cost(output: int, seconds: float, times: int = 1) -> Amounts:
         attempt = worst_of(replace(request, max_output_tokens=min(output, request.max_output_tokens)), price)

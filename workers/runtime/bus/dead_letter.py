@@ -57,7 +57,7 @@ class SkipMarks:
         self._points: set[tuple[str, int, int]] = set()
 
     async def read(self) -> set[tuple[str, int, int]]:
-        """Topic, partition and offset of each."""
+        """Return the topic, partition and offset of each skipped record."""
         async for records in _letters(self._bus, self._dead_letters, self._positions):
             for mark in [record.headers[SKIP] for record in records if SKIP in record.headers]:
                 topic, partition, offset = mark.decode().rsplit("/", 2)
@@ -76,7 +76,7 @@ async def all_letters(bus: Bus, dead_letters: str) -> list[Record]:
 async def _letters(
     bus: Bus, dead_letters: str, positions: dict[TopicPartition, int]
 ) -> AsyncIterator[Sequence[Record]]:
-    """Yield the records from these positions on, some at a time. The positions move on with them."""
+    """Yield batches of the records from these positions on, and advance `positions`."""
     reader = bus.reader()
     try:
         count = (await bus.partition_counts([dead_letters])).get(dead_letters, 0)

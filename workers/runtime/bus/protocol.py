@@ -68,16 +68,18 @@ class RebalanceListener(Protocol):
     async def assigned(
         self, committed: Mapping[TopicPartition, Committed | None]
     ) -> Mapping[TopicPartition, int]:
-        """Partitions that are this consumer's from now on, with what the group has committed
-        (None: never). Answers the offset to start from, for each of them."""
+        """Take newly assigned partitions, and return the offset at which to start each.
+
+        `committed` has the group's commit for each partition, or None if there is none.
+        """
         ...
 
     async def revoked(self, partitions: Sequence[TopicPartition]) -> None:
-        """Partitions that are taken away after this returns: the last chance to commit."""
+        """Give up partitions that are revoked after this returns. This is the last chance to commit."""
         ...
 
     async def lost(self, partitions: Sequence[TopicPartition]) -> None:
-        """Partitions that were taken away already: commit nothing for them."""
+        """Drop partitions that are lost already. Nothing may be committed for them."""
         ...
 
 
@@ -85,7 +87,7 @@ class Consumer(Protocol):
     """A member of a consumer group. Reads partitions in the order of the log."""
 
     disconnects: int
-    """How often a broker was lost. One that was killed may have lost what it had acknowledged."""
+    """The number of times that a broker was lost. A killed broker may lose acknowledged records."""
 
     @property
     def is_broker_down(self) -> bool:

@@ -9,7 +9,7 @@ from codeconvoy.workers.runtime.bus.protocol import Reader, Record, TopicPartiti
 BATCH = 1_000
 READ_SECONDS = 1.0
 STALL_SECONDS = 30.0
-"""Without a record for so long a log that should go on is reported."""
+"""The seconds without progress after which reading a range fails."""
 
 Progress = Callable[[int], None]
 """Called with the number of further offsets that were passed."""

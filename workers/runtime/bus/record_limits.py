@@ -1,4 +1,4 @@
-"""Caps of records and offsets, which both buses check before they send. The codec knows closer ones."""
+"""The size limits of records and commits, which a bus checks before sending. The codec's are stricter."""
 
 from collections.abc import Mapping, Sequence
 
@@ -10,7 +10,7 @@ from codeconvoy.workers.runtime.bus.protocol import Committed, Outgoing, TopicPa
 MAX_METADATA = 4_095
 """Characters of the metadata of a committed offset: brokers refuse more than 4,096 bytes."""
 _BATCH_OVERHEAD = 512
-"""More than what a record batch and a record's own lengths add to key, headers and value."""
+"""An upper bound on the bytes that Kafka's framing adds to a record's key, headers and value."""
 
 
 def key_bytes(key: str) -> bytes:
@@ -20,15 +20,18 @@ def key_bytes(key: str) -> bytes:
 
 
 def key_text(key: bytes | None) -> str:
-    """Return a key as a record carries it: none is the empty key; bytes that are not UTF-8 become lone
-    surrogates, so that a foreign record can neither crash a reader nor lose its key."""
+    """Decode a record's key. A missing key becomes the empty string.
+
+    Bytes that are not UTF-8 become lone surrogates, so a foreign record neither crashes a reader nor loses
+    its key.
+    """
     if key is None:
         return ""
     return key.decode("utf-8", "surrogateescape")
 
 
 def check_limits(outputs: Sequence[Outgoing], offsets: Mapping[TopicPartition, Committed] | None) -> None:
-    """See that a transaction is one that the broker can take.
+    """Check that records and offsets are within the broker's limits.
 
     Raises:
         TooLarge: a value, a record with its key and headers, or an offset's metadata is over its cap.

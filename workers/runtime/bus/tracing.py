@@ -44,7 +44,7 @@ def context_in(headers: Headers) -> Headers:
 
 
 def carried(outputs: Sequence[Outgoing], context: Headers) -> Sequence[Outgoing]:
-    """Return the outputs with this trace context, but for those that have one."""
+    """Return the outputs with this trace context added to those that have none."""
     if not context:
         return outputs
     return [

@@ -28,7 +28,7 @@ MAX_GAP = 500
 IDLE_STATES = 200
 """The idle states of a fold that stay in Redis, over all partitions."""
 MIN_IDLE_STATES = 16
-"""The same for one partition, however many there are."""
+"""The minimum number of idle states that stay in Redis for each partition."""
 
 S = TypeVar("S")
 Span = tuple[int, int]
@@ -78,7 +78,7 @@ class ArchivedState(msgspec.Struct, frozen=True, array_like=True):
     offsets: KeyOffsets
     kept: dict[str, bytes]
     restores: int = 0
-    """How often the state has come back before."""
+    """The number of times that the state was restored from the archive."""
 
     def pack(self) -> bytes:
         return zlib.compress(msgspec.msgpack.encode(self), wbits=-zlib.MAX_WBITS)

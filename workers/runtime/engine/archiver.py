@@ -23,8 +23,10 @@ from codeconvoy.workers.runtime.store.reads import ReadFields
 MAX_RECORDS = 20_000
 """A state with more records stays in Redis, since its partition would wait too long for the replay."""
 MAX_RESTORES = 5
-"""A state that has come back so often stays until it has been idle for as long as it was in use. Otherwise a
-rebuild would replay the workspace of a nightly job once for each night."""
+"""After this many restores, a state stays in Redis until it has been idle as long as it was in use.
+
+Otherwise a rebuild would replay the workspace of a nightly job once for each night.
+"""
 STEP_FIELDS = 20_000
 """A sweep lets the engine fold new records after it has read or deleted this many fields."""
 GROWTH = 1.25
@@ -80,7 +82,7 @@ class Archiver:
         return read
 
     def note_batch(self, folded: Mapping[str, Sequence[int]]) -> FieldChanges:
-        """Note the offsets of a batch by key. Return the fields to which the batch's own are added."""
+        """Record a batch's offsets by key. Return the archiver's fields, to be stored with the batch."""
         changes: FieldChanges = {}
         for key, offsets in folded.items():
             before, fields = self._restored.get(key) or (self._resident.get(key, KeyOffsets()), {})

@@ -17,7 +17,7 @@ logger = logging.getLogger(__name__)
 
 
 class Committer:
-    """Offsets that are not committed yet, and notes of starts that are over."""
+    """Commits the offsets of finished tasks, and deletes their recorded starts."""
 
     def __init__(
         self,

@@ -14,7 +14,7 @@ from codeconvoy.workers.runtime.engine.metrics import EngineMetrics
 
 @dataclass(frozen=True, slots=True)
 class EngineContext:
-    """The surroundings of one engine."""
+    """The clients and settings of one engine."""
 
     bus: Bus
     codec: Codec
@@ -23,9 +23,9 @@ class EngineContext:
     instance: str
     """The name of the process among others of its kind."""
     dead_letters: str
-    """The topic."""
+    """The name of the dead-letter topic."""
     now: Callable[[], int]
-    """Milliseconds since the epoch."""
+    """Returns the current time, in milliseconds since the epoch."""
     metrics: EngineMetrics
     health: Health
     tracing: Tracing = OFF

@@ -44,11 +44,11 @@ class Attempt:
     """How a task was started, and the crashes during its earlier attempts."""
 
     crashes: int = 0
-    """Processes that died while it was in flight among others."""
+    """The number of processes that died while the task was running beside others."""
     deaths: int = 0
-    """Processes that died while nothing else was in flight."""
+    """The number of processes that died while the task was running alone."""
     alone: bool = False
-    """Nothing else is in flight while it is."""
+    """No other task runs during this attempt."""
 
     @property
     def is_suspect(self) -> bool:
@@ -91,7 +91,7 @@ class RedisAttempts(Attempts):
 
     @override
     async def begin(self, starts: Sequence[At]) -> Mapping[At, Attempt]:
-        """One request, whatever the number of partitions."""
+        """Record the starts of all partitions in one request."""
         by_partition = _by_partition(starts)
         calls = [
             ([self._key(partition)], [KEEP_SECONDS, _encode(UNSUSPECTED), *offsets])

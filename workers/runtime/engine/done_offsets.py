@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from codeconvoy.workers.runtime.bus.protocol import Committed
 
 MAX_SPAN = 16_000
-"""Offsets above the base that a map may speak of: at most 2,701 characters."""
+"""The most offsets above the base that a bitmap covers. The metadata then has 2,701 characters at most."""
 MAX_DONE = 200_000
 """Done offsets above the base that are kept in memory, before reading pauses."""
 _VERSION = "v1"
@@ -35,9 +35,9 @@ class Offsets:
     read_to: int = 0
     """Everything below this was read; offsets below it that were not begun hold no record."""
     done: set[int] = field(default_factory=set)
-    """Done ones above the base."""
+    """The offsets above the base that are done."""
     open: dict[int, None] = field(default_factory=dict)
-    """Begun, not done. Ascending: records are read in order, and dropped ones keep their places."""
+    """The offsets that are begun and not done, in ascending order. Dropped offsets keep their places."""
     dropped: set[int] = field(default_factory=set)
     """Open offsets whose records were dropped, and will be read again."""
 
@@ -78,7 +78,7 @@ class Offsets:
 
     @property
     def in_hand(self) -> int:
-        """How many were begun and are not done."""
+        """The number of offsets that are begun and not done."""
         return len(self.open) - len(self.dropped)
 
     @property

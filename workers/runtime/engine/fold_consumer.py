@@ -20,9 +20,11 @@ class Observer(Protocol[Followed]):
     """Follows the states of a fold engine. Must not raise: the states are already stored."""
 
     async def stored(self, changes: Changes[Followed]) -> None:
-        """Take states that are in the store now. Each change is given once at most: none that is folded in
-        silence, and none if the process dies in between. A state without one before has waited since its
-        partition was assigned."""
+        """Receive the states that were just stored.
+
+        Each change is reported at most once. It is not reported if it was folded without outputs, or if the
+        process dies first. A state without a predecessor has been waiting since its partition was assigned.
+        """
         ...
 
     def revoked(self, partition: int) -> None: ...
@@ -35,7 +37,7 @@ class Wanted(Generic[S]):
     state: S | None
     """The state in memory, if there is one."""
     records: Sequence[Record]
-    """The records that are folded next. None: only its wait has run out."""
+    """The records that are folded next; empty if only the state's wait has expired."""
 
 
 class FoldConsumer(Protocol[S]):
@@ -47,8 +49,10 @@ class FoldConsumer(Protocol[S]):
     def empty(self, key: str) -> S: ...
 
     async def load(self, wanted: Mapping[str, Wanted[S]], read: ReadFields) -> Mapping[str, S]:
-        """Read what is missing in memory, by key of one partition. A state may be loaded in parts, as far as
-        its records need it. Keys of which nothing was missing are left out."""
+        """Load the missing states of one partition, and return them by key.
+
+        A state may be loaded in parts, as far as its records need it. Keys that lack nothing are left out.
+        """
         ...
 
     def dump(self, key: str, before: S | None, after: S) -> Mapping[str, bytes | None]:
@@ -56,7 +60,7 @@ class FoldConsumer(Protocol[S]):
         ...
 
     def weigh(self, state: S) -> int:
-        """About how many bytes a state takes in memory, at a cost that does not depend on its size."""
+        """Estimate the bytes that a state takes in memory, in constant time."""
         ...
 
     def step(self, state: S, record: Record, now: int) -> tuple[S, Sequence[Outgoing]]:
@@ -69,7 +73,7 @@ class FoldConsumer(Protocol[S]):
         ...
 
     def wait(self, state: S) -> int | None:
-        """Return when (milliseconds since the epoch) `due` is to be asked for this state."""
+        """Return when to call `due` for this state, in milliseconds since the epoch."""
         ...
 
     def due(self, key: str, state: S, now: int) -> Sequence[Outgoing]:
@@ -96,12 +100,12 @@ def not_loaded(wanted: Mapping[str, Wanted[S]]) -> Sequence[str]:
 
 @dataclass(frozen=True, slots=True)
 class FoldLimits:
-    """Sizes and times of the loop."""
+    """The size limits and intervals of the fold engine."""
 
     batch: int = 2_000
     poll_seconds: float = 0.5
     rest: float = 3.0
-    """Pause after a batch, in units of the time that it took: new records form one batch."""
+    """The pause after a batch, as a multiple of its duration. It lets new records form one batch."""
     beat_seconds: float = 0.03
     """A pause ends at most this long after the start of the batch."""
     states: int = 50_000

@@ -256,7 +256,7 @@ class FoldEngine(Generic[S]):
                 self._after_write(batch.outputs)
 
     async def _commit(self, consumer: Consumer) -> None:
-        """Commit N. If that fails, the next one does it."""
+        """Commit the stored offsets to the consumer group. After a failure, the next commit catches up."""
         live = {
             partition.at: Committed(partition.position)
             for partition in self._partitions.values()
@@ -309,8 +309,11 @@ class FoldEngine(Generic[S]):
             self._report_wait(partition, key, self._states.loaded(partition, key), batch)
 
     async def _send_again(self, partition: Partition, batch: Batch[S]) -> None:
-        """Write the outputs of the last minute again: those of the last owner after an assignment, all if a
-        broker was lost. It may have lost what it had acknowledged, and nobody asks again for an event."""
+        """Write the outputs of the last minute again.
+
+        After an assignment, these are the previous owner's. After the loss of a broker they are all outputs,
+        since it may have lost acknowledged records, and no consumer requests an event again.
+        """
         if partition.resend:
             fields = partition.resend
             partition.resend = ()

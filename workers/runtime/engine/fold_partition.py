@@ -23,9 +23,9 @@ class Partition:
 
     at: TopicPartition
     position: int
-    """M: the next offset to fold, as stored."""
+    """The next offset to fold, as stored in Redis (M in `fold_engine`)."""
     live_from: int
-    """N as it was at assignment: the outputs of earlier records are on the log."""
+    """The group's offset at assignment (N in `fold_engine`). Earlier records' outputs are on the log."""
     recent: RecentOutputs
     end: int = 0
     """The offset from which readers are given the state. At first, the end of the log at assignment."""
@@ -67,7 +67,7 @@ class Partition:
         return not self.is_marked and position >= self.end
 
     def is_replaced(self, record: Record) -> bool:
-        """Whether a record that is read again is another than the one that was folded at its offset."""
+        """Return whether a record that is read again differs from the one that was folded at its offset."""
         return self.last is not None and record.offset == self.last[0] and record.timestamp != self.last[1]
 
     def is_reported(self, key: str, when: int, since: float) -> bool:
@@ -76,7 +76,7 @@ class Partition:
         return reported == when and at > since
 
     def note_wait(self, key: str, when: int | None) -> dict[str, bytes | None]:
-        """Note until when a state waits. The field that has to be stored, if that is new."""
+        """Record a state's deadline. Return the field to store or delete, if the deadline has changed."""
         if when == self.due.get(key):
             return {}
         if when is None:
@@ -91,7 +91,7 @@ class Batch(Generic[S]):
     """The states and outputs that one turn produces on one partition."""
 
     position: int
-    """The next M."""
+    """The next offset to fold after this batch."""
     states: dict[str, S] = field(default_factory=dict)
     before: dict[str, S] = field(default_factory=dict)
     outputs: list[Outgoing] = field(default_factory=list)

@@ -110,8 +110,10 @@ class FoldStates(Generic[S]):
             raise PartitionLost(f"partition {number}: {damage}") from damage
 
     async def update_ends(self) -> None:
-        """Ask again for the ends that partitions have yet to reach. A broker that has lost its last records
-        would keep readers waiting for them."""
+        """Refresh the end offsets that partitions have yet to reach.
+
+        Otherwise readers would keep waiting for records that a broker has lost.
+        """
         if behind := [
             partition
             for partition in self.partitions.values()

@@ -20,7 +20,7 @@ class GracePeriod:
     hurry: asyncio.Event
     """Shortens the period to `drain_seconds` once it is set."""
     pause: Callable[[], bool]
-    """Called after the period, until it returns that cancelling the running tasks wastes nothing."""
+    """Returns whether running tasks can be cancelled without waste. It is polled after the period."""
     report_health: Callable[[], None]
 
     async def wait(self, ends: float) -> None:

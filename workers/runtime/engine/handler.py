@@ -45,12 +45,12 @@ class Handler(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class PoolLimits:
-    """Sizes and times of the loop."""
+    """The size limits and intervals of the pool engine."""
 
     slots: int = 4
     """Tasks in flight at once."""
     look_ahead: int = 50_000
-    """Unfinished records of a partition, before reading it pauses. Only a task that was read gets a turn."""
+    """The number of unfinished records at which a partition is paused. Unread tasks get no turn."""
     look_ahead_bytes: int = 256 * 2**20
     """Pause all reading while the unfinished records take this much memory."""
     batch: int = 500
@@ -63,11 +63,11 @@ class PoolLimits:
     drain_seconds: float = 5.0
     """How long tasks in flight may take to end if their partition is taken away and they get no lease."""
     deaths: int = 3
-    """Processes that may die of a task, while it runs alone, before it is given up."""
+    """A task is given up after this many processes have died while it ran alone."""
     stale_seconds: float = 4.0
     """Start no task if the last poll is older. Keep it below the session timeout."""
     trust_seconds: float = 1.0
-    """Start no task for this long after such a gap between polls."""
+    """The seconds in which no task starts after a gap of `stale_seconds` between polls."""
     retry_seconds: float = 2.0
     retry_limit_seconds: float = 30.0
     look_seconds: float = 2.0
@@ -75,7 +75,7 @@ class PoolLimits:
     grace_seconds: float = GRACE_SECONDS
     """How long leased tasks may take to end after the engine was asked to stop."""
     pause_seconds: float = 0.0
-    """How long they may then take to reach a point at which cancelling them wastes nothing."""
+    """The seconds after the grace period for tasks to reach a point at which cancelling wastes nothing."""
     settle_seconds: float = 0.25
     """How long a revocation waits for tasks in flight before it leases them: quick ones need none."""
     renew_seconds: float = 0.5

@@ -14,8 +14,10 @@ TURN_LIMIT = 30.0
 PROGRESS_LIMIT = 120.0
 """Seconds that a loop with pending work may need to make progress."""
 FAILING_SECONDS = 60.0
-"""An engine that has failed so recently still has work before it. It reads nothing while it joins its group
-again, which would pass for having nothing to do."""
+"""The seconds after a failure in which an engine counts as having pending work.
+
+It reads nothing while it rejoins its group, and would otherwise look idle.
+"""
 
 
 @dataclass(slots=True)

@@ -26,7 +26,7 @@ _OVERHEAD_BYTES = 2_000
 
 @dataclass(slots=True, eq=False)
 class Assignment:
-    """One partition, from its assignment to its revocation. Being the same object is its epoch."""
+    """One partition, from its assignment to its revocation. Each new assignment is a new object."""
 
     at: TopicPartition
     offsets: Offsets
@@ -50,7 +50,7 @@ class Delivery:
     assignment: Assignment
     attempt: Attempt = UNSUSPECTED
     is_noted: bool = False
-    """This process has tried to note its start."""
+    """This process has tried to record the task's start."""
     retries: int = 0
     outputs: Sequence[Outgoing] | None = None
     """The outputs of the task, while they are still to be written."""
@@ -75,7 +75,7 @@ class Delivery:
 
     @property
     def priority(self) -> int:
-        """The priority in the record's header; 0 if that is missing or no number."""
+        """The priority in the record's header; 0 if that is missing or not a number."""
         try:
             return int(self.record.headers.get(PRIORITY_HEADER, 0))
         except ValueError:

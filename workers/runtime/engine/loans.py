@@ -11,7 +11,10 @@ from codeconvoy.schemas import decoding
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 VALID_SECONDS = 6
-"""How long a worker's report counts. An idle one renews it after `PoolLimits.idle_poll_seconds`."""
+"""The seconds for which a worker's report of its free slots is valid.
+
+An idle worker renews its report after `PoolLimits.idle_poll_seconds`.
+"""
 
 
 class Loan(msgspec.Struct, frozen=True, tag=True):

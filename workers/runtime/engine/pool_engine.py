@@ -257,7 +257,7 @@ class PoolEngine:
             self._consumer.wakeup()
 
     async def _pause_or_resume(self, consumer: Consumer) -> None:
-        """Pause partitions with too many unfinished records. Resume them at half, since both cost."""
+        """Pause partitions with too many unfinished records. Resume at half that: switching is costly."""
         pause: list[TopicPartition] = []
         resume: list[TopicPartition] = []
         heavy = self._lanes.bytes / self._limits.look_ahead_bytes

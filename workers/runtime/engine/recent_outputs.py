@@ -59,7 +59,7 @@ class RecentOutputs:
         return bool(self._kept) and self._kept[0][1] + self._milliseconds <= now
 
     def add(self, outputs: Sequence[Outgoing], now: int) -> dict[str, bytes | None]:
-        """Return the fields that keep these outputs, and those that have become too old (None)."""
+        """Return the field changes that store these outputs and delete (None) the expired ones."""
         changes: dict[str, bytes | None] = {}
         # An operator would be shown a dead letter twice.
         whole = tuple(

@@ -145,7 +145,7 @@ class Sharing:
             self._lanes.take_back(delivery, asyncio.get_running_loop().time() + delay)
 
     def _time_tasks(self, now: float) -> None:
-        """Judge by the tasks that have ended last, or by a running one that has become slow."""
+        """Decide whether tasks are slow enough to lend, from the running ones and those that just ended."""
         running = [lane.running for lane in self._lanes.in_flight() if lane.running is not None]
         ended = self._running.keys() - running
         if any(now - begun >= self._limits.slow_seconds for begun in self._running.values()):

@@ -1,6 +1,6 @@
-"""Starts tasks, and notes each in Redis before it runs.
+"""Starts tasks, and records each start in Redis before the task runs.
 
-All that are chosen while one request to the notes is on its way go into the next one.
+Tasks that are chosen while one request to Redis is in flight are batched into the next.
 """
 
 import asyncio

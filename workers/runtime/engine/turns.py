@@ -76,7 +76,7 @@ class _Line(Generic[T]):
 
 
 def _least_served(groups: Iterable[_Group], running: Counter[_Group]) -> _Group | None:
-    """Return the first group with the fewest slots. At most one group for each slot is passed."""
+    """Return the first group with the fewest slots. The search skips at most one group for each slot."""
     busy = []
     for group in groups:
         if group not in running:

@@ -22,7 +22,7 @@ from codeconvoy.workers.runtime.store.reads import Values, batches
 
 CACHE_BYTES = 64 * 2**20
 FIELD_BYTES = 150
-"""About what a field takes in memory besides its value."""
+"""The approximate bytes that a field takes in memory besides its value."""
 AT_ONCE = 200
 """States that are read concurrently."""
 MAX_REPLAYED = 32
@@ -92,5 +92,5 @@ class ArchiveReader:
 
 
 def _weigh(fields: Mapping[str, bytes]) -> int:
-    """A state that is larger than the cache is cached alone."""
+    """Estimate a state's bytes, capped at the cache's size so that a larger state is still cached."""
     return min(CACHE_BYTES, sum(FIELD_BYTES + len(value) for value in fields.values()))

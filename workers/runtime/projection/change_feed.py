@@ -21,7 +21,7 @@ from codeconvoy.workers.backoff import pause_after
 MAX_FIELDS = 256
 """The most fields in one message."""
 RETRY_SECONDS = (0.1, 5.0)
-"""First and longest pause before a channel that was lost is listened to again."""
+"""The first and the longest pause before resubscribing to a lost channel, in seconds."""
 
 logger = logging.getLogger(__name__)
 

@@ -24,7 +24,7 @@ from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 KEEP_SECONDS = 600
 """How long a content stays in Redis after it was last read, so that only files in use are cached."""
 UNREAD_SECONDS = 60
-"""The same of a content that was only written: nobody may ever read it."""
+"""The seconds that a content stays in Redis if it was written and never read."""
 
 Blobs = Mapping[str, bytes]
 """Contents by blob id."""

@@ -1,4 +1,4 @@
-"""How the projection lies in Redis, besides the workspaces themselves (see `store.workspace_fields`).
+"""The projection's fields in Redis, besides those of the workspaces (see `workspace_layout`).
 
     c:WORKSPACE:NUMBER          a change
     v:WORKSPACE:NUMBER:PATH     what a path has held before, from 0 on

@@ -51,7 +51,10 @@ def by_name(name: str) -> str:
 
 
 def by_ref(owner: str, repository: str = "", ref: str = "") -> str:
-    """A working directory leads to no URL or commit, so all such jobs of an owner share one prefix."""
+    """Return the index prefix of an owner's jobs on a repository and ref.
+
+    An owner's jobs on a URL or a commit share one prefix, since a working directory identifies neither.
+    """
     is_branch = repository.startswith("/") and not _COMMIT.fullmatch(ref)
     branch = (repository.rstrip("/"), ref.removeprefix("refs/heads/")) if is_branch else ()
     digest = ids.sha256(ascii((owner, *branch)).encode())

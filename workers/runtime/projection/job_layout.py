@@ -54,9 +54,9 @@ _Header = msgspec.defstruct(
 )
 
 TASK_BYTES = 1_500
-"""About the bytes that a task takes in memory (measured)."""
+"""The approximate bytes that a task takes in memory (measured)."""
 UNIT_BYTES = 300
-"""About the bytes that a unit takes in memory (measured)."""
+"""The approximate bytes that a unit takes in memory (measured)."""
 
 S = TypeVar("S")
 _pack = msgspec.msgpack.encode
@@ -131,7 +131,7 @@ def _field(stem: str, job_id: str, what: str | int) -> str:
 
 
 def weight_of(job: JobState) -> int:
-    """About how many bytes a job takes in memory."""
+    """Estimate the bytes that a job takes in memory."""
     return TASK_BYTES * (1 + len(job.tasks)) + UNIT_BYTES * len(job.units)
 
 
@@ -159,7 +159,7 @@ def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
 
 
 def _changed(after: PersistentMap[S], before: PersistentMap[S] | None) -> Iterator[S]:
-    """Return the values that differ. None is ever removed."""
+    """Return the values that differ. Entries are never removed."""
     return (now for _, now in after.changed_since(before).values() if now is not None)
 
 
@@ -167,7 +167,7 @@ def _changed(after: PersistentMap[S], before: PersistentMap[S] | None) -> Iterat
 
 
 async def load_all(job_ids: Sequence[str], read: ReadFields) -> Mapping[str, JobState]:
-    """Jobs by id. There are few of them, and each is large."""
+    """Load jobs, and return them by id."""
     return {job_id: await load(job_id, read) for job_id in job_ids}
 
 

@@ -7,7 +7,7 @@ from codeconvoy.workers.runtime.projection import job_index
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 MAX_MATCHES = 20
-"""The ids with one prefix that are read in each partition. Two suffice to show that it is ambiguous."""
+"""The most ids with one prefix that are read in each partition. Two show that the prefix is ambiguous."""
 
 
 def latest_first(jobs: Iterable[JobState]) -> list[JobState]:
@@ -36,14 +36,17 @@ async def family_of(projection: Jobs, job: JobState) -> list[JobState]:
 
 
 async def jobs_matching(projection: Jobs, wanted: str) -> list[JobState]:
-    """Return the jobs that a task's name, or the start of a job's or a task's id, may mean; with families."""
+    """Return the jobs that match a task's name or the start of an id, with all their attempts."""
     by_id = await projection.find([job_index.SUMMARY + wanted, job_index.by_task(wanted)], MAX_MATCHES)
     by_name = await projection.find([job_index.by_name(wanted)], 1)
     return await with_families(projection, await projection.load({*by_id, *by_name[:1]}))
 
 
 async def jobs_around(projection: Jobs, *jobs: JobState, workspaces: Iterable[str] = ()) -> list[JobState]:
-    """Return the recent jobs, these ones, and all jobs of their workspaces and of these; with families."""
+    """Return the recent jobs, the given jobs, and all jobs of their workspaces and of the given workspaces.
+
+    The earlier and later attempts of each job are included.
+    """
     return await with_workspaces(projection, await projection.recent(), jobs, workspaces)
 
 

@@ -43,7 +43,7 @@ RESULTS = "results"
 MAX_RESULTS = 20
 """The most results that are kept of one round, the latest ones. Each merge of its proposal may have one."""
 STORED_BYTES = 300
-"""About what the results of a task take in memory."""
+"""The approximate bytes that the index entry of one task takes in memory."""
 
 _pack = msgspec.msgpack.encode
 
@@ -249,4 +249,4 @@ class ChangePublisher(Observer[ProjectedWorkspace]):
 
     @override
     def revoked(self, partition: int) -> None:
-        """Nothing is kept."""
+        """Do nothing: the publisher keeps no state for a partition."""

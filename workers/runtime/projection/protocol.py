@@ -25,7 +25,7 @@ from codeconvoy.schemas.workspace.state import NEW_GATE, Base, GateState, Round,
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
 
 RECENT_JOBS = 100
-"""The ended jobs that overviews show."""
+"""The number of ended jobs that overviews show."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,13 +34,13 @@ class SeenFile:
 
     path: str
     entry: Entry | None = None
-    """None: no such file."""
+    """The file's blob and mode; None if the file does not exist."""
     change: int = 0
-    """The change that left it so; 0: as in the base tree."""
+    """The last change of the file; 0 if it is as in the base tree."""
     offset: int = IN_GIT
     """The offset of the record on `proposals` that holds the content."""
     content: bytes | None = None
-    """None: no such file, or the content is only in git."""
+    """The file's bytes; None if it does not exist, or its content is only in git."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class Snapshot:
     """Files as a change left them."""
 
     number: int
-    """The last change that it holds."""
+    """The number of the last change that the snapshot includes."""
     files: Mapping[str, SeenFile] = field(default_factory=dict)
     """The requested files by path, including those that don't exist."""
 
@@ -69,7 +69,7 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     snapshot: int
     """The last change that its author had seen."""
     commit: str
-    """The commit that it took in from git; empty for all others."""
+    """The commit that the change has imported from git; empty for other changes."""
     merged_by: Strategy | None
     files: tuple[Changed, ...]
     message: str = ""
@@ -140,7 +140,7 @@ class Workspaces(Protocol):
         ...
 
     async def entries(self, workspace: str, paths: Sequence[str]) -> Snapshot:
-        """Return the files as far as the projection has come, without contents. `contents` reads those."""
+        """Return the files at the projection's current position, without their contents (see `contents`)."""
         ...
 
     async def changes(self, workspace: str, since: int = 0, until: int | None = None) -> Sequence[Change]:

@@ -1,4 +1,4 @@
-"""Reads fields of the projection, once it is as far as the reader needs it."""
+"""Reads fields of the projection, after waiting for it to reach the position that the reader needs."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -14,7 +14,7 @@ from codeconvoy.workers.runtime.store.partition_state import LIVE, Loaded, State
 WAIT_SECONDS = 30.0
 """How long a read waits for the projection to catch up."""
 PAUSES = (0.01, 0.1)
-"""Seconds between two looks, at first and at last."""
+"""The first and the longest pause between two polls, in seconds."""
 _ABSENT = Loaded(0, "", (None,))
 
 Fields = Sequence[bytes | None]
@@ -29,7 +29,7 @@ class StoredFields:
     seconds: float = WAIT_SECONDS
     """How long a read waits."""
     used_partitions: Callable[[], Awaitable[set[int]]] | None = None
-    """Returns the partitions that are known to have records. They tell a lost projection from a new fleet."""
+    """Returns the partitions known to have records, to distinguish a lost projection from a new fleet."""
     archive: ArchiveReader | None = None
     request_restore: Callable[[str], Awaitable[None]] | None = None
     """Makes the projector restore a state, if this process has no right to read the log."""
@@ -48,9 +48,9 @@ class StoredFields:
 
         Args:
             partition: its number.
-            names: of the fields.
+            names: the names of the fields.
             is_enough: whether the projection is far enough, by the next offset that it reads and the fields.
-            wanted: what that is, for the message.
+            wanted: describes that condition in the error message.
             key: the state that the fields are part of, if it may be archived.
 
         Raises:
@@ -154,7 +154,7 @@ class StoredFields:
 class LogEnds:
     """Reads the ends of a log's partitions. Concurrent callers share one request.
 
-    A question is answered by a request that begins after it was asked.
+    Each caller gets the result of a request that was sent after its call.
     """
 
     def __init__(self, reader: Reader, topic: str, partitions: int) -> None:

@@ -17,7 +17,7 @@ from codeconvoy.workers.runtime.projection.stored_fields import LogEnds, StoredF
 
 @dataclass(frozen=True, slots=True)
 class TaskRecords(Records):
-    """`Records`, on the logs."""
+    """The implementation of `Records` that reads the logs."""
 
     fields: StoredFields
     """The index of results."""

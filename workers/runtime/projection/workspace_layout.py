@@ -1,4 +1,4 @@
-"""How a workspace lies in the hash of its partition.
+"""Lays out a workspace as fields of its partition's hash in Redis.
 
     w:WORKSPACE             the head: where it began, the number of its last change, and its gate
     f:WORKSPACE:PATH        what a path holds
@@ -43,10 +43,12 @@ from codeconvoy.workers.runtime.store.reads import ReadFields
 _HEAD = "w:"
 FORGOTTEN = "forgotten:"
 MAX_QUIET_OFFSETS = 1_000
-"""How long the rounds of a job keep a quiet workspace in Redis. They are deleted when the job ends, but not
-if it has moved to another workspace."""
+"""The number of offsets after a workspace's last record for which its rounds keep it in Redis.
+
+Rounds are deleted when their job ends, unless the job has moved to another workspace.
+"""
 PART_BYTES = 500
-"""About what a path, name, round or job takes in memory."""
+"""The approximate bytes that a path, name, round or job takes in memory."""
 
 S = TypeVar("S")
 
@@ -147,7 +149,7 @@ def job_in(raw: bytes | None) -> JobEnd:
 
 
 def weight_of(workspace: Workspace) -> int:
-    """About how many bytes the loaded parts take in memory."""
+    """Estimate the bytes that a workspace's loaded parts take in memory."""
     return PART_BYTES * (1 + sum(len(getattr(workspace, part.name)) for part in _PARTS))
 
 

@@ -1,8 +1,8 @@
 """The states of fold engines in Redis: a hash for each partition, with its offset.
 
-A partition's states and its M live and die together: they are fields of one hash, in one slot.
-A write is refused unless the stored M and owner are the ones that this process knows, so that a
-process that lost the partition, or whose Redis was lost, can't put a stale state over a newer one.
+A partition's states and its next offset, M, are stored and lost together: they are fields of one hash, in one
+slot. A write is refused unless the stored M and owner are the ones that this process knows, so that a process
+that lost the partition, or whose Redis was lost, can't put a stale state over a newer one.
 
 Fields whose names begin with `~` are the partition's index. They grow with history, so they are members of
 a sorted set beside the hash: a scan of the hash does not pass them, and a prefix finds them without a scan.
@@ -151,11 +151,11 @@ class Write:
 
     partition: int
     expected: int
-    """The M that has to be stored."""
+    """The offset that the store must hold for the write to be accepted."""
     offset: int
-    """The new M."""
+    """The next offset to fold after this write."""
     changes: Mapping[str, bytes | None]
-    """Fields; None deletes."""
+    """The new values by field; None deletes a field."""
 
 
 class StateStore(Protocol):
@@ -334,8 +334,11 @@ class _ShadowStore(RedisStore):
 
 
 def _arguments(owner: str, write: Write) -> list[str | bytes | int]:
-    """Return the arguments of the script that commits. The fields are one of them, with their sizes in
-    another: a client takes longer over thousands of arguments than Redis does over cutting one up."""
+    """Return the arguments of the commit script.
+
+    All fields are joined in one argument, with their sizes in another. Redis splits that faster than the
+    client encodes thousands of arguments.
+    """
     sets: list[bytes] = []
     deletes: list[bytes] = []
     entries: list[bytes] = []
@@ -361,7 +364,7 @@ def _entries(members: Sequence[bytes]) -> dict[str, bytes]:
 
 
 def _check_written(owner: str, write: Write, answer: Sequence[bytes]) -> None:
-    """`answer` is empty, or the M and owner that are stored."""
+    """Raise if a write was refused. `answer` then holds the stored offset and owner."""
     if answer:
         raise PartitionLost(
             f"the state of partition {write.partition} is at offset {answer[0]!r} of owner {answer[1]!r}, "

@@ -12,13 +12,13 @@ ASK_SECONDS = 5.0
 ANSWER_SECONDS = 1.0
 """The seconds that one check may take."""
 QUIET_FACTOR = 6
-"""Questions are so much rarer while the last one was answered, and nothing depends on a quick result."""
+"""The factor on `ASK_SECONDS` if the last check has succeeded and no result is urgent."""
 UNANSWERED = 3
-"""Questions, one after the other, after which a client is given up that the broker answers to others only."""
+"""The consecutive failed checks after which a client is replaced, if a new client reaches the broker."""
 
 
 class BrokerCheck:
-    """Asks the broker of one client now and then."""
+    """Checks periodically whether one client reaches its broker."""
 
     def __init__(self, settings: Settings, topic: str) -> None:
         self._settings = settings
@@ -36,7 +36,7 @@ class BrokerCheck:
         self.is_down = False
 
     def find_failure(self, client: Client, is_urgent: bool) -> KafkaError | None:
-        """Return why the client has to be given up, if it has. Asks only if it is time to.
+        """Check the client if a check is due. Return the error if the client has to be replaced.
 
         A client that got metadata without any broker, as a starting broker sends it, may never look for
         one again: it reads nothing, and reports no error (librdkafka 2.16, its issue 5301). Only a new

@@ -84,8 +84,11 @@ class KafkaBus(Bus):
         return reader
 
     def _keep(self, client: Client) -> None:
-        """Track a client until it is closed. A closed one that is held keeps thread-local storage, of which a
-        process has about a thousand."""
+        """Track a client until it is closed.
+
+        A reference to a closed client would keep one of the process's roughly 1,000 thread-local storage
+        slots.
+        """
         self._clients = [known for known in self._clients if not known.is_closed]
         self._clients.append(client)
 

@@ -33,9 +33,9 @@ _LOG = logging.getLogger(__name__)
 _BACKOFF = wait_exponential(0.05, max=0.5, exp_base=1.5)
 _LEADERS_SECONDS = 1.0
 PATIENCE_SECONDS = 8.0
-"""How long a broker may take to answer a command if nothing is known to be wrong with it."""
+"""The seconds that a broker may take to answer a command if no connection error is known."""
 RETRY_SECONDS = 60.0
-"""How long retriable errors are retried. A busy broker needs most of it to lead a new fleet's partitions."""
+"""The seconds for which errors are retried. A busy broker is slow to lead a new fleet's partitions."""
 
 _ALL = {
     # The longest delay until a new topic or a new leader is discovered (default: five minutes).
@@ -118,7 +118,7 @@ def reader_settings(overrides: Mapping[str, str]) -> Settings:
 
 
 def producer_settings(overrides: Mapping[str, str], client_id: str) -> Settings:
-    """Settings of a producer. A record is acknowledged soon, or not at all."""
+    """Return the settings of a producer, which limit the wait for an acknowledgement."""
     return {**_ALL, **_PRODUCER, **_for_producers(overrides), **_PRODUCER_RULES, "client.id": client_id}
 
 
@@ -239,7 +239,7 @@ _read_headers = methodcaller("headers")
 
 
 def _headers(message: "Message[bytes, bytes]") -> dict[str, bytes]:
-    """Return the headers of a message; none if the name of one is not UTF-8. None of ours is like that."""
+    """Return a message's headers; none if a name is not UTF-8, which only foreign records have."""
     try:
         headers = _read_headers(message)
     except SystemError:
@@ -334,7 +334,7 @@ class OwnerThread:
         return future
 
     async def run(self, work: Callable[[], T], *, nested: bool = True) -> T:
-        """`call`, awaited. Cancelling the caller does not stop the work."""
+        """Run `work` on the thread, and await its result. Cancelling the caller does not stop the work."""
         return await asyncio.shield(asyncio.wrap_future(self.call(work, nested=nested)))
 
     def serve_waiting(self) -> None:

@@ -45,14 +45,14 @@ _SLICE_SECONDS = 0.02
 _IDLE_SLICE_SECONDS = 0.5
 """The longest wait for a record, in seconds. It can't be interrupted, so other requests wait, too."""
 _IDLE_SHARE = 0.04
-"""Each wait costs CPU, so it grows to this share of the time since the last record."""
+"""The wait for a record, as a fraction of the time since the last one. Longer waits save CPU."""
 _IDLE_POLL_SECONDS = 2.0
-"""A caller that polls for this long has no task in flight."""
+"""A poll timeout of at least this many seconds means that the caller has no task in flight."""
 _LEAVE_SECONDS = 5.0
 _LEFT_OVER = 1_000
 """Records that are fetched and dropped at a time while the member leaves."""
 _COMMIT_SECONDS = 10.0
-"""How long a commit waits for its confirmation. Polls run between its questions."""
+"""The seconds that a commit waits for its confirmation. Polls continue in the meantime."""
 
 logger = logging.getLogger(__name__)
 
@@ -77,7 +77,7 @@ def _log_commit(error: KafkaError | None, _: object) -> None:
 
 
 class _Poll:
-    """One poll on its way. When its caller was cancelled, its records are kept for the next."""
+    """A poll in progress. If its caller is cancelled, its records are kept for the next poll."""
 
     abandoned = False
 

@@ -35,8 +35,10 @@ _REFUSALS = (
     KafkaError.INVALID_TIMESTAMP,
     KafkaError.UNSUPPORTED_FOR_MESSAGE_FORMAT,
 )
-"""How the broker refuses a record that it will never take as it is. It refuses a whole batch, but a batch of
-several records is smaller than what any topic takes."""
+"""The error codes with which the broker permanently rejects a record.
+
+The broker rejects a whole batch, but a batch of several records is below every topic's size limit.
+"""
 
 logger = logging.getLogger(__name__)
 
@@ -109,7 +111,7 @@ class KafkaProducer(Producer):
 
     @cached_property
     def _producer(self) -> Client:
-        """The client is made for the first write: its threads cost CPU even if it writes nothing."""
+        """The client, which is created at the first write because its threads cost CPU even when idle."""
         return self._new_client()
 
     def _new_client(self) -> Client:

@@ -56,7 +56,7 @@ class KafkaReader(Reader):
 
     @cached_property
     def _ends(self) -> Consumer:
-        """A second client, so that a question for an end does not wait for a read."""
+        """A second client, so that a request for end offsets does not wait for a read."""
         return self._open({**self._settings, "error_cb": self._complaints})
 
     def _open(self, settings: Settings) -> Consumer:

@@ -33,7 +33,7 @@ _COMMITTED_SECONDS = 45.0
 """How long fetching committed offsets is retried: the coordinator may be moving, or briefly unavailable."""
 _RESET_SECONDS = 5.0
 _RETURN_SECONDS = 10.0
-"""A member that has joined its group again gets the partitions that were kept for it within this time."""
+"""The seconds that a member waits, after rejoining its group, to get its set-aside partitions back."""
 
 
 class Rebalances:

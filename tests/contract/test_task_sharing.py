@@ -23,7 +23,13 @@ from tests.support.worlds.job_world import EDITS_ONLY
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 ONE_SLOT = replace(
-    LIMITS, slots=1, renew_seconds=0.02, grace_seconds=0.0, lease_seconds=1_000, slow_seconds=0.2
+    LIMITS,
+    slots=1,
+    renew_seconds=0.02,
+    grace_seconds=0.0,
+    lease_seconds=1_000,
+    slow_seconds=0.2,
+    report_seconds=0.05,
 )
 
 
@@ -70,6 +76,29 @@ def test_a_lender_with_a_free_slot_leaves_a_lent_key_alone(sharing):
             await place.send("c/c")
             await place.until_landed("gate-a", "c")
             assert full.begun == ["gate-a", "c"]
+
+    run(go())
+
+
+def test_a_lent_task_is_not_reported_as_waiting(sharing):
+    async def go():
+        async with sharing() as place, full_and_free(place) as (full, free):
+            await place.send("b/gate-b")
+            await until_true(lambda: free.running == {"gate-b"})
+            await place.send("c/c")
+            await until_true(lambda: "c" in full.waiting)
+            assert full.waiting == {"c"}
+
+    run(go())
+
+
+def test_an_engine_without_a_broker_offers_no_slot(sharing, monkeypatch):
+    async def go():
+        async with sharing() as place, place.engine(ONE_SLOT) as (engine, _, _):
+            look = partial(place.loans.exchange, "full", 0)
+            await until(look, lambda answer: answer[0] == 1)
+            monkeypatch.setattr(type(engine._consumer), "is_broker_down", True)
+            await until(look, lambda answer: answer[0] == 0)
 
     run(go())
 

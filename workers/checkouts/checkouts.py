@@ -129,7 +129,7 @@ class Checkouts:
         changes = await self._files.workspaces.changes(record.workspace, draft.start)
         if has_landed(record, changes):
             old = with_edits(old, edits)
-            edits = []
+            edits = []  # people may have changed or dropped that work since
         rebased = await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
         if workspace == record.workspace:
             return rebased

@@ -70,6 +70,10 @@ class Delivery:
         return self.record.partition, self.record.key
 
     @property
+    def is_with_borrower(self) -> bool:
+        return self.is_lent and not self.assignment.is_free(self.record.key)
+
+    @property
     def size(self) -> int:
         return len(self.record.value) + _OVERHEAD_BYTES
 
@@ -277,9 +281,11 @@ class Lanes:
                 yield lane
 
     def in_line(self) -> list[Record]:
-        """Return the tasks that wait for their turn, and not for a retry."""
+        """Return the tasks that wait for their turn, and not for a retry or for their borrower."""
         lanes = (lane for lane in self._lanes.values() if lane.blocked_until is None)
-        return [delivery.record for lane in lanes for delivery in lane.waiting]
+        return [
+            delivery.record for lane in lanes for delivery in lane.waiting if not delivery.is_with_borrower
+        ]
 
     def __len__(self) -> int:
         return len(self._lanes)

@@ -150,10 +150,14 @@ class PoolEngine:
             self._run_beside(stack, self._committer.run())
             self._run_beside(stack, self._report_waiting())
             if self._sharing:
-                self._run_beside(stack, self._sharing.run(may_borrow=lambda: not stop.is_set()))
+                self._run_beside(stack, self._sharing.run(partial(self._may_borrow, stop)))
             with woken_by(stop, self._consumer):
                 await self._turn(stop.is_set, self._consumer)
             await self._finish()
+
+    def _may_borrow(self, stop: asyncio.Event) -> bool:
+        """A worker that is cut off from the broker has free slots, but can finish no task."""
+        return not (stop.is_set() or self._consumer.is_broker_down)
 
     async def _report_waiting(self) -> None:
         while True:

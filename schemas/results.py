@@ -107,6 +107,8 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The seconds that each command of a preflight's check takes with caches, by its name, if known."""
     scratch_seconds: float = 0.0
     """The time that `prepare` and that check take from scratch; 0: it is not known."""
+    needs_report: bool = False
+    """A preflight's check has left no usable test report, and the remedy asks for one."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

@@ -156,6 +156,7 @@ class CheckResult(Shape, source=results.Checked):
     is_remembered = "Whether the run was skipped because the same files have passed before."
     earlier_failure = "If the check has passed, but failed on the same files before: the cause."
     cause = "One line on why the preflight's check has failed."
+    needs_report = "Whether the remedy asks for a test report, because the check has left no usable one."
 
 
 class PrepareRun(Shape, source=state.PrepareRun):

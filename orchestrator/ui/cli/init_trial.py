@@ -19,7 +19,7 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.diagnosis import declared_packages
 from codeconvoy.workers.checks.hooks.managers import manager_of
 from codeconvoy.workers.checks.hooks.runner import HookRunner, with_hook_trial
-from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
+from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.checks.runs.outcome import OUTPUT_CHARS
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
@@ -119,7 +119,7 @@ class SetupTrial:
     def _try(self, projects: Sequence[Project]) -> _Attempt:
         chosen = self.defaults_for(join_commands(projects))
         without_report = self.defaults_for(join_commands(projects, with_reports=False))
-        if REPORT_REMEDY in self._preflight(chosen).remedy and chosen != without_report:
+        if self._preflight(chosen).needs_report and chosen != without_report:
             chosen = without_report
             if render_defaults(chosen) not in self._results:
                 _print("Note: the check wrote no test report. Trying it without one")
@@ -140,7 +140,7 @@ class SetupTrial:
             return result
         reason = f"the tests lack {min(lacking)!r}, which the project declares"
         return msgspec.structs.replace(
-            result, executed=False, reason=reason, remedy="Install it in `prepare`"
+            result, executed=False, reason=reason, remedy="Install it in `prepare`", needs_report=False
         )
 
     def _commands(self, chosen: JobDefaults) -> SnapshotCommands:

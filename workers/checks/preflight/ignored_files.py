@@ -84,7 +84,14 @@ def _explain(
         needed = dotenv
     if needed and checked.executed:  # otherwise the cause is known, such as a program in an ignored .venv
         reason = f"the check needs the ignored file {needed}, which a checkout lacks: {outcome.cause}"
-        return replace(checked, executed=False, checks_nothing=False, reason=reason, remedy=sharing(needed))
+        return replace(
+            checked,
+            executed=False,
+            checks_nothing=False,
+            reason=reason,
+            remedy=sharing(needed),
+            needs_report=False,
+        )
     if not nearby:
         return checked
     names = first_names([*map(repr, nearby)], _MAX_NAMED)

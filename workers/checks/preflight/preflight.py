@@ -28,7 +28,7 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missin
 CHECK_SECONDS = 180.0
 """A check that runs this long has shown that it starts, and agents don't wait for its end."""
 _OUTAGE_REMEDY = "If the network or a package index is down, try again later: retries did not help"
-REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
+_REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
 
 
 def check_directory(tree: SnapshotTree, directory: str) -> None:
@@ -105,7 +105,8 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
         return checked(executed=True, reason=reason)
     problem = outcome.junit.problem if outcome.junit else ""
     if outcome.is_overruled and problem:
-        return checked(executed=False, reason=f"the check passes, but {problem}", remedy=REPORT_REMEDY)
+        reason = f"the check passes, but {problem}"
+        return checked(executed=False, reason=reason, remedy=_REPORT_REMEDY, needs_report=True)
     red = partial(checked, is_red=True, cause=outcome.cause)
     packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
     diagnosis = diagnose_check(
@@ -113,8 +114,8 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
     )
     if not (diagnosis.has_started or outcome.tests_passed):
         reason = f"the check can't start (exit status {code}): {diagnosis.cause}"
-        remedy = ". ".join(filter(None, (diagnosis.remedy, problem and REPORT_REMEDY)))
-        return red(executed=False, reason=reason, remedy=remedy)
+        remedy = ". ".join(filter(None, (diagnosis.remedy, problem and _REPORT_REMEDY)))
+        return red(executed=False, reason=reason, remedy=remedy, needs_report=bool(problem))
     if lack := find_symptom(Fault.ENVIRONMENT, outcome.excerpt):
         reason = f"the check needs {lack.need}, which the sandbox lacks: {shorten(lack.line)}"
         return red(executed=False, reason=reason, remedy=lack.remedy)
@@ -130,5 +131,5 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
         reason += f"\nWarning: nothing is checked by {names} until it passes: {why}"
     else:
         reason += f"\nWarning: nothing is checked until it passes: {why}, so any change lands"
-    remedy = ". ".join(filter(None, (diagnosis.remedy, problem and REPORT_REMEDY)))
-    return red(executed=True, checks_nothing=True, reason=reason, remedy=remedy)
+    remedy = ". ".join(filter(None, (diagnosis.remedy, problem and _REPORT_REMEDY)))
+    return red(executed=True, checks_nothing=True, reason=reason, remedy=remedy, needs_report=bool(problem))

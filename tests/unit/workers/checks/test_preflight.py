@@ -100,6 +100,14 @@ def test_a_red_base_needs_a_report_with_failed_tests(tmp_path, case, checks_noth
     assert ("Warning: nothing is checked" if checks_nothing else "adds failed") in result.reason
 
 
+@pytest.mark.parametrize("report", ["", "r.xml"])
+@pytest.mark.parametrize("check", ["true", "false", "no-such-tool"])
+def test_a_missing_report_is_flagged_if_one_is_expected(tmp_path, check, report):
+    result = preflight(tmp_path, check, report=report)
+    assert result.needs_report == bool(report)
+    assert ("JUnit XML" in result.remedy) == bool(report)
+
+
 def test_the_cause_is_found_at_the_start_of_a_long_output(tmp_path):
     assert "adds failed" in preflight(tmp_path, "echo not ok 1 - adds; seq 200000; exit 1").reason
 

@@ -27,6 +27,8 @@ class Finder(_Record, frozen=True, kw_only=True):
     directory: str = ""
     services: dict[str, ServiceSpec] = {}
     prepare_inputs: tuple[str, ...] = ()
+    is_confined: bool = False
+    """Problems in files outside `directory` don't count, since the job's agents may not write there."""
 
 
 class Quota(_Record, frozen=True, kw_only=True):

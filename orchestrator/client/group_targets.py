@@ -30,7 +30,6 @@ from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError
-from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.campaign_finder import repairs_check
 from codeconvoy.schemas.job.scheduling.group import target_of
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
@@ -190,8 +189,4 @@ def try_target(settings: Settings, job: Preview) -> TargetTrial:
     problems = len(listed) if spec.until else None
     if outcome is not None and not outcome.has_passed and not repairs_check(spec):
         return TargetTrial("red", problems, outcome.cause or f"exit status {outcome.exit_code}")
-    paths = sorted({problem.path for problem in listed if problem.path})
-    if outside := [path for path in paths if not Path(path).is_relative_to(spec.directory)]:
-        reason = f"its agents can't fix what --until lists outside the folder: {first_names(outside, 3)}"
-        return TargetTrial("ready", problems, reason)
     return TargetTrial("clean" if problems == 0 else "ready", problems)

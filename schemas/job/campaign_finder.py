@@ -20,6 +20,7 @@ def finder_of(spec: JobSpec) -> Finder:
         directory=spec.directory,
         services=spec.services,
         prepare_inputs=spec.prepare_inputs,
+        is_confined=bool(spec.group and spec.directory),
     )
 
 

@@ -8,7 +8,7 @@ import posixpath
 import re
 import shlex
 from collections.abc import Collection, Container, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from textwrap import dedent
 
 from codeconvoy.schemas.errors import UnreadableFinder
@@ -220,6 +220,22 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
         failed_tests=find_failed_tests(f"{stdout}\n{stderr}"),
         command=change_directory + run.command,
     )
+
+
+def confine_listing(listing: ProblemList, folder: str) -> ProblemList:
+    """Drop the problems of the files outside a folder. Those without a file stay.
+
+    Raises:
+        UnreadableFinder: the dropped problems may hide some in the folder.
+    """
+    paths = {problem.path for problem in listing.problems if problem.path}
+    outside = {path for path in paths if not f"{path}/".startswith(f"{folder.rstrip('/')}/")}
+    if not outside:
+        return listing
+    if listing.is_partial or (listing.may_be_chain and listing.has_failed):
+        reason = f"it may have stopped early at {min(outside)!r}, which is outside the folder {folder!r}"
+        raise UnreadableFinder(reason, "Fix that file first, or narrow --until to the folder")
+    return replace(listing, problems=[problem for problem in listing.problems if problem.path not in outside])
 
 
 def _read_sections(sections: list[Section], paths: PrintedPaths, *, is_stderr: bool = False) -> list[Problem]:

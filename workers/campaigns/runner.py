@@ -24,7 +24,12 @@ from codeconvoy.schemas.errors import Unavailable, UnreadableFinder
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.campaign.accepted import split_accepted
 from codeconvoy.workers.campaigns.census import Census
-from codeconvoy.workers.campaigns.listed_problems import FinderRun, named_reports, read_listing
+from codeconvoy.workers.campaigns.listed_problems import (
+    FinderRun,
+    confine_listing,
+    named_reports,
+    read_listing,
+)
 from codeconvoy.workers.campaigns.shell import (
     FOLDER,
     STATUSES,
@@ -95,7 +100,7 @@ class SandboxFinders(Finders):
             return census
         run = await self._run(finder, tree, seconds, log, is_fresh)
         log.note(last_lines(f"{run.stdout}{run.stderr}", MAX_LOGGED_CHARS).rstrip("\n"))
-        census = await asyncio.to_thread(_census_of, run, tree)
+        census = await asyncio.to_thread(_census_of, finder, run, tree)
         self._known[key] = census
         return census
 
@@ -199,8 +204,10 @@ def _package_name(manifest: bytes) -> str:
         return ""
 
 
-def _census_of(run: FinderRun, tree: SnapshotTree) -> Census:
+def _census_of(finder: Finder, run: FinderRun, tree: SnapshotTree) -> Census:
     listing = read_listing(run, tree.files)
+    if finder.is_confined:
+        listing = confine_listing(listing, finder.directory)
     if (count := len(listing.problems)) > MAX_PROBLEMS:
         reason = f"it lists {count:,} problems, more than {MAX_PROBLEMS:,}"
         raise UnreadableFinder(reason, _NARROW)

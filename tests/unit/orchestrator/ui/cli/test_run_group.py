@@ -6,7 +6,7 @@ import pytest
 from typer.testing import CliRunner
 
 from codeconvoy.orchestrator.client.control import JobControl
-from codeconvoy.orchestrator.client.group_targets import TargetPlanner, list_targets, try_target
+from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTrial, list_targets, try_target
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.cli import make_app
 from codeconvoy.schemas.errors import BadInput
@@ -45,10 +45,24 @@ def test_the_label_of_the_group_is_not_one_of_the_ten(tmp_path):
 
 
 @pytest.mark.sandbox
-def test_a_dry_run_names_problems_outside_the_folder(tmp_path):
+def test_only_the_problems_in_the_folder_count(tmp_path):
     files = {"convoy.toml": b'check = "test -d lib"\n', "cart/a.py": b"old\n", "lib/b.py": b"old\n"}
     job = planned(repository(tmp_path / "repo", files) / "cart", until="grep -n old a.py ../lib/b.py")
-    assert try_target(load_settings(), job).reason.endswith("outside the folder: lib/b.py")
+    assert try_target(load_settings(), job) == TargetTrial("ready", 1)
+
+
+@pytest.mark.sandbox
+@pytest.mark.parametrize(
+    ("until", "state"),
+    [
+        ("grep -Hn old ../cart2/b.py", "clean"),
+        ("! grep -Hn old ../cart2/b.py && ! grep -Hn old a.py", "unusable"),
+    ],
+)
+def test_a_folder_is_clean_unless_problems_outside_it_may_hide_its_own(tmp_path, until, state):
+    files = {"convoy.toml": b'check = "test -d ."\n', "cart/a.py": b"old\n", "cart2/b.py": b"old\n"}
+    job = planned(repository(tmp_path / "repo", files) / "cart", until=until)
+    assert try_target(load_settings(), job).state == state
 
 
 def test_a_password_in_a_target_is_refused_and_not_shown():

@@ -211,6 +211,7 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
     """
     roles = [name for name in roles_asked(spec) if name in fleet.roles]
     running = await read_through_outage(lambda: running_workers(fleet, roles))
+    has_budget = limits_money(spec.budget) or bool(spec.group and spec.group.usd)
     for name in roles:
         presence = running.get(name) or presence_of(fleet.roles[name])
         if presence.servers:
@@ -218,7 +219,7 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
             yield Routine(f"Role {name} calls {', then '.join(presence.servers)}{source}")
         if presence.is_subscription:
             yield f"Note on role {name}: {NOTICE}"
-        for assumption in presence.assumptions if limits_money(spec.budget) else ():
+        for assumption in presence.assumptions if has_budget else ():
             yield f"Note: {assumption}. Set the options price_in and price_out of role {name}"
 
 

@@ -9,11 +9,11 @@ import msgspec
 import pytest
 
 from codeconvoy.orchestrator.fleet.connection import redactor_of
-from codeconvoy.orchestrator.fleet.presence import presence_of
+from codeconvoy.orchestrator.fleet.presence import Presence, presence_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.job_fleet import server_lines
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.workers.coding.programs import claude_settings
 from codeconvoy.workers.coding.programs.subscriptions import Subscription, check_subscription, warn_of_login
 from codeconvoy.workers.llm.provider import CallFailed
@@ -240,5 +240,13 @@ def test_a_job_that_joins_a_fleet_names_the_server_of_the_running_worker(configu
     assert line == "Role codex calls gateway.invalid"
 
 
+@pytest.mark.parametrize(("usd", "is_noted"), [(5, True), (0, False)])
+def test_an_assumed_price_is_noted_if_only_the_group_has_a_budget(usd, is_noted):
+    announced = AsyncMock(return_value=msgspec.json.encode(Presence((), ("a price is assumed",))))
+    fleet = Mock(roles={"editor": Mock()}, redis=Mock(get=announced))
+    spec = JobSpec(repository=".", tasks=(TaskSpec(role="editor"),), group=GroupSpec(name="types", usd=usd))
+    assert ("a price is assumed" in asyncio.run(_first(server_lines(fleet, spec)))) is is_noted
+
+
 async def _first(lines):
-    return await anext(lines)
+    return await anext(lines, "")

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.actions.update import update
 from codeconvoy.orchestrator.actions.vote import approve_pilot
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.group_checks import check_group
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas import ids
@@ -55,7 +56,23 @@ class GroupSteering:
             return specs
         await self._check_same_change(group, specs[0])
         changed = await self.change(**limits)
+        for spec in specs:
+            if spec.pull_request is not None and not _is_lacking(group, spec):
+                await self._report_missing_pull(group.targets[target_of(spec)])
         return [replace(spec, group=changed) for spec in specs if _is_lacking(group, spec)]
+
+    async def _report_missing_pull(self, target: GroupTarget) -> None:
+        job = target.current
+        has_changes = any(member.has_changes for member in target.jobs)
+        if job.wants_pull or (job.status is JobStatus.SUCCEEDED and not has_changes):
+            return
+        # Only the workspace records a pull request that `convoy publish` has opened.
+        spec = await self._jobs.spec(job.job_id)
+        view = await self.fleet.workspaces().view(spec.workspace) if spec else None
+        link = view.published.pull_request if view and view.published else None
+        if not (link and link.number):
+            remedy = f"To open a pull request for finished work: convoy publish {job.job_id[:SHORT_ID]} --pr"
+            self.problems[job.target] = f"it was started without --pr. {remedy}"
 
     async def _check_same_change(self, group: JobGroup, wanted: JobSpec) -> None:
         kept = next((target for target in group.targets.values() if not _is_false_start(target)), None)

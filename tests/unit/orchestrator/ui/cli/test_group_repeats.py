@@ -1,0 +1,44 @@
+"""What a group reports about the targets for which a command could not do all that was asked."""
+
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.client import groups
+from codeconvoy.schemas.job.scheduling.group import JobGroup, member_of
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
+from tests.support.worlds.job_world import JobWorld, spec
+
+SPEC = spec(group=GroupSpec(name="types"))
+CLEAN = {"status": JobStatus.SUCCEEDED, "is_waiting": False}
+READY = {**CLEAN, "has_changes": True}
+
+
+def steering_of(world, link=None, **fields):
+    jobs = AsyncMock(**{"spec.return_value": SPEC})
+    workspaces = AsyncMock(**{"view.return_value": Mock(published=Mock(pull_request=link))})
+    fleet = Mock(jobs=lambda: jobs, workspaces=lambda: workspaces, topics=Mock(partitions=1))
+    steering = groups.GroupSteering(fleet, "", "types")
+    steering.find = AsyncMock(side_effect=lambda: JobGroup([replace(member_of(world.state), **fields)]))
+    return steering
+
+
+@pytest.mark.parametrize(
+    ("fields", "link", "is_named"),
+    [
+        (READY, None, True),
+        ({}, None, True),
+        (CLEAN, None, False),
+        ({"wants_pull": True}, None, False),
+        (READY, Mock(number=1), False),
+    ],
+    ids=["ready", "waiting", "clean", "asked before", "opened by hand"],
+)
+def test_adding_pr_names_the_targets_that_get_none(fields, link, is_named):
+    steering = steering_of(JobWorld(SPEC), link, **fields)
+    job = Mock(submitted=replace(SPEC, pull_request=PullRequestSpec()))
+    assert asyncio.run(steering.join({"target": job}, {})) == []
+    assert any("convoy publish" in reason for reason in steering.problems.values()) is is_named

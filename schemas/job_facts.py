@@ -396,6 +396,8 @@ class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     group: GroupSpec
     at: int
     """A time just after the `stated_at` of the replaced limits, so that no client's clock matters."""
+    unusable: dict[str, str] | None = None
+    """The targets that have got no job, with the reasons; None: unchanged. `at` does not apply to them."""
 
 
 FactPayload = (

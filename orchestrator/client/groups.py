@@ -21,7 +21,13 @@ from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import RuleCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.scheduling.group import GroupMember, GroupTarget, JobGroup, target_of
+from codeconvoy.schemas.job.scheduling.group import (
+    REASON_CHARS,
+    GroupMember,
+    GroupTarget,
+    JobGroup,
+    target_of,
+)
 from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
@@ -97,6 +103,16 @@ class GroupSteering:
             fact = GroupChanged(group=changed, at=latest.stated_at + 1)
             await write_fact(self.fleet, latest.job_id, fact, uuid.uuid4().hex)
         return changed
+
+    async def record_unusable(self, problems: Mapping[str, str]) -> None:
+        """Store why targets have no job. This replaces the earlier list, so a mistyped target goes away."""
+        group = await self.read()
+        unusable = {name: why[:REASON_CHARS] for name, why in problems.items() if name not in group.targets}
+        for member in reversed(group.members):  # the latest job holds the list
+            if member.unusable != unusable:
+                fact = GroupChanged(group=member.group, at=0, unusable=unusable)
+                await write_fact(self.fleet, member.job_id, fact, uuid.uuid4().hex)
+            unusable = {}
 
     async def add_rule(self, text: str) -> None:
         """Give a rule to the jobs at work, and to all that are admitted later."""

@@ -71,7 +71,7 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
 def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] | None = None) -> GroupView:
     """Return a group's table. `unusable` has the reasons why a command could start no job for a target."""
     turns = plan_turns(group, pulls.ended)
-    unusable = unusable or {}
+    unusable = {**group.unusable, **(unusable or {})}
     names = short_names({*group.targets, *unusable})
     rows = {
         target: TargetRow(target=target, name=names[target], state=UNUSABLE, reason=reason)

@@ -146,11 +146,11 @@ def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world,
     assert "no group" in world.fleet.convoy("status", "folders", CONVOY_OWNER="another").err
     table("tell", "folders", "Sign it")
     assert table("approve", "folders")["targets"][1]["reason"] == "for fewer open pull requests"
-    assert states(table("cancel", "folders")) == ["open", "cancelled"]
+    assert states(table("cancel", "folders")) == ["open", "cancelled", "unusable"]
     world.admin("PATCH", "/repos/root/mono/pulls/1", state="closed")
     ended = table("retry", "folders")
-    assert states(ended) == ["closed", "open"], ended
-    first, second = (row["branch"] for row in ended["targets"])
+    assert states(ended) == ["closed", "open", "unusable"], ended
+    first, second = (row["branch"] for row in ended["targets"][:2])
     assert git(clone, "diff", "--name-only", "main", first).split() == ["a/app.sh"]
     assert git(clone, "diff", "--name-only", "main", second).split() == ["b/app.sh"]
     assert "# signed" in git(clone, "show", f"{second}:b/app.sh")
@@ -166,6 +166,6 @@ def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world,
 
     commit(clone, {"later": b"news"})
     git(clone, "push", "--quiet", world.admin.git_url("root/mono"), "main")
-    assert states(table("update", "folders")) == ["closed", "open"]
+    assert states(table("update", "folders")) == ["closed", "open", "unusable"]
     assert git(clone, "show", f"{second}:later") == "news"
     assert "pulls/2 is open; no new feedback" in world.fleet.convoy("pr", "fix", "folders").good().out

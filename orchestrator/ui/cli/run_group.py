@@ -64,6 +64,7 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
         await steering.submit(specs)
         if await steering.find() is None:
             raise _none_usable(steering.problems)
+        await steering.record_unusable(problems | steering.problems)
 
     if not jobs:
         raise _none_usable(problems)

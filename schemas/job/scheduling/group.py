@@ -4,7 +4,7 @@ A group has no log of its own. Its state follows from its jobs, so it is rebuilt
 """
 
 import re
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property
@@ -25,7 +25,7 @@ MARGIN = 2
 
 That cost includes the targets that are running.
 """
-_REASON_CHARS = 500
+REASON_CHARS = 500
 
 
 class Limit(StrEnum):
@@ -66,6 +66,7 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     branch: str = ""
     wants_pull: bool = False
     pull: MemberPull | None = None
+    unusable: Mapping[str, str] = {}
 
     @property
     def is_working(self) -> bool:
@@ -88,7 +89,7 @@ def member_of(job: JobState) -> GroupMember | None:
         submitted_at=job.submitted_at,
         stated_at=job.membership.stated_at,
         status=job.status,
-        reason=job.reason[:_REASON_CHARS],
+        reason=job.reason[:REASON_CHARS],
         is_waiting=job.waits_for_group,
         is_approved=job.membership.is_approved,
         is_follow_up=bool(job.spec.retry.follow_up),
@@ -99,6 +100,7 @@ def member_of(job: JobState) -> GroupMember | None:
         branch=job.published.branch if job.published and job.published.commits else "",
         wants_pull=job.spec.pull_request is not None,
         pull=MemberPull(link.repository, link.number, link.url) if link and link.number else None,
+        unusable=job.membership.unusable,
     )
 
 
@@ -154,6 +156,12 @@ class JobGroup:
         for member in self.members:
             targets.setdefault(member.target, GroupTarget([])).jobs.append(member)
         return targets
+
+    @property
+    def unusable(self) -> dict[str, str]:
+        """The targets that have no job, with the reasons."""
+        listed = (item for member in self.members for item in member.unusable.items())
+        return {target: reason for target, reason in listed if target not in self.targets}
 
     @cached_property
     def ledger(self) -> Ledger:

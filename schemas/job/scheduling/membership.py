@@ -36,3 +36,5 @@ def on_group_changed(step: Step, fact: GroupChanged) -> None:
     membership = step.job.membership
     if membership.group and membership.group.name == fact.group.name and fact.at > membership.stated_at:
         step.change(membership=membership.updated(group=fact.group, stated_at=fact.at))
+    if membership.group and fact.unusable is not None:
+        step.change(membership=step.job.membership.updated(unusable=fact.unusable))

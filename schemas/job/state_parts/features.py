@@ -139,6 +139,8 @@ class Membership(Part, frozen=True, kw_only=True):
     """The group's budget when the job was admitted."""
     is_approved: bool = False
     """A person has approved the group's pilot through this job."""
+    unusable: Mapping[str, str] = {}
+    """The group's targets that have got no job, with the reasons. One job holds them for the group."""
 
 
 class WorkPause(Part, frozen=True, kw_only=True):

@@ -7,6 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.client import groups
+from codeconvoy.orchestrator.views.group import view_group
+from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas.job.scheduling.group import JobGroup, member_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
@@ -42,3 +44,20 @@ def test_adding_pr_names_the_targets_that_get_none(fields, link, is_named):
     job = Mock(submitted=replace(SPEC, pull_request=PullRequestSpec()))
     assert asyncio.run(steering.join({"target": job}, {})) == []
     assert any("convoy publish" in reason for reason in steering.problems.values()) is is_named
+
+
+def test_a_target_without_a_job_stays_in_the_table_until_a_command_leaves_it_out(monkeypatch):
+    world = JobWorld(SPEC)
+    steering = steering_of(world, **READY)
+    write_fact = AsyncMock(side_effect=lambda _fleet, _job_id, fact, _key: world.say(fact))
+    monkeypatch.setattr(groups, "write_fact", write_fact)
+
+    def status():
+        return view_group(asyncio.run(steering.read()), PullStates({}))
+
+    asyncio.run(steering.record_unusable({"/gone": "there is no such folder"}))
+    asyncio.run(steering.change(usd=5))
+    assert ("unusable", "there is no such folder") in [(row.state, row.reason) for row in status().targets]
+    assert not status().is_finished
+    asyncio.run(steering.record_unusable({}))
+    assert status().is_finished

@@ -69,7 +69,8 @@ def changed_paths(commit: pygit2.Commit) -> set[str]:
     """Return the paths that a commit has changed. Unlike a diff by libgit2, this reads no equal folders."""
     paths: set[str] = set()
     pending: list[tuple[bytes, Iterable[pygit2.Object], Iterable[pygit2.Object]]]
-    pending = [(b"", commit.parents[0].tree, commit.tree)]
+    parent_tree = commit.parents[0].tree if commit.parent_ids else ()
+    pending = [(b"", parent_tree, commit.tree)]
     while pending:
         folder, before, after = pending.pop()
         old = {item.raw_name or b"": item for item in before}

@@ -5,6 +5,7 @@ import msgspec
 from codeconvoy.schemas.campaign_records import LeftProblem, Share
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.votes import HeldProposal
 
 MAX_ANSWER_CHARS = 100_000
@@ -159,6 +160,8 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The workspace holds kept changes that have passed the check, but not yet with the ref's new commits."""
     behind: str = ""
     """A sentence for the user if the ref is behind its fetched upstream."""
+    inherited_check: ProjectCheck = ""
+    """The check that the job takes on, because its result holds another job's work that has not passed it."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

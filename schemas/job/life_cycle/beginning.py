@@ -136,6 +136,8 @@ def _import_work(
 
 
 def on_imported(step: Step, state: TaskState, result: Imported) -> None:
+    if result.inherited_check:
+        step.change(spec=msgspec.structs.replace(step.spec, check=result.inherited_check))
     if isinstance(state.task.work, ImportWork) and state.task.work.is_again:
         _on_imported_again(step, result)
         return

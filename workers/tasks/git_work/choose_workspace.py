@@ -237,7 +237,7 @@ async def _find_candidates(
     own = owned_by(owner or "", known, may_adopt=work.may_adopt)
     if not owner:
         own = with_successors(origin, own) or own
-    if earlier is not None and owner == "" and not (work.check or work.is_again):
+    if earlier is not None and owner == "" and not work.check:
         # A stranger's job may have carried the result away and failed. No check would notice that here.
         while own and own[-1].name != origin and await why_red(access, own[-1].name, work):
             own.pop()

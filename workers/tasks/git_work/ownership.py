@@ -8,8 +8,11 @@ the first user of a client who continues them.
 from collections.abc import Sequence
 from itertools import islice
 
+from msgspec.structs import replace
+
 from codeconvoy.schemas.job.branch.publication import last_check
-from codeconvoy.schemas.tasks import ImportWork
+from codeconvoy.schemas.named_checks import ProjectCheck
+from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
@@ -61,6 +64,20 @@ async def why_red(access: WorkspaceAccess, name: str, work: ImportWork) -> str:
             return f"{branch} has work of job {job_id}, which has failed its check"
         if job.spec.check and number > (view.gate.green or 0):
             return f"{branch} has unchecked work of job {job_id}"
+    return ""
+
+
+async def inherited_check(access: WorkspaceAccess, task: Task, work: ImportWork) -> ProjectCheck:
+    """Return the check that a job without one must pass, since a stranger's red work is in its result."""
+    origin = task.workspace if work.is_again else work.earlier_workspace
+    if task.owner or work.check or not (origin and work.chooses_workspace):
+        return ""
+    await access.workspaces.catch_up(origin)
+    view = await access.workspaces.view(origin)
+    if view is None or view.base.owner != "" or not view.base.check:
+        return ""
+    if await why_red(access, origin, replace(work, check=view.base.check)):
+        return view.base.check
     return ""
 
 

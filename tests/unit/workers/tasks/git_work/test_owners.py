@@ -1,5 +1,6 @@
 """Whose pending work a job builds on, and whose result a command without an id means."""
 
+import asyncio
 from contextlib import contextmanager
 
 import msgspec
@@ -64,6 +65,7 @@ def end_with_check(jobs, job_id, *, passed):
 
     async def find_check():
         job = await jobs.fleet.jobs().job(job_id)
+        assert not (job and job.ended), f"the job has ended without a check: {job.status}"
         return job and next((one.task for one in job.tasks.values() if one.task.role == "runner"), None)
 
     task = jobs.wait(jobs.fleet.until(find_check))
@@ -141,6 +143,57 @@ def test_an_unchecked_follow_up_avoids_the_red_work_of_a_later_ticket(repo, jobs
     later = jobs.end_of(start_follow_up(jobs, first))
     assert later.status is JobStatus.SUCCEEDED
     assert pending(repo, later.published.branch) == ["n1"]
+
+
+def start_held(jobs, path):
+    """Start a job whose agent answers only after the returned event is set."""
+    has_started = asyncio.Event()
+    may_answer = asyncio.Event()
+
+    async def write_later(context):
+        del jobs.write
+        has_started.set()
+        await may_answer.wait()
+        return jobs.write(context)
+
+    async def is_held():
+        return has_started.is_set()
+
+    jobs.write = write_later
+    job_id = jobs.submit(path)
+    jobs.wait(jobs.fleet.until(is_held))
+    return job_id, may_answer
+
+
+def test_an_unchecked_job_follows_a_rewritten_branch_without_the_red_work_of_a_later_ticket(repo, jobs):
+    job_id, may_answer = start_held(jobs, "n1")
+    end_with_check(jobs, jobs.submit("red", check="test"), passed=False)
+    git(repo, "commit", "--amend", "-m", "rewritten")
+    may_answer.set()
+    job = jobs.end_of(job_id)
+    assert job.status is JobStatus.SUCCEEDED
+    assert pending(repo, job.published.branch) == ["n1"]
+
+
+@pytest.mark.parametrize("is_rewritten", [False, True], ids=["same", "rewritten"])
+@pytest.mark.parametrize("is_follow_up", [False, True], ids=["running", "follow-up"])
+def test_an_unchecked_job_takes_on_the_check_that_its_result_has_failed(
+    repo, jobs, is_follow_up, is_rewritten
+):
+    end_with_check(jobs, jobs.submit("green", check="test"), passed=True)
+    job_id, may_answer = start_held(jobs, "n1")
+    if is_follow_up:
+        may_answer.set()
+        jobs.end_of(job_id)
+    end_with_check(jobs, jobs.submit("red", check="test"), passed=False)
+    if is_rewritten:
+        git(repo, "commit", "--amend", "-m", "rewritten")
+    may_answer.set()
+    if is_follow_up:
+        job_id = start_follow_up(jobs, jobs.end_of(job_id))
+    job = end_with_check(jobs, job_id, passed=False)
+    assert job.status is JobStatus.FAILED
+    assert job.spec.check == "test"
 
 
 def test_an_owner_builds_on_their_own_red_work(repo, jobs):

@@ -39,8 +39,8 @@ nav:
   - Guides:
       - Run jobs:
           - guides/results.md
+          - guides/terminal.md
           - guides/team.md
-          - guides/worktrees.md
           - guides/campaigns.md
           - guides/groups.md
           - guides/gate.md
@@ -48,15 +48,10 @@ nav:
           - guides/conflicts.md
           - guides/branches.md
           - guides/pull-requests.md
-          - guides/terminal.md
-          - guides/board.md
-          - guides/history.md
           - guides/bulk-edits.md
           - guides/troubleshooting.md
       - Set up:
           - guides/toolchains.md
-          - guides/services.md
-          - guides/hooks.md
           - guides/models.md
           - guides/clouds.md
           - guides/extending.md
@@ -67,36 +62,22 @@ nav:
           - guides/local-fleet.md
           - guides/container.md
           - guides/deployment.md
+          - guides/shared-fleet.md
           - guides/kubernetes.md
           - guides/runbook.md
-          - guides/tracing.md
           - guides/upgrading.md
   - Reference:
-      - Interfaces:
-          - reference/commands.md
-          - reference/json.md
-          - reference/python-api.md
-          - reference/job-file.md
-          - reference/settings.md
-          - reference/metrics.md
-      - Rules and limits:
-          - reference/project.md
-          - reference/agents.md
-          - reference/team.md
-          - reference/campaigns.md
-          - reference/gate.md
-          - reference/weakened-tests.md
-          - reference/merging.md
-          - reference/branches.md
-          - reference/forges.md
-          - reference/models.md
-          - reference/roles.md
-          - reference/sandbox.md
-          - reference/checkouts.md
-          - Caches: reference/caches.md
-          - reference/local-fleet.md
-          - reference/deployment.md
-          - reference/migration.md
+      - reference/commands.md
+      - reference/json.md
+      - reference/python-api.md
+      - reference/project.md
+      - reference/job-file.md
+      - reference/settings.md
+      - reference/agents.md
+      - reference/models.md
+      - reference/roles.md
+      - reference/checkouts.md
+      - reference/metrics.md
       - reference/glossary.md
   - Design:
       - design/architecture.md

@@ -1,6 +1,9 @@
 """Brings the result of a job into the user's current branch, by a merge or as one commit.
 
 The merge is worked out and checked first, so the branch changes only after that.
+
+If a merge would bring a commit that the branch must not get, the other commits are copied, as in a rebase.
+If they don't apply one by one, they become one commit.
 """
 
 import asyncio

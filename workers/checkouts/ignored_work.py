@@ -2,6 +2,9 @@
 
 Names and contents only suggest who has written a file. So the result decides which files are named to the
 agent and the user, and never which ones are proposed.
+
+A file counts as output if `prepare` has created it, if its name or folder is typical of output, if its
+folder is very large, or if it has a source file or a header that marks it as generated.
 """
 
 import contextlib

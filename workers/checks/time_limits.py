@@ -2,6 +2,9 @@
 
 No limit can tell a hang from a test that is meant to be slow. So an overdue run is not a failure: the change
 gets the whole time limit if it still printed output, or if its agent keeps it.
+
+A command runs warm after a turn if all agents together spend less on it than one failure at the gate would
+waste. The gate searches with warm runs if they take less than half of a run from scratch.
 """
 
 from codeconvoy.schemas.gate_records import CheckOutcome

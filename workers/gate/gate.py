@@ -2,6 +2,8 @@
 
 It decides nothing by itself: the workspace's fold ignores its records if the head or the queue has moved. So
 it may die at any moment, and two of them may serve one workspace.
+
+Before a run, a change waits briefly for the job's other agents, so that their changes can share that run.
 """
 
 import asyncio

@@ -2,6 +2,9 @@
 
 Runs are kept by tree, so a failed prefix is still known to fail after a part of it has landed, or if it
 comes again.
+
+The limit on a batch doubles when a full batch lands, and falls to at most half of its first value after a
+rejection.
 """
 
 from collections.abc import Iterable

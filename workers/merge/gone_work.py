@@ -1,6 +1,10 @@
 """Distinguishes work that is gone from work that an agent has joined with its own.
 
 git compares lines, and to join two edits of a line is to rewrite it. So this compares words.
+
+Work is gone if a name, value or operator that it wrote is missing, if half of its words in a line of prose
+are missing, or if something that it removed is back. Code that is only moved, indented or extended is not
+gone.
 """
 
 import re

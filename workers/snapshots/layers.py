@@ -1,4 +1,8 @@
-"""Keeps a snapshot's files on disk once, as the read-only lower layer of many checkouts."""
+"""Keeps a snapshot's files on disk once, as the read-only lower layer of many checkouts.
+
+Each sandbox stores only its difference from the layer. A snapshot that differs in more than a quarter of
+its files gets a new layer.
+"""
 
 import asyncio
 import os

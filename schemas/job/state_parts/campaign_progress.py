@@ -1,4 +1,8 @@
-"""The state of a campaign. Its size depends on the open and the failed tasks, not on those that are done."""
+"""The state of a campaign. Its size depends on the open and the failed tasks, not on those that are done.
+
+A new lowest count is progress. A correct fix can reveal problems, so a change that does not lower the count
+is progress too, but only a limited number of times. Only a new lowest count renews that allowance.
+"""
 
 from enum import StrEnum
 

@@ -2,6 +2,9 @@
 
 If no call can be made now, or one fails before the agent has got a byte, the request waits and is tried
 again.
+
+Under a budget, a request without an output limit gets one. If that cuts the reply off, the request is
+repeated with a higher limit, and both calls are charged.
 """
 
 import asyncio

@@ -2,6 +2,10 @@
 
 The estimate errs on the high side, but stays near the cost of an ordinary call. The worst case would not:
 it is often fifty times as much.
+
+The input is the server's own count or, without one, the conversation's last count plus an estimate for the
+new bytes. The output follows from the elapsed time and the model's recent replies, since reasoning may be
+hidden.
 """
 
 import math

@@ -20,7 +20,7 @@ def model_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInpu
             yield BadInput(field, f"there is no role {name!r}", "`convoy roles` lists them")
         elif not (_preset_of(role) or _needs_model(role)):
             remedy = f"Leave it out, and set up [roles.{name}] in the roles file"
-            yield BadInput(field, f"role {name!r} is no coding agent that takes a model", remedy)
+            yield BadInput(field, f"role {name!r} is not a coding agent that takes a model", remedy)
         elif not _MODEL_NAME.fullmatch(model):
             yield BadInput(field, f"{model!r} is not the name of a model", "Give one such as sonnet")
 

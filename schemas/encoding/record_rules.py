@@ -114,7 +114,7 @@ def _paths_problem(name: str, paths: Iterable[str]) -> str:
     """
     for path in paths:
         if not path or "\0" in path or not {"", ".", "..", ".git"}.isdisjoint(path.split("/")):
-            return f"{name}: {path[:200]!a} is no path of a git tree"
+            return f"{name}: {path[:200]!a} is not a path of a git tree"
     return ""
 
 

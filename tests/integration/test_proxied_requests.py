@@ -253,7 +253,11 @@ def test_agents_at_once_never_overshoot_their_budget(place: Place, api: str) -> 
     place.budget = Budget(usd=3.0)
     place.server.model = lambda asked: Said("done", usage=(500, 0, min(15_000, limit_of(asked))))
     run(place, test)
-    assert max(map(limit_of, place.server.asked)) > 32_000
+    highest = max(map(limit_of, place.server.asked))
+    if api in ("chat", "responses"):  # OpenAI counts the whole limit against the tokens per minute
+        assert highest == 16_000
+    else:
+        assert highest > 32_000
 
 
 def test_a_pause_lets_a_reply_arrive_and_holds_the_next_request_back(place: Place) -> None:

@@ -1,4 +1,9 @@
-"""The form in which each ecosystem describes its tools."""
+"""The form in which each ecosystem describes its tools.
+
+To add one, write a module like `go`, list it in `catalog.ECOSYSTEMS`, and give it a row in
+docs/reference/project.md. Begin with `detectors`, `manifests` and `prepare_steps`. If `others` knows its
+tools, move those entries over, and take its manifest out of `unsupported_manifests`.
+"""
 
 import posixpath
 import re

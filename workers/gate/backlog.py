@@ -1,5 +1,7 @@
 """Decides which queued proposals are stacked next, so that a doubtful one holds up nobody. Pure.
 
+It chooses before the proposals are read. A rule about their files belongs in `stacking`.
+
 Like the runs, this is only in a worker's memory. If it is lost, the waits begin again.
 """
 

@@ -38,7 +38,7 @@ def test_the_model_is_that_of_the_chosen_agent(job_with, options, models):
     [
         ({"model": "--help"}, "not the name of a model"),
         ({"model": 'a"b'}, "not the name of a model"),
-        ({"agent": ["isort"], "model": "opus"}, "no coding agent"),
+        ({"agent": ["isort"], "model": "opus"}, "not a coding agent"),
     ],
 )
 def test_a_job_is_refused(job_with, options, reason):

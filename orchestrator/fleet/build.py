@@ -27,8 +27,8 @@ def build_name() -> str:
 
 def source_files() -> Iterator[str]:
     """Yield the paths of the installed source files, in an order that is the same on every machine."""
-    for package in (schemas, workers, orchestrator):
-        for folder, below, names in os.walk(package.__path__[0]):
+    for top in (*schemas.__path__, *workers.__path__, *orchestrator.__path__):
+        for folder, below, names in os.walk(top):
             below[:] = sorted(name for name in below if name != "__pycache__")
             for name in sorted(names):
                 if name.endswith(_SUFFIXES) and not name.startswith("."):  # editors leave hidden files

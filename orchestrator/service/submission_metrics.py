@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-import msgspec
 from prometheus_client import CollectorRegistry, Counter
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -23,6 +23,6 @@ class SubmissionMetrics:
     def count(self, outputs: Sequence[Outgoing]) -> None:
         for output in outputs:
             if output.topic == self._topic:
-                answer = msgspec.json.decode(output.value, type=SubmissionAnswer)
+                answer = decoding.from_json(output.value, type=SubmissionAnswer)
                 counter = self._accepted if answer.job_id else self._refused
                 counter.inc()

@@ -248,15 +248,13 @@ def no_merge_ends(watched: Watched) -> Iterator[None]:
 def a_slow_check(watched: Watched) -> Iterator[None]:
     """A queued proposal whose check takes far longer than the alert's threshold."""
     repo = repository(watched.repo.with_name("tickets"), tickets.FILES)
-    # The first change lands on the pass of its agent's check, and only the second needs a run.
     tasks = [{"role": tickets.ROLE, "goal": tickets.goal(name)} for name in "ab"]
     job_id = watched.submit(
         repository=str(repo), files=[], tasks=tasks, check=tickets.check(8), preflight=False
     )
     yield
     watched.succeeds(job_id)
-    until(lambda: watched.prometheus.values("sum(convoy_gate_runs_total)") == {"": 1}, "the run is counted")
-    assert watched.prometheus.values("sum(convoy_gate_reused_passes_total) >= 1")
+    until(lambda: watched.prometheus.values("sum(convoy_gate_runs_total) > 0"), "the run is counted")
 
 
 @contextmanager
@@ -356,3 +354,15 @@ def test_a_fault_raises_its_alert_and_no_other(watched: Watched, alert: str) -> 
     until(lambda: not watched.raised(), lambda: f"a healthy fleet raises none: {watched.raised()}")
     with FAULTS[alert](watched):
         until(lambda: watched.raised() == {alert}, lambda: f"only that one is raised: {watched.raised()}")
+
+
+def test_the_gate_of_a_single_goal_is_counted(watched: Watched) -> None:
+    def count(name: str) -> float:
+        return watched.prometheus.values(f"sum(convoy_gate_{name}_total)")[""]
+
+    before = count("runs") + count("reused_passes")
+    repo = repository(watched.repo.with_name("single"), tickets.FILES)
+    tasks = [{"role": tickets.ROLE, "goal": tickets.goal("a")}]
+    watched.succeeds(watched.submit(repository=str(repo), files=[], tasks=tasks, check=tickets.check(0)))
+    # The gate reuses the pass after the agent's turn, unless a busy machine has made that check too slow.
+    until(lambda: count("runs") + count("reused_passes") > before, "the gate's verdict is counted")

@@ -65,8 +65,9 @@ def world(kafka, redis_server, tmp_path_factory):
 def hosted(admin, clone, files):
     admin("POST", "/user/repos", name=clone.name, default_branch="main")
     repository(clone, {path: text.encode() for path, text in files.items()})
-    git(clone, "push", "--quiet", admin.git_url(f"root/{clone.name}"), "main")
-    url = f"{admin.url}/root/{clone.name}.git"
+    full_name = f"root/{clone.name}"
+    git(clone, "push", "--quiet", admin.git_url(full_name), "main")
+    url = f"{admin.url}/{full_name}.git"
     git(clone, "remote", "add", "origin", url)
     return url
 

@@ -31,7 +31,8 @@ def compile_glob(glob: str, field: str) -> pathspec.GitIgnoreSpec:
     if glob.startswith("!"):
         raise BadInput(field, f"{glob!r} negates", "Put what is not wanted under exclude")
     if glob == "." or glob.startswith("./"):
-        raise BadInput(field, f"{glob!r} can't match any path", f"Write {glob[1:] if glob[2:] else '*'}")
+        suggestion = glob[1:] if glob[2:] else "*"
+        raise BadInput(field, f"{glob!r} can't match any path", f"Write {suggestion}")
     if _WINDOWS.search(glob):
         raise BadInput(field, f"{glob!r} holds a backslash", "Separate directories with slashes")
     if ".." in glob.split("/"):

@@ -37,10 +37,11 @@ def delegated_job(spec: JobSpec, usd: float | None, *, is_sandboxed: bool) -> Jo
     if spec.until and not is_sandboxed:
         remedy = "Ask the user to start the campaign: convoy run --until"
         raise BadInput("until", "CONVOY_UNSANDBOXED is set, so the command may run outside a sandbox", remedy)
+    pilot_tasks = PILOT_TASKS if spec.until else 0
     return replace(
         spec,
         budget=replace(spec.budget, usd=usd or limit),
-        pilot=PILOT_TASKS if spec.until else 0,
+        pilot=pilot_tasks,
         human=replace(spec.human, wait_for_answers=True),
     )
 

@@ -176,7 +176,8 @@ async def _read_draft(fleet: Fleet, state: TaskState) -> tuple[StoredResult, Pro
     message = f"Edit by hand: {subject_of(task)}" if state.status is TaskStatus.DONE else ""
     draft = Proposed(snapshot=newest, terms=task.terms, result=Worked(), role=task.role, message=message)
     record = fleet.writer("client").of_round(task.workspace, task.job_id, task.task_id, round_, draft)
-    return StoredResult(proposal=record, is_draft=True, session=stored.session if stored else None), draft
+    session = stored.session if stored else None
+    return StoredResult(proposal=record, is_draft=True, session=session), draft
 
 
 async def _import_draft(

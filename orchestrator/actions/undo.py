@@ -187,9 +187,8 @@ def _check_changed(work: RevertWork, changes: Sequence[Change]) -> None:
         if path not in changed:
             near = get_close_matches(path, changed, 1) or sorted(changed)[:1]
             remedy = f"It has changed {near[0]}, for example" if near else "It has changed no file"
-            raise BadInput(
-                "--file", f"the {'goal' if work.tasks else 'job'} has not changed {path!a}", remedy
-            )
+            subject = "goal" if work.tasks else "job"
+            raise BadInput("--file", f"the {subject} has not changed {path!a}", remedy)
 
 
 async def _proposed(log: LogReader, workspace: str, task_id: str, start: int) -> Proposed:

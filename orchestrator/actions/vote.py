@@ -34,7 +34,8 @@ async def cast_vote(
 
 def _voter_name(repository: str) -> str:
     """Return the user as git names them in a repository, or here if that is remote; else their login."""
-    user = read_user(Path(repository if os.path.isdir(repository) else "."))
+    folder = repository if os.path.isdir(repository) else "."
+    user = read_user(Path(folder))
     name = f"{user.name} <{user.email}>" if user else ""
     if 0 < len(name) <= MAX_VOTER_CHARS and name.isprintable():
         return name

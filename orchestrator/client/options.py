@@ -102,7 +102,8 @@ def make_job(
     file, defaults = project or find_defaults(here, find_root(here))
     includes = options.get("include_uncommitted", False)
     start = find_start(here, cache, "HEAD", warn, include_uncommitted=includes)
-    chosen = _over_defaults(defaults.moved(file.parent if file else here, start.path), options)
+    defaults_folder = file.parent if file else here
+    chosen = _over_defaults(defaults.moved(defaults_folder, start.path), options)
     pull_request = _for_start(pull_request_of(None, options), start.repository, "HEAD", start.ref, cache)
     issues: dict[int, str] = {}
     if numbers:
@@ -208,7 +209,8 @@ def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
 def _labels_of(given: Sequence[str] | Mapping[str, str]) -> dict[str, str]:
     if isinstance(given, Mapping):
         return dict(given)
-    return dict(map(parse_label, [given] if isinstance(given, str) else given))
+    labels = [given] if isinstance(given, str) else given
+    return dict(map(parse_label, labels))
 
 
 def _with_given(struct: S, **values: Any) -> S:

@@ -83,9 +83,8 @@ class Steering:
                 return await self.tell(author.task.task_id, EDITED_BY_HAND, budget)
             return await self._after_end(partial(retry_task, self.fleet, state.task.task_id, budget))
         latest = latest_retry(job, await family_of(self.fleet.jobs(), job))
-        for unfinished in filter(
-            UNFINISHED.fits, latest.tasks.values() if latest.ended or latest.ends_as else ()
-        ):
+        ended_tasks = latest.tasks.values() if latest.ended or latest.ends_as else ()
+        for unfinished in filter(UNFINISHED.fits, ended_tasks):
             if Worktree.of_task(self.settings.data, unfinished.task).exists:
                 await self._hand_back(await self._latest_author(latest, unfinished))
         await self._note_edits_left(latest)

@@ -104,11 +104,13 @@ class Fleet:
     def projection(self, name: str) -> StoredFields:
         if name not in self._projections:
             fold = _PROJECTORS[name](self.codec, self.topics)
+            archive = ArchiveReader(fold, self.bus) if isinstance(fold, ArchivingFold) else None
+            request_restore = self._request_job if name == JOBS else None
             self._projections[name] = StoredFields(
                 self.store(name),
                 used_partitions=partial(self._used_partitions, fold.topic),
-                archive=ArchiveReader(fold, self.bus) if isinstance(fold, ArchivingFold) else None,
-                request_restore=self._request_job if name == JOBS else None,
+                archive=archive,
+                request_restore=request_restore,
             )
         return self._projections[name]
 

@@ -38,7 +38,8 @@ def counted(number: int, noun: str) -> str:
 
 def plain(text: str) -> str:
     """Escape the control characters of untrusted text, so that it can't steer a terminal."""
-    return "".join(c if c.isprintable() or c in "\n\t" else f"\\x{ord(c):02x}" for c in text)
+    escaped = (c if c.isprintable() or c in "\n\t" else f"\\x{ord(c):02x}" for c in text)
+    return "".join(escaped)
 
 
 def short_line(text: str) -> str:

@@ -33,9 +33,8 @@ def require_model(role: Role, chosen: Mapping[str, str]) -> None:
     if _needs_model(role) and not (role.model or role.name in chosen):
         preset = _preset_of(role)
         remedy = f"Add --model NAME, or set model under [roles.{role.name}] in the roles file"
-        raise BadInput(
-            f"roles.{role.name}.model", f"{preset.title if preset else role.name} needs a model", remedy
-        )
+        agent_name = preset.title if preset else role.name
+        raise BadInput(f"roles.{role.name}.model", f"{agent_name} needs a model", remedy)
 
 
 def _preset_of(role: Role) -> Preset | None:

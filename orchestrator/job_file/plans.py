@@ -49,7 +49,8 @@ def planning_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadI
         return
     if spec.files or spec.exclude:
         reason = f"the planner {spec.planner!r} is a coding agent, which finds the files itself"
-        yield BadInput("files" if spec.files else "exclude", reason, "Name the files in the goal instead")
+        field = "files" if spec.files else "exclude"
+        yield BadInput(field, reason, "Name the files in the goal instead")
     for i, name in enumerate(spec.pipeline.generate):
         if name in roles and roles[name].needs_path:
             reason = f"role {name!r} needs a path, and {spec.planner!r} plans tasks without one"

@@ -153,14 +153,16 @@ class JobMetrics(Collector, Observer[JobState]):
                 merging[task_id] = now.conflict.proposed_at
         used = used_share(after.ledger.spent, after.spec.budget) if after.spec is not None else 0.0
         is_queued = tasks[RUNNER_ROLE, TaskStatus.QUEUED] > 0
+        queued_since = moved_at if is_queued else None
+        owner = after.spec.owner if after.spec else ""
         return _OpenJob(
             after.status,
             +tasks,
             merging,
             used,
-            moved_at if is_queued else None,
+            queued_since,
             after.campaign.left,
-            after.spec.owner if after.spec else "",
+            owner,
             after.pauses.reported.until,
         )
 
@@ -191,7 +193,8 @@ class JobMetrics(Collector, Observer[JobState]):
         self._tasks.labels(state.task.role, state.status).inc()
         match state.result:
             case Reviewed(approved=approved):
-                self._reviews.labels("approved" if approved else "rejected").inc()
+                verdict = "approved" if approved else "rejected"
+                self._reviews.labels(verdict).inc()
             case Tested(outcome=outcome):
                 self._tests.labels(outcome).inc()
             case Checked() if is_preflight(state.task.work):
@@ -199,7 +202,8 @@ class JobMetrics(Collector, Observer[JobState]):
             case Checked(executed=False):
                 self._checks.labels("not_executed").inc()
             case Checked(passed=passed):
-                self._checks.labels("passed" if passed else "failed").inc()
+                verdict = "passed" if passed else "failed"
+                self._checks.labels(verdict).inc()
 
     def _count_tally(self, before: Tally, after: Tally) -> None:
         self._conflicts.inc(after.conflicts - before.conflicts)

@@ -79,6 +79,7 @@ def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] |
     }
     for name, target in group.targets.items():
         state, reason = _state_of(group, target, turns, pulls)
+        pull_url = target.pull.url if target.pull else ""
         rows[name] = TargetRow(
             target=name,
             name=names[name],
@@ -88,16 +89,17 @@ def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] |
             problems=next((job.problems for job in reversed(target.jobs) if job.problems is not None), None),
             spent_usd=target.usd,
             branch=next((job.branch for job in reversed(target.jobs) if job.branch), ""),
-            pull_request=target.pull.url if target.pull else "",
+            pull_request=pull_url,
         )
     is_working = None in turns.values() or any(member.is_working for member in group.members)
+    next_command = "" if is_working else _next_command(group.spec.name, turns.values(), rows.values())
     return GroupView(
         group=group.spec.name,
         owner=group.owner,
         spent_usd=group.ledger.total.usd,
         budget_usd=group.spec.usd,
         is_working=is_working,
-        next="" if is_working else _next_command(group.spec.name, turns.values(), rows.values()),
+        next=next_command,
         warning=pulls.problem,
         targets=[rows[name] for name in sorted(rows)],
     )

@@ -129,7 +129,8 @@ class BranchInbox:
     def _workspace(self) -> WorkspaceResult | None:
         job = self.result_job
         holders = (goal.workspace for goal in self._to_apply if goal.jobs[-1] is job)
-        return self.workspaces.get(next(holders, job.spec.workspace if job.spec else ""))
+        own_workspace = job.spec.workspace if job.spec else ""
+        return self.workspaces.get(next(holders, own_workspace))
 
     @property
     def result_branch(self) -> str:

@@ -84,12 +84,13 @@ class JobReport:
     def requests(self) -> frozenset[str]:
         """A name for each thing that waits for a person: a question, a vote, a conflict, or the pilot."""
         has_pilot = self.campaign is not None and self.campaign.pilot is Pilot.WAITING
+        pilot_keys = [f"pilot {self.job_id}"] if has_pilot else []
         return frozenset(
             (
                 *(f"question {question.task_id} {question.number}" for question in self.questions),
                 *(f"vote {decision.task_id}" for decision in self.decisions),
                 *(f"conflict {task_id}" for task_id in self.conflicts),
-                *([f"pilot {self.job_id}"] if has_pilot else []),
+                *pilot_keys,
             )
         )
 
@@ -118,6 +119,7 @@ class JobEvent:
 def report_of(view: JobView, now: int) -> JobReport:
     """Return the report of a job. `now` is in milliseconds since the epoch."""
     job = view.job
+    undo_status = view.undone.status if view.undone else ""
     return JobReport(
         job_id=job.job_id,
         title=job_title(job),
@@ -136,7 +138,7 @@ def report_of(view: JobView, now: int) -> JobReport:
         conflicts=tuple(task_id for task_id, state in job.tasks.items() if awaits_resolution(state)),
         campaign=view.campaign,
         warnings=tuple(_warnings(view)),
-        undone=view.undone.status if view.undone else "",
+        undone=undo_status,
     )
 
 

@@ -267,10 +267,12 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
         if state.status.is_open and not kind_of(state.task.work).role
     ]
     workspace = await read_workspace(fleet.workspaces(), job)
+    gate = with_usual_time(workspace.gate, job) if workspace is not None and job.has_gate else None
+    branch = workspace.base.branch if workspace is not None else ""
     observed = Observations(
         activities=await RedisActivities(fleet.redis, fleet.redis_prefix).read(of_agents),
-        gate=with_usual_time(workspace.gate, job) if workspace is not None and job.has_gate else None,
-        branch=workspace.base.branch if workspace is not None else "",
+        gate=gate,
+        branch=branch,
         now=fleet.now(),
         coding_roles={name for name, role in fleet.roles.items() if not role.needs_path},
     )

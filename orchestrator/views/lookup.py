@@ -301,7 +301,8 @@ async def find_job_or_task(
             return task_in(jobs, wanted)
         if not is_job and len(wanted) != ID_LENGTH:  # a whole id may be of a job that was just submitted
             remedy = "`convoy jobs` lists the jobs, and `convoy tasks JOB` their tasks"
-            raise BadInput("TASK" if prefers_task else "job", f"there is no job or task {wanted!r}", remedy)
+            argument = "TASK" if prefers_task else "job"
+            raise BadInput(argument, f"there is no job or task {wanted!r}", remedy)
     return await find_job(projection, wanted), None
 
 

@@ -127,7 +127,8 @@ class Timeline:
         if fact.changed:
             landed = RoundMark(MarkKind.LANDED, self.job.updated_at, fact.summary, fact.answer.change)
             history.marks.append(landed)
-            history.was_merged |= fact.merged_by is not None
+            if fact.merged_by is not None:
+                history.was_merged = True
         if fact.usage is not None and not has_ledger(self.job):
             author_usd = self._reported_usd.get(old.author, 0.0)
             has_failed = fact.answer.kind is AnswerKind.VOID

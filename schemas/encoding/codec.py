@@ -292,10 +292,11 @@ def _read_builtins(value: bytes, start: int, writer: _WriterSchema) -> dict[str,
     source = BytesIO(value)
     source.seek(start)
     try:
+        reader_schema = _parse_schema(writer.reader_text) if writer.reader_text else None
         plain = fastavro.schemaless_reader(
             source,
             _parse_schema(writer.text),
-            _parse_schema(writer.reader_text) if writer.reader_text else None,
+            reader_schema,
             return_record_name=True,
             return_record_name_override=True,
         )

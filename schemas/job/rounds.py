@@ -96,7 +96,8 @@ def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     elif answer.check_output or answer.weakened:
         (_on_weakened if answer.weakened else _on_check_failed)(step, state, answer)
     elif answer.kind is AnswerKind.HELD:
-        for strategy in filter(None, (state.strategy, state.merge.merge.strategy if state.merge else None)):
+        merge_strategy = state.merge.merge.strategy if state.merge else None
+        for strategy in filter(None, (state.strategy, merge_strategy)):
             _count_strategy(step, strategy, is_resolved=True)
         on_held(step, state, answer)
     else:

@@ -233,6 +233,7 @@ class Step:
         accepted = (f"/{ACCEPTED_FILE}",) if self.job.switches.guides_campaign else ()
         quota = quota_of(spec, claims, is_groundwork=is_groundwork, earlier_lists=self.job.campaign.lists)
         task_quota = quota if kind_of(work).takes_messages else None
+        group_name = spec.group.name if spec.group else ""
         terms = Terms(
             consistency=spec.consistency,
             strategies=spec.strategies,
@@ -242,12 +243,15 @@ class Step:
             budget=spec.budget,
             owner=spec.owner,
             earlier_usd=spec.retry.spent_usd,
-            group=spec.group.name if spec.group else "",
+            group=group_name,
             group_usd=self.job.membership.usd,
             is_gated=self.job.is_gated and not path,
             hold=spec.accept.holds and kind_of(work).is_authored,
             protect=(*spec.protect, *linked, *accepted),
             quota=task_quota,
+        )
+        confined_work = (
+            _confined(work, spec.directory) if spec.group and spec.directory and not path else work
         )
         task = Task(
             task_id=task_id,
@@ -265,7 +269,7 @@ class Step:
             deadline_seconds=spec.round_seconds,
             priority=spec.priority,
             directory=spec.directory,
-            work=_confined(work, spec.directory) if spec.group and spec.directory and not path else work,
+            work=confined_work,
             services=spec.services,
             hooks=spec.hooks,
             prepare_inputs=spec.prepare_inputs,

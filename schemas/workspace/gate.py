@@ -79,10 +79,11 @@ def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Works
         jobs = tuple(dict.fromkeys((*gate.misled_jobs, record.job_id)))
         return replace(workspace, gate=replace(gate, misled_jobs=jobs[-MAX_MISLED_JOBS:]))
     if isinstance(record, CheckProgress):
-        running = tuple(
+        updated_runs = (
             replace(run, commands=record.commands) if run.run_id == record.run_id else run
             for run in gate.running
         )
+        running = tuple(updated_runs)
         return replace(workspace, gate=replace(gate, running=running))
     if not 0 <= record.head <= workspace.changes:
         return workspace

@@ -200,11 +200,11 @@ def _filling(output: ProgramAnswer) -> Filling:
         for region in answers
         if not region.conflict
     }
+    region_lines = {
+        number: tuple(text.removesuffix("\n").split("\n")) if text else () for number, text in rows.items()
+    }
     return Filling(
-        lines={
-            number: tuple(text.removesuffix("\n").split("\n")) if text else ()
-            for number, text in rows.items()
-        },
+        lines=region_lines,
         conflicts={region.number: region.conflict for region in answers if region.conflict},
         summary=output.summary,
         flaws=tuple(f"Region {number} is answered twice." for number in twice),

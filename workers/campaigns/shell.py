@@ -41,7 +41,12 @@ _IGNORED_ABSENCE = re.compile(r"^12[67] before (?:true|:|exit 0)$", re.MULTILINE
 
 def without_quotes(command: str) -> str:
     """Mask a command's quoted text and comments, so that they are not mistaken for operators or keywords."""
-    return _COMMENT_OR_QUOTED.sub(lambda match: (" " if match["comment"] else "x") * len(match[0]), command)
+
+    def mask(match: re.Match[str]) -> str:
+        filler = " " if match["comment"] else "x"
+        return filler * len(match[0])
+
+    return _COMMENT_OR_QUOTED.sub(mask, command)
 
 
 def has_pipe(command: str) -> bool:

@@ -91,9 +91,7 @@ class _Diagnostics:
             self._open = "" if _ARROW.fullmatch(line) else line
         elif self._context and _EXCERPT.match(line):
             self._context.append(line)
-        elif self._open is not None and (_TSC_EXCERPT if " - error TS" in self._open else _EXCERPT).match(
-            line
-        ):
+        elif self._is_excerpt_of_open_problem(line):
             self._note(line)
         else:
             self._open = None
@@ -106,6 +104,12 @@ class _Diagnostics:
     def _note(self, line: str, *context: str) -> None:
         if self._problems:
             self._problems[-1][1].extend((*context, line))
+
+    def _is_excerpt_of_open_problem(self, line: str) -> bool:
+        if self._open is None:
+            return False
+        excerpt = _TSC_EXCERPT if " - error TS" in self._open else _EXCERPT
+        return excerpt.match(line) is not None
 
     def _is_heading(self, line: str, following: str) -> bool:
         if not line[:1].strip() or _ARROW.fullmatch(line):

@@ -133,7 +133,8 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
             stat_result = listing.files[path]
             known = work.tree.files.get(listing.original(path))
             # A large file that is as the snapshot has it takes no room.
-            content = reader.read(path, max(room, work.tree.length(known) if known else 0) + 1)
+            known_bytes = work.tree.length(known) if known else 0
+            content = reader.read(path, max(room, known_bytes) + 1)
             if content is None:  # a running program has just removed it
                 continue
             after = Entry(blob=blob_id(content), mode=mode_of(stat_result))

@@ -104,7 +104,8 @@ async def fill_sandbox(
     """Give an empty sandbox a checkout of a snapshot, exactly as `prepare` has left it."""
     if clone is None:
         overlay = await mount_snapshot(sandbox, tree, prepared)
-        await sandbox.in_thread(tree.write, sandbox.checkout, overlay.layer if overlay else None)
+        layer = overlay.layer if overlay else None
+        await sandbox.in_thread(tree.write, sandbox.checkout, layer)
     else:  # the files of a shared layer have old dates
         sandbox.checkout_path = clone.path
         await sandbox.in_thread(partial(tree.write, cloned_ns=clone.made_ns), sandbox.checkout)

@@ -152,9 +152,8 @@ def _patch(store: ObjectStore, base: bytes, change: FileChange) -> bytes:
     store.add(base)
     store.add(change.content or b"")
     try:
-        return store.patch(
-            *(store.tree({change.path: entry} if entry else {}) for entry in (change.before, change.after))
-        )
+        sides = [{change.path: entry} if entry else {} for entry in (change.before, change.after)]
+        return store.patch(*map(store.tree, sides))
     except (pygit2.GitError, ValueError, KeyError):  # git refuses the name, or an object has a wrong id
         return b""
 

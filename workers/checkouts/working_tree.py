@@ -78,9 +78,8 @@ class KnownVersions:
 
     def recall_reads(self, reads: Mapping[str, int], tree: SnapshotTree) -> None:
         # Nobody can read a deleted file again: it would keep the program's edits from landing for ever.
-        self.reads.recall(
-            {path: number if path in tree.files else tree.number for path, number in reads.items()}
-        )
+        read_at = {path: number if path in tree.files else tree.number for path, number in reads.items()}
+        self.reads.recall(read_at)
 
 
 class CheckoutFiles:
@@ -119,7 +118,8 @@ class CheckoutFiles:
         for path in self.secrets.paths:
             if path not in self.tree.files:
                 listing.files.pop(path, None)
-        self.known.reads.note(listing.files, self.tree.number, overlay.opened.take() if overlay else {})
+        opened = overlay.opened.take() if overlay else {}
+        self.known.reads.note(listing.files, self.tree.number, opened)
         if overlay is not None:
             self.known.reads.watch_new(listing.files, overlay.layer.files)
         return listing

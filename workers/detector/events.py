@@ -71,11 +71,12 @@ def _landed(record: ProposalRecord, verdict: Verdict, answer: Answer, make: _Mak
     for changed in verdict.changed:
         path, was, now = changed
         if proposed.merge is not None and path in merged:
+            tried = conflict.tried if conflict else ()
             resolved = ConflictResolved(
                 before=was,
                 after=now,
                 strategy=proposed.merge.strategy,
-                tried=conflict.tried if conflict else (),
+                tried=tried,
                 rules=proposed.rules,
             )
             yield make(path, EventType.CONFLICT_RESOLVED, resolved)
@@ -134,10 +135,20 @@ def _event(
     proposed = record.payload if isinstance(record.payload, Proposed) else None
     latest = before.file(path).change if path in known else 0
     has_changed = isinstance(payload, FileChanged | ConflictResolved)
-    return Event(
-        event_id=ids.change_id(record.workspace, path, change)
+    event_id = (
+        ids.change_id(record.workspace, path, change)
         if has_changed
-        else ids.event_id(record.workspace, path, offset, event_type),
+        else ids.event_id(record.workspace, path, offset, event_type)
+    )
+    agent_id = proposed.agent_id if proposed else record.source
+    role = proposed.role if proposed else ""
+    snapshot = proposed.snapshot if proposed else 0
+    causes = (ids.change_id(record.workspace, path, latest),) if latest else ()
+    reads = proposed.reads[:MAX_READS] if proposed else ()
+    summary = proposed.summary[:MAX_SUMMARY_CHARS] if proposed else ""
+    usage = proposed.usage if proposed else None
+    return Event(
+        event_id=event_id,
         event_type=event_type,
         workspace=record.workspace,
         file_path=path,
@@ -146,13 +157,13 @@ def _event(
         job_id=record.job_id,
         task_id=record.task_id,
         round=record.round,
-        agent_id=proposed.agent_id if proposed else record.source,
-        role=proposed.role if proposed else "",
+        agent_id=agent_id,
+        role=role,
         timestamp=record.timestamp,
-        snapshot=proposed.snapshot if proposed else 0,
-        causes=(ids.change_id(record.workspace, path, latest),) if latest else (),
-        reads=proposed.reads[:MAX_READS] if proposed else (),
-        summary=proposed.summary[:MAX_SUMMARY_CHARS] if proposed else "",
-        usage=proposed.usage if proposed else None,
+        snapshot=snapshot,
+        causes=causes,
+        reads=reads,
+        summary=summary,
+        usage=usage,
         payload=payload,
     )

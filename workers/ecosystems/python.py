@@ -48,10 +48,11 @@ _PYTEST = rf"(?:{_INTERPRETER} -m |\S*/)?pytest"
 def _read_pip(settings: ToolSettings) -> None:
     parser = configparser.RawConfigParser(strict=False)
     activated = settings.environment.get("VIRTUAL_ENV") or settings.environment.get("CONDA_PREFIX")
+    environment_config = f"{activated}/pip.conf" if activated else ""
     for text in read_existing(
         *("/etc/xdg/pip/pip.conf", "/etc/pip.conf", settings.home / ".pip/pip.conf"),
         settings.locate("XDG_CONFIG_HOME", ".config") / "pip/pip.conf",
-        f"{activated}/pip.conf" if activated else "",
+        environment_config,
         settings.locate("PIP_CONFIG_FILE", ""),
     ):
         parser.read_string(text)

@@ -140,11 +140,12 @@ def _only_delegates(top: Project, others: Sequence[Project], files: ProjectFiles
 
 def join_commands(projects: Sequence[Project], *, with_reports: bool = True) -> JoinedCommands:
     """Return commands that start at the top. If several projects have tests, each gets a named check."""
-    prepare = " && ".join(
+    prepare_steps = (
         f"({project.from_top(project.kind.prepare)})" if project.folder else project.kind.prepare
         for project in projects
         if project.kind.prepare
     )
+    prepare = " && ".join(prepare_steps)
     tested = [project for project in projects if project.kind.check]
     if len(members := [member for project in tested for member in _split(project)]) <= MAX_COMMANDS:
         tested = members

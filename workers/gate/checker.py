@@ -119,10 +119,9 @@ class SandboxChecker(Checker):
         junit = outcome.junit if outcome.junit and outcome.junit.tests else None
         failed = junit.failed if junit else ()
         files = _paths_from_every_folder(tree) if failed else set()
+        command_line = setup.recheck if request.arguments else shell_line(setup.check)
         # A test's own output may look like a missing tool.
-        is_unstarted = not failed and cannot_start(
-            setup.recheck if request.arguments else shell_line(setup.check), outcome
-        )
+        is_unstarted = not failed and cannot_start(command_line, outcome)
         status = CheckOutcome.NOT_STARTED if is_unstarted else outcome.status
         outcome = replace(
             outcome,
@@ -155,9 +154,9 @@ def with_prefix(
             return stack.blobs[blob]
         return tree.contents.read(blob)
 
-    edits = (
-        FileChange(path, tree.files.get(path), after, content(after.blob) if after else None)
-        for path, after in stack.edited(prefix).items()
-        if path not in unedited
-    )
+    edits = []
+    for path, after in stack.edited(prefix).items():
+        if path not in unedited:
+            new_content = content(after.blob) if after else None
+            edits.append(FileChange(path, tree.files.get(path), after, new_content))
     return with_edits(tree, edits)

@@ -37,7 +37,8 @@ class CheckRun(CommandOutcome):
 
     @property
     def failed_tests(self) -> frozenset[str]:
-        return frozenset(map(str, self.junit.failed if self.junit else ()))
+        failed = self.junit.failed if self.junit else ()
+        return frozenset(map(str, failed))
 
     @property
     def is_verdict(self) -> bool:

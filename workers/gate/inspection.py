@@ -131,10 +131,10 @@ class Inspection:
 
         def judge() -> Judgement:
             old, new = (with_prefix(head, self.stack, prefix) for prefix in (low, high))
-            edits = [
-                FileChange(path, old.files.get(path), entry, new.contents.read(entry.blob) if entry else None)
-                for path, entry in sorted(new.files.since(old.files).items())
-            ]
+            edits = []
+            for path, entry in sorted(new.files.since(old.files).items()):
+                content = new.contents.read(entry.blob) if entry else None
+                edits.append(FileChange(path, old.files.get(path), entry, content))
             return judge_edits_of(old, edits, CheckSetup.of_gate(self.stack.head.base))
 
         return await asyncio.to_thread(judge)

@@ -94,7 +94,8 @@ def _plain(line: str) -> str:
         return match["code"] or _INLINE.sub(content, match["link"] or match["emphasis"])
 
     line = " ".join(line.split())
-    return _INLINE.sub(content, line[heading.end() :] if (heading := _HEADING.match(line)) else line)
+    without_heading = line[heading.end() :] if (heading := _HEADING.match(line)) else line
+    return _INLINE.sub(content, without_heading)
 
 
 def _unpunctuated(sentence: str) -> str:

@@ -144,7 +144,8 @@ class _Writer:
             f"committer {name} <{address}> {seconds} +0000\n"
         ).encode()
         message = _message(self.workspace, change)
-        yield from _data((defuse(message) if self.rules.defuses else message).encode())
+        safe_message = defuse(message) if self.rules.defuses else message
+        yield from _data(safe_message.encode())
         if number == 1:
             yield f"from {self.parent}\n".encode()
         if landed.merged:
@@ -212,6 +213,7 @@ def _subject_and_body(change: Change) -> tuple[str, str]:
 def _message(workspace: str, change: Change) -> str:
     subject, body = _subject_and_body(change)
     check_result = "passed" if change.stamp is not None and change.stamp.is_green else ""
+    reviewers = [voter if _IDENTITY.fullmatch(voter) else _address_of(voter) for voter in change.reviewed_by]
     return trailers.message(
         subject,
         trailers.Trailers(
@@ -225,7 +227,7 @@ def _message(workspace: str, change: Change) -> str:
             check=check_result,
         ),
         body,
-        [voter if _IDENTITY.fullmatch(voter) else _address_of(voter) for voter in change.reviewed_by],
+        reviewers,
         change.weakened,
     )
 

@@ -168,7 +168,8 @@ def _blame(texts: Sequence[bytes]) -> tuple[list[int], list[tuple[_Deletion, ...
 
 def split_lines(text: bytes) -> list[bytes]:
     """Return the lines as git counts them. The last one gets its newline, so that appending keeps it."""
-    return BytesIO(text if text.endswith(b"\n") or not text else text + b"\n").readlines()
+    terminated = text if text.endswith(b"\n") or not text else text + b"\n"
+    return BytesIO(terminated).readlines()
 
 
 def _hunks(before: bytes, after: bytes) -> Iterator[_Hunk]:

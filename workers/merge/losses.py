@@ -144,10 +144,11 @@ def without_comments(path: str, text: str) -> str:
         lexer = get_lexer_for_filename(path, stripnl=False, ensurenl=False)
     except ClassNotFound:
         return text
-    return "".join(
+    code_parts = (
         "\n" * value.count("\n") if kind in Comment or kind in String.Doc else value
         for kind, value in lexer.get_tokens(text)
     )
+    return "".join(code_parts)
 
 
 def hunks(before: bytes, after: bytes, nearby: int = 0) -> Iterator[Hunk]:

@@ -51,9 +51,11 @@ def take_own_side(content: bytes) -> bytes:
 
 def drop_settled(content: bytes) -> bytes:
     """Remove the markers around sides that have become equal, as when a search and replace runs again."""
-    return _REGION.sub(
-        lambda region: region["mine"] if region["mine"] == region["others"] else region[0], content
-    )
+
+    def settle(region: re.Match[bytes]) -> bytes:
+        return region["mine"] if region["mine"] == region["others"] else region[0]
+
+    return _REGION.sub(settle, content)
 
 
 def take_other_side(content: bytes) -> tuple[bytes, list[range]]:

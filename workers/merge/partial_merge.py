@@ -44,9 +44,8 @@ def partial_merge(sides: Sides) -> PartialMerge:
 def _masked(content: bytes) -> bytes:
     """Prefix each line so that none looks like a marker, and end each with a newline. The prefix records a
     missing newline."""
-    return b"".join(
-        _ENDED + line if line.endswith(b"\n") else _UNENDED + line + b"\n" for line in lines(content)
-    )
+    prefixed = (_ENDED + line if line.endswith(b"\n") else _UNENDED + line + b"\n" for line in lines(content))
+    return b"".join(prefixed)
 
 
 def _unmasked(masked: list[bytes]) -> bytes:

@@ -159,8 +159,12 @@ class _Restorer:
         if not all(map(self._is_text, entries)):
             return True
         before, after, now, mine = map(self._read, entries)
+
+        def content_before(old: Entry | None) -> bytes:
+            return self._work.contents.get(old.blob, b"") if old else b""
+
         other_files = (
-            TextChange(path, self._work.contents.get(old.blob, b"") if old else b"", self._read(new))
+            TextChange(path, content_before(old), self._read(new))
             for path, old, new in self._edits.values()
             if may_move
             and path != edited.path

@@ -85,4 +85,5 @@ def whole_sides(ours: bytes, theirs: bytes) -> bytes:
     if b"\0" in ours or b"\0" in theirs:
         return ours
     parts = (f"<<<<<<< {LABELS[0]}".encode(), ours, b"=======", theirs, f">>>>>>> {LABELS[1]}".encode())
-    return b"".join(part if part.endswith(b"\n") or not part else part + b"\n" for part in parts)
+    terminated = (part if part.endswith(b"\n") or not part else part + b"\n" for part in parts)
+    return b"".join(terminated)

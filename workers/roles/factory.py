@@ -312,11 +312,12 @@ def _openai(role: Role, credentials: Credentials) -> "OpenAIProvider":
 
     access = _access(role, credentials, _OPENAI_OPTIONS)
     api = role.options.get("api") or ("chat" if "base_url" in role.options else "responses")
+    openai_api = "chat" if api == "chat" else "responses"
     return OpenAIProvider(
         access.secret,
         base_url=access.url,
         access=access,
-        api="chat" if api == "chat" else "responses",
+        api=openai_api,
         idle_seconds=_idle_seconds(role),
     )
 
@@ -385,7 +386,8 @@ def _load(group: str, name: str, field: str) -> Callable[..., Any]:
     """Load an entry point. The group determines its signature."""
     points = entry_points(group=group)
     if name not in points.names:
-        known = ", ".join((*(BUILTIN_PROVIDERS if group == PROVIDERS_GROUP else ()), *sorted(points.names)))
+        built_in = BUILTIN_PROVIDERS if group == PROVIDERS_GROUP else ()
+        known = ", ".join((*built_in, *sorted(points.names)))
         raise BadInput(field, f"{name!r} is not known", f"Available: {known or 'none'}")
     try:
         loaded: Callable[..., Any] = points[name].load()

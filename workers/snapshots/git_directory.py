@@ -64,11 +64,12 @@ def make_repository(
     store = history.store.directory
     directory.make_folder(f"{place}/refs/tags")
     refs = sorted({**history.tags, **history.bases.tips}.items())
+    lfs_config = _LFS_CONFIG if (store / "lfs").exists() else ""
     for name, text in {
         **{name: f"ref: {target}\n" for name, target in history.bases.remote_heads.items()},
         "HEAD": f"ref: {history.branch}\n",
         history.branch or "HEAD": f"{commit}\n",
-        "config": _CONFIG + (_LFS_CONFIG if (store / "lfs").exists() else "") + _upstream_config(history),
+        "config": _CONFIG + lfs_config + _upstream_config(history),
         "info/exclude": generated_rules(tracked),
         "objects/info/alternates": f"{store}/objects\n",
         "packed-refs": "".join(f"{target} {name}\n" for name, target in refs),

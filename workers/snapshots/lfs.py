@@ -66,7 +66,8 @@ class LfsContents:
             store: the directory of `SharedObjects`. git-lfs finds contents there through the alternates.
         """
         wanted = sorted({pointer for pointer in pointers if pointer.text not in self._files})
-        *_, storage = "", *source.repo.config.get_multivar("lfs.storage")
+        configured = list(source.repo.config.get_multivar("lfs.storage"))
+        storage = configured[-1] if configured else ""
         directory = common_directory(source.repo) / (storage or "lfs")
         absent = "the repository lacks its LFS content. Run `git lfs pull` there"
         if isinstance(source.location, Remote):

@@ -324,10 +324,11 @@ def describe_missing(tree: SnapshotTree) -> str:
     paths: dict[str, list[str]] = {}
     for path, reason in sorted(tree.missing.items()):
         paths.setdefault(reason, []).append(path)
-    return "\n".join(
-        f"{first!a}{f' and {len(more)} more' if more else ''}: {reason}"
-        for reason, (first, *more) in paths.items()
-    )
+    lines = []
+    for reason, (first, *more) in paths.items():
+        others = f" and {len(more)} more" if more else ""
+        lines.append(f"{first!a}{others}: {reason}")
+    return "\n".join(lines)
 
 
 def _copy_blobs(repo: pygit2.Repository, files: Files, contents: ContentFile) -> set[str]:

@@ -118,7 +118,8 @@ def _collect(body: Sequence[ast.stmt], inside: str, names: _Names) -> None:
             case ast.Assign() | ast.AnnAssign():
                 _note(name, inside, names, is_assigned=True)
             case ast.Import() | ast.ImportFrom():
-                names.star |= name == "*"
+                if name == "*":
+                    names.star = True
                 names.bound.add(name)
 
 

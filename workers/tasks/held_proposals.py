@@ -93,10 +93,10 @@ class HeldProposals:
         """Return the edited files before and after a proposal, with their contents."""
         bases = [SeenFile(edit.path, edit.base, offset=edit.found_at) for edit in proposed.edits]
         before = await self.files.fill(workspace, bases)
-        after = [
-            SeenFile(edit.path, edit.result, content=old.content if _keeps_content(edit) else edit.content)
-            for edit, old in zip(proposed.edits, before, strict=True)
-        ]
+        after = []
+        for edit, old in zip(proposed.edits, before, strict=True):
+            content = old.content if _keeps_content(edit) else edit.content
+            after.append(SeenFile(edit.path, edit.result, content=content))
         return before, after
 
     async def keeps_own_lines(self, workspace: str, reviewed: Proposed, merged: Proposed) -> bool:

@@ -216,4 +216,5 @@ def _pattern_of(title: str) -> re.Pattern[str]:
     first, *others = map(re.escape, _PLACEHOLDER.split(title))
     # Atomic groups keep a title with many placeholders from taking exponential time.
     middle = "".join(f"(?>.*?{part})" for part in others[:-1])
-    return re.compile(rf"(?:^|[ :./]){first}{middle}{f'.*{others[-1]}' if others else ''}\Z")
+    ending = f".*{others[-1]}" if others else ""
+    return re.compile(rf"(?:^|[ :./]){first}{middle}{ending}\Z")

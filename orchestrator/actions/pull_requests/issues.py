@@ -75,7 +75,8 @@ async def read_issues(forge: Forge, numbers: Sequence[int], trusted: Sequence[st
 
 def visible_text(text: str) -> str:
     """Drop the characters that a terminal would not show, so that the agent gets what its user has read."""
-    spaced = "".join(" " if c.isspace() and c not in "\n\t" else c for c in text.replace("\r\n", "\n"))
+    characters = (" " if c.isspace() and c not in "\n\t" else c for c in text.replace("\r\n", "\n"))
+    spaced = "".join(characters)
     return "".join(
         c for c in spaced if (c.isprintable() or c in "\n\t") and not "\U000e0100" <= c <= "\U000e01ef"
     )

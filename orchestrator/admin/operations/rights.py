@@ -126,17 +126,13 @@ def commands(grant: Grant) -> Sequence[str]:
     calls: dict[tuple[Pattern, tuple[str, ...]], list[str]] = {}
     for (pattern, operation), resources in named.items():
         calls.setdefault((pattern, tuple(resources)), []).extend(("--operation", operation))
-    return [
-        shlex.join(
-            (
-                *("--add", "--allow-principal", grant.principal),
-                *operations,
-                *(("--resource-pattern-type", pattern) if pattern is Pattern.PREFIXED else ()),
-                *resources,
-            )
-        )
-        for (pattern, resources), operations in calls.items()
-    ]
+    lines = []
+    for (pattern, resources), operations in calls.items():
+        arguments = ["--add", "--allow-principal", grant.principal, *operations]
+        if pattern is Pattern.PREFIXED:
+            arguments += ["--resource-pattern-type", pattern]
+        lines.append(shlex.join((*arguments, *resources)))
+    return lines
 
 
 def _rights(topics: Topics, access: Access) -> tuple[Right, ...]:

@@ -78,9 +78,8 @@ def find_engine() -> ContainerEngine:
         if answer.status == 0:
             security, _, memory = answer.stdout.strip().rpartition(b" ")
             is_rootless = (security == b"true" or b"name=rootless" in security) and os.getuid() != 0
-            return ContainerEngine(
-                name, name == "podman", is_rootless, int(memory) if memory.isdigit() else 0
-            )
+            memory_bytes = int(memory) if memory.isdigit() else 0
+            return ContainerEngine(name, name == "podman", is_rootless, memory_bytes)
         problems.append(f"{name} does not answer: {last_line(answer)}")
     if problems:
         raise Unavailable("Container", "; ".join(problems), "Start it, as with `podman machine start`")

@@ -61,7 +61,8 @@ def find_repositories(environment: Mapping[str, str]) -> MavenRepositories:
         if server.findtext("id") == mirror.findtext("id")
     )
     login = next(map(server_login, servers), "")
-    return MavenRepositories(local, mirror.findtext("url", ""), {"Authorization": login} if login else {})
+    headers = {"Authorization": login} if login else {}
+    return MavenRepositories(local, mirror.findtext("url", ""), headers)
 
 
 def _mirror_of_central(mirrors: Sequence[Element]) -> Element | None:

@@ -106,7 +106,8 @@ def print_table(names: Sequence[str], rows: Iterable[Sequence[str]], *, cut: str
         widths[names.index(cut)] = max(len(cut), widths[names.index(cut)] - max(0, excess))
     for number, line in enumerate(lines):
         cells = (fitted(cell, width) for cell, width in zip(line, widths, strict=False))
-        console.print(_GAP.join(cells).rstrip(), style="" if number else "bold", soft_wrap=True)
+        row_style = "" if number else "bold"
+        console.print(_GAP.join(cells).rstrip(), style=row_style, soft_wrap=True)
         for note in line[len(names) :]:
             for row in textwrap.wrap(
                 note, room or console.width, initial_indent=_GAP, subsequent_indent=_GAP

@@ -69,7 +69,8 @@ class GroupCommands:
     def cancel(self, reason: str, *, waits: bool) -> None:
         with stored_fleet(writes=True):
             self.steer(lambda group: group.cancel(reason))
-            self._end(self.steer(self._follow if waits else self._view))
+            action = self._follow if waits else self._view
+            self._end(self.steer(action))
 
     def retry(self, budget: float | None, rules: Sequence[str]) -> None:
         async def plan(group: GroupSteering) -> list[JobSpec]:

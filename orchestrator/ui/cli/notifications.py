@@ -132,13 +132,14 @@ async def run_command(command: str, payload: bytes, environment: Mapping[str, st
             source.seek(0)
             # Not in the repository, whose files could take the place of the user's scripts or modules.
             home = environment.get("HOME", "")
+            directory = home if os.path.isdir(home) else "/"  # noqa: ASYNC240
             done = await run_program_async(
                 ("/bin/sh", "-c", command),
                 COMMAND_SECONDS,
                 given=source,
                 output=output,
                 environment=environment,
-                directory=home if os.path.isdir(home) else "/",  # noqa: ASYNC240
+                directory=directory,
                 own_session=True,
             )
             output.seek(max(0, output.seek(0, os.SEEK_END) - _OUTPUT_BYTES))

@@ -216,7 +216,8 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
         raise BadInput("--each", "it is missing, and other options need it", "Add --each and the targets")
     if options.until is not None:
         issue_flag = "--issue" if options.issue else ""
-        check_campaign(arguments, options.until, "--plan" if options.plan else issue_flag)
+        task_source = "--plan" if options.plan else issue_flag
+        check_campaign(arguments, options.until, task_source)
     if not (arguments or options.issue):
         raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")
     check_quotes(arguments)

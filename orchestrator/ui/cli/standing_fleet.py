@@ -189,11 +189,12 @@ def fleet_view(children: Sequence[Child]) -> Group:
             problem = child.last_exit
         if problem:
             problems.append(Text(f"{child.service.name}: {plain(problem)}", "red"))
+        own_figures = ("", "", "") if shared or not status else _figures(*status.components.values())
         table.add_row(
             child.service.name,
             str(child.pid or ""),
             str(child.state),
-            *(("", "", "") if shared or not status else _figures(*status.components.values())),
+            *own_figures,
             str(child.restarts or ""),
             style=STYLES.get(child.state, "red"),
         )

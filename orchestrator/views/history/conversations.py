@@ -27,14 +27,12 @@ async def turns_of(store: PromptStore, workspace: str, task_id: str) -> Sequence
     Raises:
         Unavailable: Redis can't be reached.
     """
-    return [
-        ModelCall(
-            call,
-            await store.prompt(workspace, call.prompt),
-            await store.reply(workspace, call.reply) if call.reply else "",
-        )
-        for call in await store.calls(workspace, task_id)
-    ]
+    turns = []
+    for call in await store.calls(workspace, task_id):
+        prompt = await store.prompt(workspace, call.prompt)
+        reply = await store.reply(workspace, call.reply) if call.reply else ""
+        turns.append(ModelCall(call, prompt, reply))
+    return turns
 
 
 async def follow_transcript(fleet: Fleet, task: Task) -> AsyncIterator[TranscriptEntry | TaskState]:

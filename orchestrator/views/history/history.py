@@ -70,7 +70,8 @@ async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str
     has_named = False
     for view, changes in zip(views, histories, strict=True):
         stems = tuple(workspace_for(views[0].base.repository, ref) for ref in ("HEAD", view.base.ref))
-        has_named |= not view.name.startswith(stems)
+        if not view.name.startswith(stems):
+            has_named = True
         own = (change for change in changes if not change.commit)
         ranks = ((any(file.path == path for file in change.files), change.timestamp) for change in own)
         ranked.append((max(ranks, default=(False, 0)), view.name))

@@ -63,10 +63,11 @@ def example_of(job: JobState, current: JobState | Step) -> Example | None:
     if not states:
         return earlier
     last = max(states, key=lambda state: state.change).task
+    since = job.since if last.workspace == job.spec.workspace else 0  # a follow-up may have another
     example = Example(
         workspace=last.workspace,
         tasks=tuple(task_id for state in states for task_id in (state.task.task_id, *state.task.continues)),
-        since=job.since if last.workspace == job.spec.workspace else 0,  # a follow-up may have another
+        since=since,
         is_groundwork=bool(campaign.groundwork),
     )
     return replace(example, until=max((state.change for state in states if state.changed), default=0))

@@ -275,10 +275,11 @@ def _open_task(step: Step, role: str, share: Share) -> tuple[str, str]:
     step.put_unit(Unit(unit_id=unit_id, path="", stage=Stage.GENERATE, authors=(task_id,), tasks=(task_id,)))
     attempt = ShareAttempt(task_id=task_id, keys=share.keys, number=share.attempt)
     opened = OpenShare(attempt=attempt, since=_running_time(step), example_claims=share.example_claims)
+    new_causes = share.claims if share.equal else ()
     step.change(
         campaign=campaign.updated(
             open=(*campaign.open, opened),
-            causes=campaign.causes + (share.claims if share.equal else ()),
+            causes=campaign.causes + new_causes,
             started=campaign.started + 1,
         )
     )

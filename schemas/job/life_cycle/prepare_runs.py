@@ -13,8 +13,9 @@ KEPT_RUNS = 20
 def on_preparing(step: Step, fact: TaskDelayed) -> None:
     """Add a run to the job. A repeated fact counts once."""
     runs = step.job.prepare_runs
+    number = runs[-1].number + 1 if runs else 1
     run = PrepareRun(
-        number=runs[-1].number + 1 if runs else 1,
+        number=number,
         task_id=fact.task_id,
         round=fact.round,
         reason=fact.reason[:MAX_CAUSE_CHARS],

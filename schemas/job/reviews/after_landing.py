@@ -30,9 +30,10 @@ MAX_OBSTACLES = 20
 
 def failures_of(states: Sequence[TaskState]) -> str:
     unfinished = (state for state in states if state.status is not TaskStatus.DONE)
-    return "; ".join(
+    reasons = (
         state.reason if state.is_stopped else f"{state.task.role}: {state.reason}" for state in unfinished
     )
+    return "; ".join(reasons)
 
 
 class ReviewedFile(Subject):

@@ -81,6 +81,9 @@ def member_of(job: JobState) -> GroupMember | None:
     if job.spec is None or job.membership.group is None:
         return None
     link = job.published.pull_request if job.published else None
+    problems_left = job.campaign.left if job.campaign.curve else None
+    branch = job.published.branch if job.published and job.published.commits else ""
+    pull = MemberPull(link.repository, link.number, link.url) if link and link.number else None
     return GroupMember(
         job_id=job.job_id,
         target=target_of(job.spec),
@@ -94,12 +97,12 @@ def member_of(job: JobState) -> GroupMember | None:
         is_approved=job.membership.is_approved,
         is_follow_up=bool(job.spec.retry.follow_up),
         has_changes=job.tally.changes > 0,
-        problems=job.campaign.left if job.campaign.curve else None,
+        problems=problems_left,
         ledger=job.ledger,
         admitted_usd=job.membership.usd,
-        branch=job.published.branch if job.published and job.published.commits else "",
+        branch=branch,
         wants_pull=job.spec.pull_request is not None,
-        pull=MemberPull(link.repository, link.number, link.url) if link and link.number else None,
+        pull=pull,
         unusable=job.membership.unusable,
     )
 

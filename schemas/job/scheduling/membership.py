@@ -10,9 +10,10 @@ from codeconvoy.schemas.messages import new_rule
 
 def join_group(step: Step, *, chooses_workspace: bool) -> None:
     is_continuation = step.spec.retry.job or step.spec.retry.follow_up
+    stated_at = 0 if is_continuation else step.timestamp
     membership = Membership(
         group=step.spec.group,
-        stated_at=0 if is_continuation else step.timestamp,
+        stated_at=stated_at,
         is_waiting=True,
         chooses_workspace=chooses_workspace,
     )

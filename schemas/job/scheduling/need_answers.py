@@ -54,7 +54,11 @@ def _fitted(answers: Sequence[TaskAnswer]) -> tuple[TaskAnswer, ...]:
         if size > share:
             break
         room -= size
-    return tuple(
-        replace(answer, text=text[:share].decode(errors="ignore") + _CUT) if len(text) > share else answer
-        for answer, text in ((answer, answer.text.encode()) for answer in answers)
-    )
+    fitted = []
+    for answer in answers:
+        text = answer.text.encode()
+        if len(text) > share:
+            fitted.append(replace(answer, text=text[:share].decode(errors="ignore") + _CUT))
+        else:
+            fitted.append(answer)
+    return tuple(fitted)

@@ -60,7 +60,8 @@ def _created_tasks(step: Step, specs: Sequence[TaskSpec]) -> Iterator[tuple[str,
     authors = {unit.unit_id: iter(unit.authors) for unit in step.units.values()}
     testers = (unit.tester for unit in step.units.values() if unit.is_test)
     for number, spec in enumerate(specs, 1):
-        if task_id := next(testers if spec.kind is TaskKind.TEST else authors[edit_unit_id(spec, number)]):
+        candidates = testers if spec.kind is TaskKind.TEST else authors[edit_unit_id(spec, number)]
+        if task_id := next(candidates):
             yield task_id, number - 1
 
 

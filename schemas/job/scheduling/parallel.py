@@ -132,7 +132,8 @@ def _pace(step: Step, working: Sequence[str], queue: Sequence[str]) -> frozenset
         step.void(voided)
     step.change(slots=slots.updated(costs=costs, pausing=(*pausing, *paused)))
     # A goal that is still pausing is further along than those in the queue.
-    return unpaid.union(waiting if pausing else ()).difference(paused)
+    held_back = waiting if pausing else ()
+    return unpaid.union(held_back).difference(paused)
 
 
 def _is_landing(step: Step, unit_id: str) -> bool:

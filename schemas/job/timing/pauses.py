@@ -42,7 +42,8 @@ def next_beat(job: JobState) -> int:
 
 def find_pause(job: JobState, deadline: int, now: int) -> FleetPaused | None:
     """Return the pause that ends now, if the orchestrator is late for a heartbeat or for this deadline."""
-    due = min(next_beat(job), max(deadline, job.pauses.seen_at) if deadline >= 0 else NEVER)
+    deadline_at = max(deadline, job.pauses.seen_at) if deadline >= 0 else NEVER
+    due = min(next_beat(job), deadline_at)
     is_late = job.pauses.seen_at and now - due > 1000 * LATE_SECONDS
     if is_late:
         return FleetPaused(since=job.pauses.seen_at, until=now)

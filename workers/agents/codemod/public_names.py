@@ -290,7 +290,8 @@ def _class(node: ast.ClassDef, scope: _Scope) -> PublicName:
     bases = tuple(name for name in names if name and name != "object")
     certain = known and None not in names
     members = _definitions(node.body, scope)
-    return PublicName(Kind.CLASS, node.lineno, bases=bases if certain else None, members=members)
+    known_bases = bases if certain else None
+    return PublicName(Kind.CLASS, node.lineno, bases=known_bases, members=members)
 
 
 def _base(base: ast.expr, scope: _Scope) -> str | None:

@@ -105,16 +105,19 @@ class _Tidy(cst.CSTTransformer):
         operator = target.operator
         if not isinstance(operator, cst.In | cst.Is):  # == and < may be anything's own methods
             return updated_node
-        opposite = (cst.NotIn if isinstance(operator, cst.In) else cst.IsNot)(
+        opposite_type = cst.NotIn if isinstance(operator, cst.In) else cst.IsNot
+        opposite = opposite_type(
             whitespace_before=operator.whitespace_before, whitespace_after=operator.whitespace_after
         )
         self.done["not-in"] += 1
         # Parentheses that hold a line break together stay; those of the whole do anyway.
         kept = "\n" in _code(inner)
+        opening = inner.lpar if kept else ()
+        closing = inner.rpar if kept else ()
         return inner.with_changes(
             comparisons=(target.with_changes(operator=opposite),),
-            lpar=(*updated_node.lpar, *(inner.lpar if kept else ())),
-            rpar=(*(inner.rpar if kept else ()), *updated_node.rpar),
+            lpar=(*updated_node.lpar, *opening),
+            rpar=(*closing, *updated_node.rpar),
         )
 
     # pass

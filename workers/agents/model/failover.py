@@ -113,7 +113,10 @@ def verdict(failed: Sequence[Failed]) -> AgentError | ModelUnavailable:
     usage = spent(failed)
     if waiting and not answered and usage is None:
         # A usage limit pauses the job only if no other provider can be back sooner.
-        return min(waiting, key=lambda error: error.seconds if isinstance(error, Paused) else 0.0)
+        def pause_seconds(error: Exception) -> float:
+            return error.seconds if isinstance(error, Paused) else 0.0
+
+        return min(waiting, key=pause_seconds)
     reasons = "; ".join(f"{choice.name}: {error.reason[: MAX_REASON_CHARS // 2]}" for choice, error in failed)
     may_pass = bool(waiting) or any(isinstance(e, AgentError) and e.retryable for _, e in failed)
     last = AgentError(f"none of the role's providers could do it: {reasons}", retryable=may_pass)

@@ -60,10 +60,12 @@ def digest_of(output: str) -> str:
         if (room := room - len(line) - len("\n[…]\n")) < 0:
             break
         quoted[index] = line
-    return "\n".join(
-        quoted[index] if index == 0 or index - 1 in quoted else f"[…]\n{quoted[index]}"
-        for index in sorted(quoted)
-    )
+    excerpt = []
+    for index in sorted(quoted):
+        if index > 0 and index - 1 not in quoted:
+            excerpt.append("[…]")
+        excerpt.append(quoted[index])
+    return "\n".join(excerpt)
 
 
 def _by_importance(lines: Sequence[str]) -> Iterator[int]:

@@ -317,6 +317,7 @@ class Preparations:
             store_files(root, sizes, directory, older, finder.begun_ns)
             (directory / INPUTS).write_text(json.dumps(run.inputs))
 
+        fresh_clone = clone if run.is_fresh else None
         manifest = Manifest(
             digest(run.inputs),
             changed,
@@ -325,7 +326,7 @@ class Preparations:
             workspace=run.workspace,
             edits=versions(run.tree, run.tree.edited),
             seconds=seconds,
-            clone=clone if run.is_fresh else None,
+            clone=fresh_clone,
         )
         return self._cache.add(run.key, manifest, write)
 

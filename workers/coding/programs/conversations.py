@@ -81,7 +81,8 @@ def _for_claude(entries: Sequence[Entry], session_id: str, worktree: Path, direc
                 | {"type": message["role"], "message": message, "uuid": own, "parentUuid": parent}
                 | {"sessionId": session_id, "cwd": str(directory), "isSidechain": False}
             )
-    project = "".join(letter if letter.isascii() and letter.isalnum() else "-" for letter in str(directory))
+    letters = (letter if letter.isascii() and letter.isalnum() else "-" for letter in str(directory))
+    project = "".join(letters)
     file = f"projects/{project[:200]}/{session_id}.jsonl"
     return file, kept, ("--resume", session_id, "--setting-sources", "user")
 

@@ -169,24 +169,30 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
     session = _text(fields.get("session"))
     tasks = fields.get("background")
     may_sleep = bool(paths.woken) and not fields["woken"]
+    valid_session = session if _SESSION_ID.fullmatch(session) else before.session
+    answer = _limited(whole) if ANSWER_MARK.search(whole) else before.answer
+    background = tuple(map(_text, tasks)) if isinstance(tasks, list) else before.background
+    has_subagents = bool(fields.get("subagents")) if isinstance(tasks, list) else before.has_subagents
+    limit_ends = ends if isinstance(ends := fields.get("limit_ends"), int) and ends else before.limit_ends
+    printed = () if piece else tuple(entry for entry in _printed(before, fields) if entry[1])
     return Progress(
-        session=session if _SESSION_ID.fullmatch(session) else before.session,
+        session=valid_session,
         step=_text(fields.get("step"))[:MAX_STEP_CHARS] or before.step,
         summary=_limited(whole) or before.summary,
-        answer=_limited(whole) if ANSWER_MARK.search(whole) else before.answer,
+        answer=answer,
         has_ended=before.has_ended or bool(fields.get("ended")),
         is_asleep=may_sleep and (before.is_asleep or bool(fields.get("ended"))),
-        background=tuple(map(_text, tasks)) if isinstance(tasks, list) else before.background,
-        has_subagents=bool(fields.get("subagents")) if isinstance(tasks, list) else before.has_subagents,
+        background=background,
+        has_subagents=has_subagents,
         failure=_text(fields.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
         denied=before.denied + tuple(map(_text, fields.get("denied") or ())),
         cost_usd=_dollars(fields.get("cost")) or before.cost_usd,
         tokens=_tokens(fields.get("tokens")) or before.tokens,
         model=_text(fields.get("model"))[:MAX_STEP_CHARS] or before.model,
-        limit_ends=ends if isinstance(ends := fields.get("limit_ends"), int) and ends else before.limit_ends,
+        limit_ends=limit_ends,
         events=before.events + 1,
         is_piece=bool(piece),
-        printed=() if piece else tuple(entry for entry in _printed(before, fields) if entry[1]),
+        printed=printed,
     )
 
 

@@ -89,7 +89,8 @@ def for_login(preset: Preset) -> Preset:
 
 def _with_settings(preset: Preset, settings: object) -> Preset:
     flags = (preset.connect[0], json.dumps(settings))
-    argv = tuple(word for part in preset.argv for word in (flags if part == "{connect}" else (part,)))
+    expanded = (flags if part == "{connect}" else (part,) for part in preset.argv)
+    argv = tuple(word for words in expanded for word in words)
     return msgspec.structs.replace(preset, argv=argv)
 
 

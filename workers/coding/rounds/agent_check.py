@@ -112,7 +112,8 @@ class AgentCheck:
         edited = with_edits(tree, edits)
         if not edits or (commands := await self._select(edited, is_deciding=earlier is not None)) is None:
             return None
-        commands, began = replace(commands, running=RunningCommands()), int(time.time() * 1000)
+        commands = replace(commands, running=RunningCommands())
+        began = int(time.time() * 1000)
         runs = list[CommandOutcome]()
 
         async def is_wanted() -> bool:
@@ -197,7 +198,8 @@ class AgentCheck:
                 return CheckFailure(command, first, describe_overdue(first, without))
             if without.timed_out:
                 return None
-            runs[0] = first = await run_check(commands, edited, self.seconds, Reuse.SAME_TREE)
+            first = await run_check(commands, edited, self.seconds, Reuse.SAME_TREE)
+            runs[0] = first
         if first.has_passed:
             self._measure(first)
         if self._may_show_for_free(commands, first):

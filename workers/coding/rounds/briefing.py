@@ -54,11 +54,13 @@ def briefing_of(
     selections = (command_for_some_tests(command, files) for command in checks.values())
     goals = _other_goals(task, jobs)
     preflights = [*filter(None, (_preflight_with(job, checks) for job in jobs))]
+    durations = preflights[0].durations if preflights else {}
+    scratch_seconds = preflights[0].scratch_seconds if preflights else 0.0
     return Briefing(
         checks=checks,
         check_seconds=next((preflight.seconds for preflight in preflights if _is_complete(preflight)), 0.0),
-        durations=preflights[0].durations if preflights else {},
-        scratch_seconds=preflights[0].scratch_seconds if preflights else 0.0,
+        durations=durations,
+        scratch_seconds=scratch_seconds,
         some_tests=tuple(dict.fromkeys(filter(None, selections))),
         network=network,
         other_goals=tuple(_described(goal) for goal in goals[:MAX_OTHER_GOALS]),

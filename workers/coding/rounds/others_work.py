@@ -90,12 +90,14 @@ class OthersWork:
 
     def start_over(self, began: int) -> None:
         """Begin again without the edits that were made since a snapshot, knowing what has landed since."""
-        self.began, self._listed = began, self._checkout.snapshot
+        self.began = began
+        self._listed = self._checkout.snapshot
 
     def resume(self, stored: StoredResult, draft: Proposed, *, has_landed: bool) -> None:
         if has_landed and stored.session is None:  # the agent holds nothing of that time
             return
-        self.began, self._notices = draft.start, set(draft.notices)
+        self.began = draft.start
+        self._notices = set(draft.notices)
         if stored.session is not None and draft.began != UNKNOWN_START:  # older ones include its own edits
             self.known = {file.path: file.content for file in stored.session.known}
         if isinstance(draft.result, Worked) and not has_landed:
@@ -152,12 +154,13 @@ class OthersWork:
         )
         contents = {**work.contents, **restoration.contents}
         shown = undone_changes(restoration.undoings, _titles(changes), contents, _contents(edits))
+        restored = {
+            path: (entry, contents[entry.blob] if entry else None)
+            for path, entry in restoration.files.items()
+        }
         edits = self._with_files(
             edits,
-            {
-                path: (entry, contents[entry.blob] if entry else None)
-                for path, entry in restoration.files.items()
-            },
+            restored,
         )
         marked = [path for path, _, question in restoration.undoings if question == MARKED and path in edits]
         edits = {**edits, **await asyncio.to_thread(_labelled, edits, marked, work, changes)}

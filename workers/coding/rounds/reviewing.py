@@ -36,7 +36,8 @@ class _WrittenVote(msgspec.Struct, frozen=True):
 
 def _parse_vote(content: bytes) -> Vote:
     vote = decoding.from_json(content, type=_WrittenVote)
-    comments = tuple(filter(str.strip, (vote.comments,) if isinstance(vote.comments, str) else vote.comments))
+    all_comments = (vote.comments,) if isinstance(vote.comments, str) else vote.comments
+    comments = tuple(filter(str.strip, all_comments))
     if not vote.approved and not comments:
         raise BadInput("comments", "a rejection needs a reason", "Write what the author has to change")
     return Vote(vote.approved, comments)

@@ -71,7 +71,8 @@ class UnseenFiles:
         room = MAX_IGNORED_BYTES
         for ignored_file in ignored_files:  # one by one, so that the agent's work gets room first
             (file,) = left_out_patches(checkout, {ignored_file.path: IGNORED}, room)
-            kept[file.path], room = file, room - len(file.patch)
+            kept[file.path] = file
+            room -= len(file.patch)
         for file in self._earlier_ignored:
             if len(kept) < MAX_IGNORED_FILES and not (file.path in kept or is_in_project(file.path)):
                 kept[file.path] = file if len(file.patch) <= room else replace(file, patch=b"")

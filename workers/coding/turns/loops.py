@@ -116,7 +116,8 @@ class LoopGuard:
         Raises:
             AgentError: the agent has ignored its notice. Another round would continue the same loop.
         """
-        loop = self.loop = find_loop(uses)
+        loop = find_loop(uses)
+        self.loop = loop
         if loop is None:
             return ""
         cycle = frozenset(loop.calls)
@@ -150,7 +151,8 @@ def find_loop(uses: Sequence[ToolUse]) -> Loop | None:
         if repeats < limit or any(use.is_wait for use in cycle):
             return None
         calls = [use.call for use in cycle]
-        return Loop(calls, repeats, sum(use.call in calls for use in uses) // length, limit)
+        uses_in_cycle = [use for use in uses if use.call in calls]
+        return Loop(calls, repeats, len(uses_in_cycle) // length, limit)
     return None
 
 

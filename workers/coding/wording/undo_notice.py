@@ -51,7 +51,8 @@ def undone_changes(
             diff = _diff(before, after, contents, edited.get(path, b"")) if room > 0 else ""
             diff = diff if len(diff) <= room else ""
             room -= len(diff)
-            notes = "; ".join(filter(None, (*_moves(before, after), "" if question == MARKED else question)))
+            open_question = "" if question == MARKED else question
+            notes = "; ".join(filter(None, (*_moves(before, after), open_question)))
             heading = f"  {path}: {notes}" if notes else f"  {path}"
             section = f"{heading}\n{diff}" if diff else heading
             diffs.setdefault(after.change, []).append(section)

@@ -144,17 +144,12 @@ class GitHubChecks:
         jobs = [((run.slug, workflows.get(run.batch)), run.batch, run) for run in runs]
         still_red = _still_red(jobs)
         late = {run.id for run in still_red if await self._has_run_out_of_time(run, skipped)}
-        return [
-            FailedCheck(
-                run.name,
-                commit,
-                run.html_url or "",
-                "\n".join(filter(None, (run.output.title, run.output.summary, run.output.text))),
-                run.id,
-                self._log_of(run) if run.slug == _ACTIONS else "",
-            )
-            for run in _failed_among(still_red, late, skipped)
-        ]
+        checks = []
+        for run in _failed_among(still_red, late, skipped):
+            output = "\n".join(filter(None, (run.output.title, run.output.summary, run.output.text)))
+            log_path = self._log_of(run) if run.slug == _ACTIONS else ""
+            checks.append(FailedCheck(run.name, commit, run.html_url or "", output, run.id, log_path))
+        return checks
 
     async def _has_run_out_of_time(self, run: _CheckRun, skipped: list[str]) -> bool:
         if run.conclusion == _CANCELLED and run.slug == _ACTIONS:

@@ -74,12 +74,11 @@ class AnthropicProvider(Provider):
 def messages_body(request: Call) -> dict[str, Any]:
     marked = [{"type": "text", "text": request.system, "cache_control": {"type": "ephemeral"}}]
     form = {"type": "json_schema", "schema": request.json_schema}
+    output_config = None if request.json_schema is None else {"format": form}
     return {
         "model": request.model,
         "max_tokens": request.max_output_tokens,
         "system": request.system if BLOCKS in request.left_out else marked,
         "messages": [{"role": m.role, "content": m.content} for m in request.messages],
-        **supported_fields(
-            request, output_config=None if request.json_schema is None else {"format": form}, stream=True
-        ),
+        **supported_fields(request, output_config=output_config, stream=True),
     }

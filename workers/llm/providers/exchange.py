@@ -146,7 +146,8 @@ class Server:
     def _reply(self, request: Call, reader: ReplyReader, end: End, headers: httpx2.Headers) -> Reply:
         partial = reader.partial
         stop = stop_for(reader.finish, partial.finish_reason, self.name) if partial.finish_reason else None
-        self._names_reasons |= stop is not None and end is not End.WHOLE
+        if stop is not None and end is not End.WHOLE:
+            self._names_reasons = True
         reply = as_reply(partial, self.provider, request, stop or Stop.FINISHED, request_id_in(headers))
         if stop is None:
             reply = self._without_reason(request, reply, end)
@@ -166,9 +167,8 @@ class Server:
                 self._unnamed += 1
             never = self._unnamed >= UNNAMED and not self._names_reasons
             cause = "the server ended the stream without a finish reason"
-            raise CallFailed(
-                Failure.INTERRUPTED, cause, server=self.name, refused=frozenset((STREAM,) if never else ())
-            )
+            refused = (STREAM,) if never else ()
+            raise CallFailed(Failure.INTERRUPTED, cause, server=self.name, refused=frozenset(refused))
         is_short = reply.usage.tokens_out < request.max_output_tokens
         if is_short:
             return reply

@@ -155,7 +155,8 @@ def status_failure(
         body=body,
         at_once=at_once or 0,
     )
-    failed.retryable &= headers.get("x-should-retry") != "false"
+    if headers.get("x-should-retry") == "false":
+        failed.retryable = False
     redacted = message.replace(key, "[key]") if key else message
     return _with_usage_limit(failed, headers, redacted)
 

@@ -79,6 +79,7 @@ class OpenAIProvider(Provider):
 
 def responses_body(request: Call) -> dict[str, Any]:
     form = {"type": "json_schema", "name": _SCHEMA_NAME, "schema": request.json_schema, "strict": True}
+    text_format = None if request.json_schema is None else {"format": form}
     return {
         "model": request.model,
         "instructions": request.system,
@@ -88,7 +89,7 @@ def responses_body(request: Call) -> dict[str, Any]:
             request,
             store=False,
             temperature=request.temperature,
-            text=None if request.json_schema is None else {"format": form},
+            text=text_format,
             stream=True,
         ),
     }
@@ -97,6 +98,8 @@ def responses_body(request: Call) -> dict[str, Any]:
 def chat_body(request: Call) -> dict[str, Any]:
     form = {"name": _SCHEMA_NAME, "schema": request.json_schema, "strict": True}
     limit = next((name for name in LIMITS if name not in request.left_out), None)
+    response_format = None if request.json_schema is None else {"type": "json_schema", "json_schema": form}
+    stream_options = None if STREAM in request.left_out else {"include_usage": True}
     return {
         "model": request.model,
         "messages": _turns(request),
@@ -105,11 +108,9 @@ def chat_body(request: Call) -> dict[str, Any]:
             request,
             temperature=request.temperature,
             seed=request.seed,
-            response_format=None
-            if request.json_schema is None
-            else {"type": "json_schema", "json_schema": form},
+            response_format=response_format,
             stream=True,
-            stream_options=None if STREAM in request.left_out else {"include_usage": True},
+            stream_options=stream_options,
         ),
     }
 
@@ -132,4 +133,6 @@ def features(request: Call, sent: dict[str, Any]) -> frozenset[str]:
     """Return the features of the API that a request needs, by their names in `dialect`."""
     first = sent["messages"][0]["role"] if "messages" in sent else ""
     role = {"system": SYSTEM, "developer": DEVELOPER}.get(first)
-    return frozenset({*sent, STREAM if "stream" in sent else WHOLE, *([role] if role else [])})
+    delivery = STREAM if "stream" in sent else WHOLE
+    roles = [role] if role else []
+    return frozenset({*sent, delivery, *roles})

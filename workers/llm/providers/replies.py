@@ -59,8 +59,10 @@ class Completion(ReplyReader):
             partial.text = "" if self._has_deltas and text_of(message.get("content")) else partial.text
         refusal = text_of(part.get("refusal"))
         partial.text += text_of(part.get("content")) + text_of(choice.get("text")) + refusal
-        partial.is_refusal |= bool(refusal)
-        partial.calls_tools |= bool(part.get("tool_calls") or part.get("function_call"))
+        if refusal:
+            partial.is_refusal = True
+        if part.get("tool_calls") or part.get("function_call"):
+            partial.calls_tools = True
         partial.finish_reason = later(CHAT, partial.finish_reason, choice.get("finish_reason"))
 
 
@@ -79,7 +81,8 @@ class Response(ReplyReader):
             self.partial.text += document["delta"]
         elif event == "response.output_item.added":
             self.partial.has_output = True
-            self.partial.ran_tools |= (document.get("item") or {}).get("type") in _SERVER_ITEMS
+            if (document.get("item") or {}).get("type") in _SERVER_ITEMS:
+                self.partial.ran_tools = True
         elif event in _LAST or "output" in document:
             self._end(document["response"] if event in _LAST else document)
             return True
@@ -143,9 +146,12 @@ class MessagesReader(ReplyReader):
     def _add_blocks(self, message: Document) -> None:
         blocks = message.get("content") or []
         self.partial.text += text_of(blocks)
-        self.partial.has_output |= bool(blocks)
-        self.partial.ran_tools |= any(block.get("type") in _SERVER_BLOCKS for block in blocks)
-        self.partial.calls_tools |= any(block.get("type") == "tool_use" for block in blocks)
+        if blocks:
+            self.partial.has_output = True
+        if any(block.get("type") in _SERVER_BLOCKS for block in blocks):
+            self.partial.ran_tools = True
+        if any(block.get("type") == "tool_use" for block in blocks):
+            self.partial.calls_tools = True
         self.partial.finish_reason = str(message.get("stop_reason") or self.partial.finish_reason)
         self._count(message)
 
@@ -183,7 +189,8 @@ class GeneratedContent(ReplyReader):
         candidate: Document = next(iter(document.get("candidates") or ()), {})
         parts = (candidate.get("content") or {}).get("parts") or ()
         partial.text += "".join(text_of(part) for part in parts if not part.get("thought"))
-        partial.calls_tools |= any("functionCall" in part for part in parts)
+        if any("functionCall" in part for part in parts):
+            partial.calls_tools = True
         partial.streamed_chars += _chars(parts)
         if queries := (candidate.get("groundingMetadata") or {}).get("webSearchQueries"):
             partial.surcharges = Surcharges(searches=len(queries))

@@ -300,6 +300,7 @@ class AgentCalls:
         roles_limit = self._roles_limit
         limit = min(filter(None, (own_limit, roles_limit)), default=added)
         full_output = (roles_limit or ceiling) if own_limit is None and not self._server_cuts else 0
+        added_limits = asked.endpoint.limits if roles_limit or origin.has_cap else ()
         forwarded = Forwarded(
             method=asked.method,
             target=asked.target,
@@ -308,7 +309,7 @@ class AgentCalls:
             identity=f"{origin.job_id}:{origin.task_id}:{origin.round}:{identity}:{number}",
             max_tokens_in=bound,
             is_stream=asked.is_stream,
-            limits=tuple(asked.limits) or (asked.endpoint.limits if roles_limit or origin.has_cap else ()),
+            limits=tuple(asked.limits) or added_limits,
             own_limit=own_limit,
             # Lowering the thinking budget would invalidate the server's cache of the conversation.
             needed_output=max(
@@ -320,11 +321,12 @@ class AgentCalls:
             receiver=receiver,
             input_size=self._conversation.size_of(parts, asked_at),
         )
+        max_output_tokens = 0 if asked.is_free else limit
         call = Call(
             model=model,
             system=system_of(new),
             messages=messages_of(new),
-            max_output_tokens=0 if asked.is_free else limit,
+            max_output_tokens=max_output_tokens,
             deadline_seconds=self._seconds,
             origin=origin,
             forwarded=forwarded,

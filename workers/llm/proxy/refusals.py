@@ -72,7 +72,8 @@ def invalid(api: str, reason: str) -> ErrorAnswer:
 
 
 def _wait(seconds: float | None) -> Mapping[str, str]:
-    return {"retry-after": str(max(1, math.ceil(RETRY_AFTER if seconds is None else seconds)))}
+    delay = RETRY_AFTER if seconds is None else seconds
+    return {"retry-after": str(max(1, math.ceil(delay)))}
 
 
 def _refusal(

@@ -7,6 +7,7 @@ call. Copies that could not be stored are counted.
 import asyncio
 from collections.abc import Callable
 
+from msgspec.structs import replace
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
@@ -84,6 +85,7 @@ class StoringProvider(ProviderWrapper):
         self, origin: Origin, request: Call, outcome: Reply | str, reason: str, seconds: float
     ) -> None:
         text = self._redact(outcome.text) if isinstance(outcome, Reply) else ""
+        ending = str(outcome.stop) if isinstance(outcome, Reply) else outcome
         call = KeptCall(
             at=self._now(),
             round=origin.round,
@@ -92,20 +94,25 @@ class StoringProvider(ProviderWrapper):
             model=request.model,
             prompt=fingerprint(self.name, request),
             reply=reply_key(text),
-            outcome=str(outcome.stop) if isinstance(outcome, Reply) else outcome,
+            outcome=ending,
             reason=self._redact(reason)[:MAX_QUOTE_CHARS],
-            usage=outcome.usage if isinstance(outcome, Reply) else None,
-            usage_estimated=outcome.usage_estimated if isinstance(outcome, Reply) else False,
-            request_id=outcome.request_id if isinstance(outcome, Reply) else "",
             seconds=seconds,
-            recorded=outcome.recorded if isinstance(outcome, Reply) else False,
         )
+        if isinstance(outcome, Reply):
+            call = replace(
+                call,
+                usage=outcome.usage,
+                usage_estimated=outcome.usage_estimated,
+                request_id=outcome.request_id,
+                recorded=outcome.recorded,
+            )
         try:
             whole = await self._store.keep(origin, call, prompt_of(request, self._redact), text)
         except Unavailable:
             self._metrics.kept.labels("away").inc()
         else:
-            self._metrics.kept.labels("kept" if whole else "too_large").inc()
+            result = "kept" if whole else "too_large"
+            self._metrics.kept.labels(result).inc()
 
     @override
     async def close(self) -> None:

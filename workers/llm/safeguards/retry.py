@@ -62,7 +62,8 @@ def retrying(
         if asked is not None and (asked or attempts):  # unlimited attempts without a pause would spin
             return min(asked, max(0.0, seconds - (state.seconds_since_start or 0.0)))
         is_budget = isinstance(error, Unavailable) and error.service == "budget"
-        return wait_random_exponential(*(_BUDGET_PAUSES if is_budget else pauses))(state)
+        pause_range = _BUDGET_PAUSES if is_budget else pauses
+        return wait_random_exponential(*pause_range)(state)
 
     stop = stop_after_attempt(attempts) if attempts else stop_after_delay(seconds)
     return AsyncRetrying(asyncio.sleep, stop, pause, retry_if_exception(is_retried), reraise=True)

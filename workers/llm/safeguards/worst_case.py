@@ -28,7 +28,8 @@ USUAL_AGENT_SECONDS = 600.0
 
 
 def cost_of(tokens: Tokens, price: Price | None) -> Amounts:
-    return Amounts(nano_usd=price.nano_usd(tokens) if price else 0, tokens=tokens.into + tokens.out)
+    nano_usd = price.nano_usd(tokens) if price else 0
+    return Amounts(nano_usd=nano_usd, tokens=tokens.into + tokens.out)
 
 
 def worst_of(request: Call, price: Price | None) -> Amounts:

@@ -61,7 +61,8 @@ def check_claims(syntax: Syntax | None, base: Sequence[Item], slots: Sequence[Sl
 def _new_claims(syntax: Syntax | None, before: Item | None, after: Item | None) -> set[Claim]:
     if after is None or (before is not None and before.content == after.content):
         return set()
-    return set(_claims(syntax, after)).difference(_claims(syntax, before) if before else ())
+    earlier = _claims(syntax, before) if before else ()
+    return set(_claims(syntax, after)).difference(earlier)
 
 
 def _claims(syntax: Syntax | None, item: Item) -> Iterator[Claim]:

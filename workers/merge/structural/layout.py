@@ -58,7 +58,8 @@ class ListWriter:
         return b"".join((*parts, foot))
 
     def _frame(self, texts: Sequence[bytes]) -> bytes:
-        bare = [text.translate(None, b"() \t\r\n" if self._has_commas else b"").strip() for text in texts]
+        punctuation = b"() \t\r\n" if self._has_commas else b""
+        bare = [text.translate(None, punctuation).strip() for text in texts]
         picked = pick(*texts)
         if (picked is None or self._is_restyled) and pick(*bare) == bare[self._model]:
             return texts[self._model]

@@ -202,7 +202,8 @@ class AwaitedLeases:
                 before = assignment.leased
                 if not assignment.is_ending:
                     leased = await self._still_leased(assignment)
-                    is_freed |= leased != before
+                    if leased != before:
+                        is_freed = True
                     lent_meanwhile = frozenset(assignment.leased or ()).difference(before or ())
                     assignment.leased = leased | lent_meanwhile
             self._is_unavailable = False

@@ -94,4 +94,5 @@ def _delta(packed: bytes, base: bytes, blocks: Iterator[bytes]) -> _Delta:
 
 
 def _apply(delta: _Delta, base: bytes) -> bytes:
-    return b"".join(step if isinstance(step, bytes) else base[step[0] : step[1]] for step in delta)
+    pieces = (step if isinstance(step, bytes) else base[step[0] : step[1]] for step in delta)
+    return b"".join(pieces)

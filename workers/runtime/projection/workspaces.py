@@ -95,7 +95,8 @@ class StoredWorkspaces(Workspaces):
     async def changes(self, workspace: str, since: int = 0, until: int | None = None) -> Sequence[Change]:
         (raw,) = await self._read(workspace, [ws.head_field(workspace)])
         last = ws.head_in(raw).changes
-        numbers = range(since + 1, min(last, last if until is None else until) + 1)
+        wanted_last = last if until is None else until
+        numbers = range(since + 1, min(last, wanted_last) + 1)
         fields = [change_field(workspace, number) for number in numbers]
         return [change_in(raw) for raw in await self._read_all(workspace, fields)]
 

@@ -206,7 +206,8 @@ class _Watch:
             return True
         self.is_over = True
         restarts = self.may_restart and task.on_move is OnMove.RESTART
-        self.calls.moved(task.role, str(OnMove.RESTART if restarts else OnMove.TELL))
+        reaction = OnMove.RESTART if restarts else OnMove.TELL
+        self.calls.moved(task.role, str(reaction))
         return not restarts
 
 

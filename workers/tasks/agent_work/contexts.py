@@ -31,10 +31,11 @@ class ContextReader:
             BadInput, Unavailable: a file can't be read.
         """
         seen = await self.files.snapshot(task.workspace, tuple(dict.fromkeys(paths)), task.after)
+        base = None if since is None else await self._as_of(task.workspace, task.path, since)
         return Context(
             task,
             seen.files.get(task.path, SeenFile(task.path)),
-            base=None if since is None else await self._as_of(task.workspace, task.path, since),
+            base=base,
             others=tuple(file for path, file in seen.files.items() if path != task.path),
             former=await self._read_earlier_work(task, list(seen.files)),
             snapshot=seen.number,
@@ -127,14 +128,11 @@ def _main_file(change: WholeChange, tests: Sequence[str] = ()) -> tuple[SeenFile
 
 def _edited_files(proposed: Proposed, shown: Mapping[str, SeenFile]) -> Mapping[str, SeenFile]:
     """Return the files that a proposal edits. An edit without content has changed only the mode."""
-    return {
-        edit.path: SeenFile(
-            edit.path,
-            edit.result,
-            content=shown[edit.path].content if edit.result and edit.content is None else edit.content,
-        )
-        for edit in proposed.edits
-    }
+    files = {}
+    for edit in proposed.edits:
+        content = shown[edit.path].content if edit.result and edit.content is None else edit.content
+        files[edit.path] = SeenFile(edit.path, edit.result, content=content)
+    return files
 
 
 def moved_since(task: Task, changes: Sequence[Change]) -> Mapping[str, tuple[Intent, ...]]:

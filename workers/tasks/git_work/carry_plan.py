@@ -142,12 +142,13 @@ class _Planner:
         author = latest.carried.author if latest.carried else _spec_of(latest)
         if kind_of(latest.work).takes_messages:  # another role may have taken it over
             author = msgspec.structs.replace(author, role=latest.role)
+        carried_messages = latest.carried.messages if latest.carried else ()
         return msgspec.structs.replace(
             carried,
             job_id=job_id,
             author=author,
             continues=(latest.task_id, *latest.continues),
-            messages=latest.messages or (latest.carried.messages if latest.carried else ()),
+            messages=latest.messages or carried_messages,
         )
 
     def mend(self, pending: Sequence[KeptChange], output: str) -> list[CarriedChange]:

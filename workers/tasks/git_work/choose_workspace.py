@@ -100,7 +100,8 @@ async def choose_workspace(
         taken = remote.branches if remote else ()
         branch = work.branch or await asyncio.to_thread(_unused_branch, source, name, taken)
         base = msgspec.structs.replace(asked, branch=branch, follows=last.name if last else "")
-        base = msgspec.structs.replace(base, carried_by=task.job_id if carries else "", owner=owner)
+        carried_by = task.job_id if carries else ""
+        base = msgspec.structs.replace(base, carried_by=carried_by, owner=owner)
         if (await open_workspace(access, name, base, source)).base == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
             kept = f", with the kept work of {last.base.branch}" if last and carries else ""

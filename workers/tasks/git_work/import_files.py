@@ -126,7 +126,8 @@ async def import_files(
         if work.pull_request is None:  # else `start` compares the ref with the remote itself
             behind = await asyncio.to_thread(describe_behind, source, ref)
             result = msgspec.structs.replace(result, behind=behind)
-    return Proposed(snapshot=0 if is_elsewhere else view.changes, carried=last, result=result, role=GIT_ROLE)
+    snapshot = 0 if is_elsewhere else view.changes
+    return Proposed(snapshot=snapshot, carried=last, result=result, role=GIT_ROLE)
 
 
 def _is_for_plan(task: Task) -> bool:

@@ -167,9 +167,8 @@ class WorkspaceAccess:
             # A commit is taken in when its last part is. Conflicts are in the first one: if they can't be
             # merged, nothing has landed. Parts are named by their files: after a crash, other ones are left.
             part_id = ids.derived(task_id, *(edit.path for edit in part))
-            proposed = await self._proposed(
-                source, lineage.workspace, held or tip, tip, part, "" if held else origin
-            )
+            part_origin = "" if held else origin
+            proposed = await self._proposed(source, lineage.workspace, held or tip, tip, part, part_origin)
             reason = await self._propose(lineage.workspace, part_id, proposed)
             if reason:
                 return reason

@@ -72,15 +72,12 @@ def lanes_of(view: JobView, page_size: int, current: Sequence[GoalView] = ()) ->
     ]
     if len(goals) > page_size:
         goals.sort(key=lambda goal: _URGENCY[goal.state])
-    of_goals = [
-        TimelineLane(
-            author,
-            goal if len(goal.authors) == 1 else None,
-            goal.helpers if author is goal.authors[-1] else (),
-        )
-        for goal in goals
-        for author in goal.authors
-    ]
+    of_goals = []
+    for goal in goals:
+        whole_goal = goal if len(goal.authors) == 1 else None
+        for author in goal.authors:
+            helpers = goal.helpers if author is goal.authors[-1] else ()
+            of_goals.append(TimelineLane(author, whole_goal, helpers))
     own = [task for task in view.tasks if not task.state.unit and _has_lane(task.state)]
     first, last = (
         [TimelineLane(task) for task in own if _is_first(task.state) is wanted] for wanted in (True, False)

@@ -79,15 +79,17 @@ def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
         return None
 
     reviewers = tuple(form.fields.get("reviewer", ()))
+    parallel = form.number("parallel") if form.has("parallel") else None
+    arbiter = PERSON if len(reviewers) > 1 else None
     options = JobOptions(
         agent=agents,
         plan=form.has("plan"),
         check=edited("check"),
         prepare=edited("prepare"),
         budget=form.amount("budget"),
-        parallel=form.number("parallel") if form.has("parallel") else None,
+        parallel=parallel,
         include_uncommitted=form.has("uncommitted"),
         review=reviewers,
-        arbiter=PERSON if len(reviewers) > 1 else None,
+        arbiter=arbiter,
     )
     return make_job(Path.cwd(), goals, options, fleet.cache, warnings.append)

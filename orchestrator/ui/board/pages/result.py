@@ -86,6 +86,7 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     }
     if job.job_id in undone:  # the page says more about that
         notes = [note for note in notes if note not in (PARTLY_UNDONE_NOTE, WHOLLY_UNDONE_NOTE)]
+    pull_request = published.pull_request if published else None
     return ShownResult(
         diff=diff,
         is_reading=loaded is None and not unread,
@@ -101,7 +102,7 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
         jobs=len(changes.jobs),
         is_settled=all(member.ended for member in changes.jobs),
         branch=changes.workspace.base.branch,
-        pull_request=published.pull_request if published else None,
+        pull_request=pull_request,
         target=target,
         recipient=await _read_recipient(visit, changes, diff),
     )

@@ -180,9 +180,8 @@ def resolve_conflict(
         print_json(values | {"published": published})
     else:
         more = f": {answer.reason}" if answer.reason else f": the workspace is at change {answer.change}"
-        stdout().print(
-            plain(f"{answer.kind}{more}" + (f", {published}" if published else "")), soft_wrap=True
-        )
+        publication = f", {published}" if published else ""
+        stdout().print(plain(f"{answer.kind}{more}{publication}"), soft_wrap=True)
     raise typer.Exit(0 if resolved.is_accepted else 1)
 
 

@@ -75,7 +75,8 @@ def _decide(task: str | None, approved: bool, comment: str, output: Output) -> N
         print_json({"job_id": decided.job_id, "task_id": decided.task_id, "approved": approved})
     else:
         subject = plain(decided.path or short_goal(decided.goal))
-        stdout().print(f"{'Approved' if approved else 'Rejected'}: {subject}", soft_wrap=True)
+        verdict = "Approved" if approved else "Rejected"
+        stdout().print(f"{verdict}: {subject}", soft_wrap=True)
 
 
 async def _campaign_with_pilot(fleet: Fleet, wanted: str | None) -> str:

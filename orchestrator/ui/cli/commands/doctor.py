@@ -65,22 +65,21 @@ def roles(output: OutputOption = Output.TEXT) -> None:
     known = roles_of(settings)
     able = role_problems(known, settings, os.environ)
     if output is Output.JSON:
-        print_json(
-            [
-                {
-                    "name": role.name,
-                    "kind": role.kind,
-                    "provider": role.provider,
-                    "model": role.model,
-                    "description": role.description,
-                    "concurrency": role.concurrency,
-                    "can_run": why is None,
-                    "reason": why.reason if why else "",
-                    "remedy": why.remedy if why else "",
-                }
-                for role, why in ((known[name], why) for name, why in able.items())
-            ]
-        )
+        described = [
+            {
+                "name": role.name,
+                "kind": role.kind,
+                "provider": role.provider,
+                "model": role.model,
+                "description": role.description,
+                "concurrency": role.concurrency,
+                "can_run": why is None,
+                "reason": why.reason if why else "",
+                "remedy": why.remedy if why else "",
+            }
+            for role, why in ((known[name], why) for name, why in able.items())
+        ]
+        print_json(described)
         return
     rows = [
         (

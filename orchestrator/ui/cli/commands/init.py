@@ -134,7 +134,8 @@ def _read_replaced(path: Path) -> JobDefaults:
 def _choose_inputs(prepare: str, directory: str) -> tuple[str, ...]:
     """Return the default inputs as globs from a folder. A workspace's lock file may be above that folder."""
     to_top = "../" * len(Path(directory).parts)
-    return tuple(f"{to_top}**/{glob}" if to_top else glob for glob in default_inputs(prepare))
+    from_top = (f"{to_top}**/{glob}" if to_top else glob for glob in default_inputs(prepare))
+    return tuple(from_top)
 
 
 def _choose_budget(agents: tuple[str, ...], requested: float | None, roles: Mapping[str, Role]) -> float:

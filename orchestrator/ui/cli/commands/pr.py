@@ -219,13 +219,14 @@ class _Fixer:
         """Print the outcome, and exit with 1 if feedback is left or a fix has failed."""
         url = self.work.link.url
         if self.output is Output.JSON:
+            spent_usd = self.spent if self.usd else None
             print_json(
                 {
                     "pull_request": url,
                     "state": self.state,
                     "rounds": self.rounds,
                     "replies": len(self.replied),
-                    "spent_usd": self.spent if self.usd else None,
+                    "spent_usd": spent_usd,
                     "stopped": self.stopped,
                     "unsent_replies": len(self._unsent),
                     "skipped": self.skipped,
@@ -335,7 +336,8 @@ class _Fixer:
             if item.key in receivers:
                 print_note(f"The {item.title} goes to the agent of task {receivers[item.key][:SHORT_ID]}")
         for job in self._run(spec):
-            self.has_failed |= job.status is not JobStatus.SUCCEEDED
+            if job.status is not JobStatus.SUCCEEDED:
+                self.has_failed = True
             if not job.units:
                 self.stopped = f"no agent could start: {job.reason}"
 

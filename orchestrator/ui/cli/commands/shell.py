@@ -54,7 +54,8 @@ def shell(
     settings = load_settings()
     start = starting_point(settings.cache, ref, include_uncommitted=include_uncommitted)
     file, defaults = project_defaults()
-    defaults = defaults.moved(file.parent if file else Path.cwd(), start.path).overridden(prepare=prepare)
+    defaults_folder = file.parent if file else Path.cwd()
+    defaults = defaults.moved(defaults_folder, start.path).overridden(prepare=prepare)
     prepare = defaults.prepare
     tree = local_tree(settings, start.repository, start.ref)
     if tree.missing:

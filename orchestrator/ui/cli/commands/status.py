@@ -146,7 +146,8 @@ def _review(output: Output, *, has_jobs: bool) -> None:
 def _print_results(inboxes: Sequence[BranchInbox]) -> None:
     console = stdout()
     if (main := main_inbox(inboxes)) is None:
-        _print_row("jobs", "none of yours is recent; `convoy jobs` lists others" if inboxes else "none")
+        no_jobs = "none of yours is recent; `convoy jobs` lists others" if inboxes else "none"
+        _print_row("jobs", no_jobs)
         return
     others = list(other_lines([inbox for inbox in inboxes if inbox is not main], console.width))
     height = console.height - len(others) - _OTHER_LINES if console.is_terminal else sys.maxsize
@@ -215,10 +216,11 @@ async def _cancel_jobs(fleet: Fleet, roles: Collection[str]) -> list[str]:
     if ids:
         print_note("Stopping the agents, and publishing what is ready…")
     ends = await asyncio.gather(*(cancel_and_wait(fleet, job_id) for job_id in ids))
-    return [
-        (Interrupted.IS_KEPT if has_ended else Interrupted.UNFINISHED).format(job=job_id)
-        for job_id, has_ended in zip(ids, ends, strict=True)
-    ]
+    notices = []
+    for job_id, has_ended in zip(ids, ends, strict=True):
+        notice = Interrupted.IS_KEPT if has_ended else Interrupted.UNFINISHED
+        notices.append(notice.format(job=job_id))
+    return notices
 
 
 def _wait_for_end(settings: Settings, process: psutil.Process) -> None:

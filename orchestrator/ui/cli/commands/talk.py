@@ -108,7 +108,8 @@ def _send(
         if needs_workers:
             run_continuation(continuation, output, is_verbose=is_verbose)
         elif output is Output.JSON:
-            print_json({"job_id": job_id} | ({"task_id": state.task.task_id} if state else {}))
+            task_field = {"task_id": state.task.task_id} if state else {}
+            print_json({"job_id": job_id} | task_field)
         elif state is None:
             stdout().print(f"All running and later agents of job {job_id[:SHORT_ID]} get the rule")
         else:

@@ -78,7 +78,8 @@ class FullScreenView(ABC):
             self.message = Text(one_line(await prompt.send(text)), "green")
         except (ConvoyError, RedisError) as error:
             self.message = Text("That has failed. See the note above", "red")
-            self.output.write(f"Error: {error}\n" + (f"Your text: {text}\n" if text else ""))
+            typed_text = f"Your text: {text}\n" if text else ""
+            self.output.write(f"Error: {error}\n" + typed_text)
         self._changed()
 
     async def finish_actions(self) -> None:

@@ -46,10 +46,8 @@ def fitted(line: str, width: int) -> str:
 def fitted_distinctly(lines: Sequence[str], width: int) -> list[str]:
     """Fit lines to a width. Those that would then look the same, as paths do, are cut in the middle."""
     cut = Counter(fitted(line, width) for line in set(lines))
-    return [
-        fitted(line if cut[fitted(line, width)] == 1 else _without_middle(line, width), width)
-        for line in lines
-    ]
+    distinct = (line if cut[fitted(line, width)] == 1 else _without_middle(line, width) for line in lines)
+    return [fitted(line, width) for line in distinct]
 
 
 def _without_middle(line: str, width: int) -> str:

@@ -57,7 +57,8 @@ def goal_lines(
     # Many failures must not hide all agents that are still spending money.
     failed = [index for index in ranked if states[index] is GoalState.FAILED]
     surplus = set(failed[max(1, room // 3) :])
-    ranked.sort(key=lambda index: _URGENCY[GoalState.STOPPED if index in surplus else states[index]])
+    ranked_as = {index: GoalState.STOPPED if index in surplus else states[index] for index in ranked}
+    ranked.sort(key=lambda index: _URGENCY[ranked_as[index]])
     ranked.sort(key=lambda index: not chosen or goals[index].goal_id != chosen)
     hidden = Counter(goals[index].label for index in sorted(ranked[room:], key=lambda i: _URGENCY[states[i]]))
     counts = ", ".join(f"{count} {label}" for label, count in hidden.items())

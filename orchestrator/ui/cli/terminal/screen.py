@@ -52,7 +52,8 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
     parts = []
     if job.status is not JobStatus.RUNNING:
         style = {JobStatus.SUCCEEDED: "green", JobStatus.ENDING: ""}.get(job.status, "red")
-        parts.append(Text(view.status, "" if view.undone else style))
+        status_style = "" if view.undone else style
+        parts.append(Text(view.status, status_style))
     if (campaign := view.campaign) is not None:
         parts.append(Text(count_line(campaign)))
     elif goals:

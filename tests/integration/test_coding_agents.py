@@ -33,6 +33,7 @@ from tests.support.processes.agent_jobs import CALC, FILES, KEY, Place
 from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
 from tests.support.samples.git_repos import git, repository
 from tests.support.servers.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS, wait_for_one_day
 
 pytestmark = pytest.mark.agents
 
@@ -527,6 +528,7 @@ def test_real_agents_wait_at_a_ceiling_and_go_on_when_it_is_raised(kafka, redis_
             fleet.launch_shared(*(set(CORE) - {"orchestrator"}), *REAL_ROLES)
             fleet.start("orchestrator", CONVOY_CEILING_OWNER_DAY_USD="0.8")
             place = Place(fleet, server, tmp_path)
+            wait_for_one_day(WAIT_SECONDS)
             jobs = {}
             for role in REAL_ROLES:
                 task = {"role": role, "goal": "RUN echo 1 >> steps.txt\nRUN echo 2 >> steps.txt"}

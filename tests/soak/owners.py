@@ -23,7 +23,7 @@ from tests.support.models.llm_shapes import Said
 from tests.support.processes.fault_world import HUBS, own_services
 from tests.support.processes.fleets import ProcessFleet, unique_prefix, until
 from tests.support.samples.git_repos import repository, tree_of
-from tests.support.waits import WAIT_SECONDS
+from tests.support.waits import WAIT_SECONDS, wait_for_one_day
 
 LOOP = "loop"
 TICKETS = "tickets"
@@ -37,7 +37,6 @@ OWNER_USD = 12
 MOST_OPEN = 8
 """The open jobs at which the loop stops submitting, to spare the CPU."""
 POLL_SECONDS = 0.5
-DAY_SECONDS = 86_400
 ROLES = """
 [roles.editor]
 kind = "edit"
@@ -275,9 +274,7 @@ def run_owners(seed: int, minutes: float, directory: Path, say: Callable[[str], 
     """Run the soak of a shared fleet. The arguments are those of `run`."""
     report = Report(seed)
     say(f"owners, seed {seed}, {minutes:g} min, in {directory}")
-    if (rest_of_day := -time.time() % DAY_SECONDS) < 60 * (minutes + 5):
-        say(f"waiting {rest_of_day:.0f} s for midnight UTC, since the bill must be that of one day")
-        time.sleep(rest_of_day)
+    wait_for_one_day(60 * (minutes + 5), say)
     began = time.monotonic()
     vendor = Vendor(seed)
     repo = repository(directory / "repo", dict.fromkeys(FILES, b'"""A module."""\n'))

@@ -380,6 +380,8 @@ class TasksWaiting(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """A worker holds tasks of the job that wait for their turn, and its queue moves."""
 
     role: str
+    waited_ms: int = 0
+    """Their wait since the last report while the worker ran only other jobs, summed over the tasks."""
 
 
 class JobAdmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.JobAdmitted"):

@@ -123,12 +123,12 @@ class ProposalWriter:
         """Write to the log of a task's job that its deadlines are to wait."""
         await self._report(task, ids.derived("pause", task.task_id, self.source, self.now()), pause)
 
-    async def report_waiting(self, tasks: Sequence[Task]) -> None:
-        """Write to the log of each task's job that its tasks wait for their turn."""
+    async def report_waiting(self, waits: Sequence[tuple[Task, int]]) -> None:
+        """Write to the log of each task's job that its tasks wait for their turn, with `waited_ms`."""
         facts = []
-        for task in tasks:
+        for task, waited_ms in waits:
             fact_id = ids.derived("waiting", task.job_id, self.source, self.now())
-            facts.append(self._fact(task, fact_id, TasksWaiting(role=task.role)))
+            facts.append(self._fact(task, fact_id, TasksWaiting(role=task.role, waited_ms=waited_ms)))
         await self.producer.write(facts)
 
     async def _report(self, task: Task, fact_id: str, payload: FactPayload) -> None:

@@ -2,6 +2,7 @@
 
 A job can't tell a long queue from a missing worker or a lost record. Only the worker with its tasks can.
 A report renews each deadline of these tasks once, so if the worker dies or hangs, their rounds still end.
+It also moves the job's deadline by the time in which the worker ran only other jobs.
 """
 
 import asyncio
@@ -32,6 +33,7 @@ class _WaitingJob:
     """The records of the waiting tasks, by partition and offset."""
     reported_at: float
     due_at: float
+    waited_ms: int = 0
 
 
 class QueueReports:
@@ -43,7 +45,11 @@ class QueueReports:
         self._jobs: dict[bytes, _WaitingJob] = {}
         self._hangs_at: dict[tuple[int, str], float] = {}
         """When the running task of each lane is taken to hang."""
+        self._running: list[Record] = []
         self._held_back: list[Record] = []
+        self._looked_at = 0.0
+        self._served: set[bytes | None] = set()
+        """The jobs that have had a slot since the last look."""
 
     @contextmanager
     def running(self, record: Record, task: Task) -> Iterator[None]:
@@ -51,10 +57,13 @@ class QueueReports:
         lane = record.partition, record.key
         seconds = math.inf if kind_of(task.work).is_shared else HANGS_AFTER * _round_seconds(task)
         self._hangs_at[lane] = asyncio.get_running_loop().time() + seconds
+        self._running.append(record)
+        self._served.add(record.headers.get(JOB_HEADER))
         try:
             yield
         finally:
             self._hangs_at.pop(lane, None)
+            self._running.remove(record)
 
     @contextmanager
     def holding_back(self, record: Record) -> Iterator[None]:
@@ -77,14 +86,19 @@ class QueueReports:
         due: list[tuple[_WaitingJob, Task]] = []
         for job_id, job in self._jobs.items():
             left = job.records.keys() & waiting.get(job_id, {}).keys()
+            if self._served and job_id not in self._served:
+                job.waited_ms += round(1000 * (now - self._looked_at)) * len(left)
             # A task that has just started needs its whole time, which only a recent report leaves it.
             has_started = len(left) < len(job.records) and now - job.reported_at >= GRACE_SECONDS / 2
             if has_started or (left and now >= job.due_at):
                 with suppress(Undecodable):  # it is dealt with in its turn
                     due.append((job, self._codec.decode(next(reversed(job.records.values())).value, Task)))
-        if tasks := [task for _, task in due if await self._is_open(task)]:
-            await self._writer.report_waiting(tasks)
+        self._looked_at = now
+        self._served = {record.headers.get(JOB_HEADER) for record in self._running}
+        if waits := [(task, job.waited_ms) for job, task in due if await self._is_open(task)]:
+            await self._writer.report_waiting(waits)
         for job, task in due:
+            job.waited_ms = 0
             job.reported_at = now
             job.due_at = now + _round_seconds(task) / REPORTS_PER_DEADLINE
         self._jobs = {job_id: self._jobs.get(job_id) or _WaitingJob({}, now, now) for job_id in waiting}

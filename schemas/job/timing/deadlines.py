@@ -9,6 +9,7 @@ from codeconvoy.schemas.job.life_cycle.prepare_runs import on_preparing
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.state_parts.delay_causes import most_frequent
+from codeconvoy.schemas.job.state_parts.features import NEVER
 from codeconvoy.schemas.job.steering.conversations import end_wait, without_answer
 from codeconvoy.schemas.job.step import Dispatch, Propose, Step, more, task_for_worker
 from codeconvoy.schemas.job_facts import (
@@ -52,10 +53,17 @@ def on_dispatched(step: Step, fact: TaskDispatched) -> None:
 
 
 def on_waiting(step: Step, fact: TasksWaiting) -> None:
-    """Record that a role's queue is moving. An author's round may be in the queue of a merge worker."""
-    dispatched = (state for state in step.tasks.values() if state.status is TaskStatus.DISPATCHED)
-    for role in sorted({state.task.role for state in dispatched if task_for_worker(state).role == fact.role}):
+    """Record that a role's queue is moving, and give the job back the time that it has waited for others.
+
+    An author's round may be in the queue of a merge worker.
+    """
+    dispatched = [state for state in step.tasks.values() if state.status is TaskStatus.DISPATCHED]
+    roles = {state.task.role for state in dispatched if task_for_worker(state).role == fact.role}
+    for role in sorted(roles):
         step.change(answered=more(step.job.answered, role))
+    if fact.waited_ms and roles and 0 < step.job.deadline < NEVER:
+        # Each worker reports its own tasks. If all tasks wait, the shares add up to the time that has passed.
+        step.change(deadline=step.job.deadline + fact.waited_ms // len(dispatched))
 
 
 def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import GateQueueFull
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.timing.waits import GRACE_SECONDS, due_facts
-from codeconvoy.schemas.job_facts import JobSubmitted, TasksWaiting
+from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted, TasksWaiting
 from codeconvoy.schemas.proposals import Close, Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.topics import JOB_HEADER
@@ -28,9 +28,9 @@ LOOK = int(PoolLimits().report_seconds)
 class Queue:
     """A job, and the worker that holds its only task."""
 
-    def __init__(self, is_import=False):
+    def __init__(self, is_import=False, job_seconds=100_000):
         self.job = JobWorld()
-        given = spec(pipeline=EDITS_ONLY, task_deadline_seconds=ROUND, deadline_seconds=100_000)
+        given = spec(pipeline=EDITS_ONLY, task_deadline_seconds=ROUND, deadline_seconds=job_seconds)
         self.job.say(JobSubmitted(spec=given))
         if not is_import:
             self.job.imports("a.py")
@@ -69,6 +69,34 @@ def test_a_task_has_its_whole_time_after_any_wait_and_is_late_without_reports(wa
         assert queue.is_late
 
     virtually(run)
+
+
+@pytest.mark.parametrize(("ahead", "end"), [(b"another", None), (b"j", JobStatus.TIMED_OUT)])
+def test_a_job_s_time_runs_behind_its_own_tasks_but_not_behind_those_of_others(ahead, end):
+    async def run():
+        queue = Queue(job_seconds=ROUND)
+        before = a_task(EditWork(), path="other")
+        for _ in range(20):
+            with queue.reports.running(replace(task_record(before), headers={JOB_HEADER: ahead}), before):
+                await queue.run_for(100, queue.record)
+        await queue.run_for(ROUND - 3 * LOOK)
+        assert queue.job.state.ends_as is end
+        await queue.run_for(5 * LOOK)
+        assert queue.job.state.ends_as is JobStatus.TIMED_OUT
+
+    virtually(run)
+
+
+def test_two_workers_that_report_the_same_minute_give_a_job_one_minute():
+    job = JobWorld()
+    job.say(JobSubmitted(spec=spec(pipeline=EDITS_ONLY)))
+    job.imports("a.py", "b.py")
+    job.say(*due_facts(job.state, job.now))
+    before = job.state.deadline
+    for state in job.state.tasks.values():
+        if state.status.is_open:
+            job.say(TasksWaiting(role=state.task.role, waited_ms=60_000))
+    assert job.state.deadline == before + 60_000
 
 
 def test_a_task_behind_one_that_hangs_is_late():

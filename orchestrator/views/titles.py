@@ -32,7 +32,7 @@ _TITLES = {
     "review": "Review: {about}",
     "arbitration": "Arbitration: {about}",
     "tests": "Tests: {goal}",
-    "preflight": "Preflight",
+    "preflight": "Trial run",
     "carry": "Carry: {about}",
 }
 

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain, shor
 from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.orchestrator.views.gate import describe_check, describe_elapsed, describe_run, queue_places
 from codeconvoy.orchestrator.views.titles import label_of
+from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.scheduling.needs import unmet_needs
 from codeconvoy.schemas.job.scheduling.parallel import waits_for_money
@@ -221,7 +222,7 @@ def _running_checks(
 ) -> Iterator[tuple[str, float]]:
     """Yield each check that runs, with the seconds for which it has been running."""
     for run in observed.gate.running if observed.gate else ():
-        yield f"The gate is {describe_run(job, run)}", (observed.now - run.since) / 1000
+        yield f"The fleet is {describe_run(job, run)}", (observed.now - run.since) / 1000
     for task_id, activity in observed.activities.items():
         if activity.check_since:
             subject = f"Checking the edits of {plain(label_of(job.tasks[task_id]))}"
@@ -245,7 +246,7 @@ def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     agents = [(job.tasks[task_id], activity) for task_id, activity in observed.activities.items()]
     yield from (describe_activity(state, activity) for state, activity in agents if activity.waiting)
     for run in observed.gate.running if observed.gate else ():
-        yield f"The gate is {describe_run(job, run)}"
+        yield f"The fleet is {describe_run(job, run)}"
     yield from (short_line(str(trouble)) for trouble in troubles_of(job) if trouble.status.is_open)
     yield from (describe_activity(state, activity) for state, activity in agents)
     yield from (f"Waiting for {_describe_work(task)}. See `convoy tasks`" for task in _tasks_for_workers(job))
@@ -278,7 +279,8 @@ def _describe_work(task: Task) -> str:
         commands = ", then ".join(
             f"`{short_line(command)}`" for command in (task.prepare, task.command) if command
         )
-        return f"the {kind.label}: {commands}"
+        name = "trial run" if is_preflight(task.work) else kind.label
+        return f"the {name}: {commands}"
     if kind.takes_messages and not task.path:
         return f"`prepare`, the check or a free agent of role {task.role}"
     return f"role {task.role}"

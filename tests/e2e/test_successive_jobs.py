@@ -38,7 +38,7 @@ def test_a_week(kafka, redis_url, prefix, tmp_path):
             arguments = ["run", "--agent", "script", *options, f"Write the notes of {day}"]
             done = fleet.end(Command(repo, arguments, fleet.environment)).good()
             branch = re.search(r"(?m)^branch +([^,]+),", done.out)[1]
-            assert f"workspace {branch.removeprefix('convoy/')}\n" in done.err
+            assert f"result {branch.removeprefix('convoy/')}\n" in done.err
             assert why in done.out.splitlines()[0]
             notes = texts_of(repo, "HEAD") | {f"{name}.md": "agent\n" for name in pending}
             expected = {f"{path}:{text.strip()}" for path, text in notes.items() if path.endswith(".md")}

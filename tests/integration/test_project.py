@@ -51,7 +51,7 @@ def test_after_init_goals_are_enough_in_a_subfolder_with_uncommitted_changes(con
     goals = ("RUN cat a.txt deps/x > b.txt", "RUN cat b.txt > c.txt; true")
     done = convoy("run", "--include-uncommitted", *goals).good()
     assert "start in web/" in done.err
-    assert "preflight: the check fails before any change" in done.out
+    assert "trial run: the check fails before any change" in done.out
     branch = convoy("jobs", "-o", "json").json()[0]["branch"]
     assert git(web, "show", f"{branch}:web/c.txt") == "uncommitted\nmade"
     assert git(web, "status", "--short") == status

@@ -155,6 +155,6 @@ EVERYDAY: Mapping[str, str] = {
     "apply": "Bring the result into your branch",
     "undo": "Drop a goal, or take back a whole job",
     "why": "Show who wrote a line, and why",
-    "doctor": "Check this machine and the fleet",
+    "doctor": "Check this machine and the fleet, which runs your jobs",
 }
 """The commands that `convoy --help` lists. It has to fit 24 lines, and loads none of them."""

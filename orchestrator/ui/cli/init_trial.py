@@ -69,7 +69,7 @@ class SetupTrial:
             )
         hooks = HookRunner(chosen.hooks, self._commands(chosen), CHECK_SECONDS)
         result = asyncio.run(with_hook_trial(attempt.result, hooks, self.tree))
-        _print(f"{'Preflight' if result.passed else 'Warning'}: {result.reason}")
+        _print(f"{'Trial run' if result.passed else 'Warning'}: {result.reason}")
         if result.remedy:
             _print(f"{result.remedy}. `convoy shell` opens the same sandbox")
         for warning in warnings:

@@ -11,7 +11,7 @@ class Interrupted(StrEnum):
     """What becomes of a job if the command that watches it is interrupted, as a message."""
 
     GOES_ON = "Job {job} is still running. Watch it: convoy watch {job}\nCancel it: convoy cancel {job}"
-    IS_KEPT = "Interrupted. Drafts are kept, and nothing more is spent until you run: convoy retry {job}"
+    IS_KEPT = "Interrupted. Edits are kept, and nothing more is spent until you run: convoy retry {job}"
     UNFINISHED = (
         "Job {job} may not have published its work. Publish it: convoy cancel {job}\n"
         "Or continue it: convoy retry {job}"

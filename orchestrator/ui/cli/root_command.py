@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.ui.cli.command_table import EVERYDAY
 _SHORT_HELP = """\
 Usage: convoy COMMAND [OPTIONS]
 
-Run many coding agents on one git repository, and get one branch.
+Run many coding agents on one git repository, and get one branch: the result.
 
 {commands}
 

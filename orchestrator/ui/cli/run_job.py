@@ -154,7 +154,7 @@ def _show_submitted(console: Console, job_preview: Preview, job_id: str, workspa
     if job_preview.spec.until:
         planned = plain(f"until `{job_preview.spec.until}` lists nothing")
     files = f"{counted(len(job_preview.files), 'file')}, " if job_preview.files else ""
-    console.print(f"Job {job_id}: {files}{planned}, workspace {workspace or 'not chosen yet'}")
+    console.print(f"Job {job_id}: {files}{planned}, result {workspace or 'not chosen yet'}")
     if job_preview.spec.directory:
         console.print(f"  agents, prepare and the check start in {plain(job_preview.spec.directory)}/")
     for skip in job_preview.skipped:

@@ -155,14 +155,14 @@ class RunOptions:
         bool,
         typer.Option(
             "--no-gate",
-            help="Land changes unchecked, and run the check at the job's end.",
+            help="Accept changes unchecked, and run the check at the job's end.",
             rich_help_panel=Panel.CHECK,
         ),
     ] = False
     workspace: Annotated[
         str,
         typer.Option(
-            help="Open or continue this workspace, with its own branch.",
+            help="Start or continue a separate result with this name.",
             rich_help_panel=Panel.START,
         ),
     ] = ""

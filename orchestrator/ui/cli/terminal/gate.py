@@ -18,15 +18,15 @@ def gate_changes(job: JobState, before: GateState | None, after: GateState | Non
     if after is None:
         return
     if before is not None and after.flaky > before.flaky:
-        yield f"gate: {describe_flaky(after)}"
+        yield f"result: {describe_flaky(after)}"
     before = before or NEW_GATE
     if after.red is not None and before.red is None:
-        yield f"gate: {describe_red(after)}"
+        yield f"result: {describe_red(after)}"
     elif after.red is None and before.red is not None and after.green != before.green:
-        yield f"gate: change {after.green} passes the check"
+        yield f"result: change {after.green} passes the check"
     for run in after.running:
         if all(run.run_id != known.run_id for known in before.running):
-            yield f"gate: {describe_run(job, run)}; {len(after.queue)} queued"
+            yield f"result: {describe_run(job, run)}; {len(after.queue)} queued"
 
 
 def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]:

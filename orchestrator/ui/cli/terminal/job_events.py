@@ -173,9 +173,9 @@ def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
     if not is_preflight(new.task.work):
         return
     if old is None:
-        yield "preflight: trying the job's commands before any agent starts"
+        yield "trial run: testing the job's commands before any agent starts"
     if isinstance(new.result, Checked) and (old is None or old.result is None):
-        yield f"preflight: {short_line(new.result.reason)}"
+        yield f"trial run: {short_line(new.result.reason)}"
     yield from _preflight_warnings(old, new)
 
 
@@ -191,8 +191,14 @@ def _prepare_runs(before: JobState | None, after: JobState) -> Iterator[str]:
     known = before.prepare_runs[-1].number if before and before.prepare_runs else 0
     for run in (run for run in after.prepare_runs if run.number > known):
         state = None if run.is_gate else after.tasks.get(run.task_id)
-        what = f"{state.task.role} {plain(label_of(state))}".rstrip() if state else "gate"
+        what = _name_of(state) if state else "result"
         yield f"{what}: prepare runs: {short_line(run.reason)}"
+
+
+def _name_of(state: TaskState) -> str:
+    if is_preflight(state.task.work):
+        return "trial run"
+    return f"{state.task.role} {plain(label_of(state))}".rstrip()
 
 
 def _order_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
@@ -214,7 +220,7 @@ def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
     )
     if is_quiet and new.status is TaskStatus.DONE:
         return
-    what = f"{new.task.role} {plain(label_of(new))}".rstrip()
+    what = _name_of(new)
     if step := review_progress(old, new):
         yield f"{what}: {short_line(step)}"
     elif old is not None and new.task.round > old.task.round and new.acceptance is None:

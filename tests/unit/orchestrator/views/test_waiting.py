@@ -73,8 +73,8 @@ def test_a_task_that_has_ended_waits_for_nothing(world):
 @pytest.mark.parametrize(
     ("usual", "elapsed", "absent", "line"),
     [
-        (70.0, 61, (), "The gate is checking change 0, for 1 min 01 s (usually 1 min 10 s)"),
-        (0.0, 61, (), "The gate is checking change 0, for 1 min 01 s"),
+        (70.0, 61, (), "The fleet is checking change 0, for 1 min 01 s (usually 1 min 10 s)"),
+        (0.0, 61, (), "The fleet is checking change 0, for 1 min 01 s"),
         (70.0, 141, (), ""),
         (0.0, 301, (), ""),
         (70.0, 61, ("runner",), ""),

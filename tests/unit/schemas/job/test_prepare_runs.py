@@ -31,4 +31,4 @@ def test_each_run_of_the_gate_counts_and_is_not_shown_as_an_agents():
     same = {"task_id": world.queue[-1].task_id, "round": 1, "agent_id": "a", "reason": "fresh"}
     for started_at in (1, 2, 2):
         world.say(TaskDelayed(**same, is_preparing=True, is_gate=True, started_at=started_at))
-    assert list(notices(JobView(before), JobView(world.state))) == ["gate: prepare runs: fresh"] * 2
+    assert list(notices(JobView(before), JobView(world.state))) == ["result: prepare runs: fresh"] * 2

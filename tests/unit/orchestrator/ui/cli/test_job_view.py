@@ -319,4 +319,4 @@ def test_a_long_preflight_is_named_as_the_cause_of_a_standstill() -> None:
     world.say(JobSubmitted(spec=spec(prepare="cargo fetch", check="cargo test"), has_preflight=True))
     world.imports("a.py")
     cause = standstill(world.state, ["runner"])
-    assert cause.startswith("Waiting for the preflight: `cargo fetch`, then `cargo test`")
+    assert cause.startswith("Waiting for the trial run: `cargo fetch`, then `cargo test`")

@@ -1,5 +1,6 @@
 """Reads jobs from the projection."""
 
+import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import nlargest
@@ -67,9 +68,7 @@ class StoredJobs(Jobs):
 
     @override
     async def group(self, owner: str, name: str, ends: Sequence[int] = ()) -> JobGroup | None:
-        for partition, end in enumerate(ends):
-            if end:
-                await self._reach(partition, end)
+        await asyncio.gather(*(self._reach(partition, end) for partition, end in enumerate(ends) if end))
         entries = await self.fields.find(self.partitions, [job_index.by_group(owner, name)])
         members = [job_index.member_in(raw) for raw in entries.values()]
         members.sort(key=lambda member: (member.submitted_at, member.job_id))

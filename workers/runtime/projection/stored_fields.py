@@ -130,6 +130,8 @@ class StoredFields:
         Raises:
             Unavailable: as for `scan`.
         """
+        if (found := await self.store.find_live(partitions, prefixes, limit)) is not None:
+            return found
         return await self._collect(partitions, lambda partition: self.store.find(partition, prefixes, limit))
 
     async def _collect(

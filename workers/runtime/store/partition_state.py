@@ -80,6 +80,8 @@ end
 return found
 """
 
+_IF_LIVE = "if redis.call('HEXISTS', KEYS[1], '@live') == 0 then return nil end"
+
 _FIELDS = "return {redis.call('HGETALL', KEYS[1]), redis.call('ZRANGE', KEYS[2], 0, -1)}"
 
 _COMMIT = r"""
@@ -195,6 +197,12 @@ class StateStore(Protocol):
         """Return the fields of the index that start with these prefixes; for each, the first `limit`."""
         ...
 
+    async def find_live(
+        self, count: int, prefixes: Sequence[str], limit: int | None = None
+    ) -> Mapping[str, bytes] | None:
+        """Do what `find` does for `count` partitions in one request. Return None unless all are live."""
+        ...
+
     async def fields(self, partition: int) -> Mapping[str, bytes]:
         """Return all fields of a partition but its owner, as of one moment."""
         ...
@@ -222,6 +230,7 @@ class RedisStore(StateStore):
         self._take = redis.register_script(_PRELUDE + _TAKE)
         self._load = redis.register_script(_PRELUDE + _LOAD)
         self._find = redis.register_script(_PRELUDE + _FIND)
+        self._find_live = redis.register_script(_PRELUDE + _IF_LIVE + _FIND)
         self._fields = redis.register_script(_PRELUDE + _FIELDS)
         self._commit = redis.register_script(_PRELUDE + _COMMIT)
         self._discard = redis.register_script(_DISCARD)
@@ -296,12 +305,23 @@ class RedisStore(StateStore):
         self, partition: int, prefixes: Sequence[str], limit: int | None = None
     ) -> Mapping[str, bytes]:
         found: dict[str, bytes] = {}
-        # No name in the index has a surrogate, and Lua's decoder takes only text.
-        texts = [prefix.encode(errors="replace").decode() for prefix in prefixes]
-        for some in batches(texts, MAX_FIELDS):
-            packed = msgspec.msgpack.encode(some)
+        for packed in _packed(prefixes):
             with unavailable_on_error():
                 found |= _entries(await self._find(keys=self._keys(partition), args=[limit or -1, packed]))
+        return found
+
+    @override
+    async def find_live(
+        self, count: int, prefixes: Sequence[str], limit: int | None = None
+    ) -> Mapping[str, bytes] | None:
+        found: dict[str, bytes] = {}
+        for packed in _packed(prefixes):
+            arguments = (limit or -1, packed)
+            calls = [(self._keys(partition), arguments) for partition in range(count)]
+            for members in await run_script(self._redis, self._find_live, calls):
+                if members is None:
+                    return None
+                found |= _entries(members)
         return found
 
     async def drop(self, partition: int) -> None:
@@ -352,6 +372,12 @@ def _arguments(owner: str, write: Write) -> list[str | bytes | int]:
     texts = sets + deletes + entries
     sizes = msgspec.msgpack.encode([len(text) for text in texts])
     return [write.expected, owner, write.offset, len(sets) // 2, sizes, b"".join(texts), len(entries) // 2]
+
+
+def _packed(prefixes: Sequence[str]) -> list[bytes]:
+    # No name in the index has a surrogate, and Lua's decoder takes only text.
+    texts = [prefix.encode(errors="replace").decode() for prefix in prefixes]
+    return [msgspec.msgpack.encode(some) for some in batches(texts, MAX_FIELDS)]
 
 
 def _loaded(values: Values) -> Loaded:
@@ -438,6 +464,17 @@ class MemoryStore(StateStore):
             for start in prefixes
         )
         return {name: stored[name] for some in ranges for name in some[:limit]}
+
+    @override
+    async def find_live(
+        self, count: int, prefixes: Sequence[str], limit: int | None = None
+    ) -> Mapping[str, bytes] | None:
+        found: dict[str, bytes] = {}
+        for partition in range(count):
+            if LIVE not in self._hashes.get(partition, {}):
+                return None
+            found |= await self.find(partition, prefixes, limit)
+        return found
 
     @override
     async def fields(self, partition: int) -> Mapping[str, bytes]:

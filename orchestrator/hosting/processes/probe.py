@@ -48,9 +48,8 @@ def _probe(port: int) -> Probe | None:
     try:
         health = json.loads(_get(port, "healthz"))
         by_component: dict[str, dict[str, int]] = {}
-        lines = _get(port, "metrics").decode().splitlines()
-        # Parsing all histograms would cost more than an idle process does.
-        wanted = "\n".join(line for line in lines if line.startswith(("convoy_agents", "convoy_records")))
+        # Formatting and parsing all histograms would cost more than an idle process does.
+        wanted = _get(port, "metrics?name[]=convoy_agents&name[]=convoy_records_total").decode()
         for family in text_string_to_metric_families(wanted):
             for sample in family.samples:
                 if sample.name == "convoy_agents":

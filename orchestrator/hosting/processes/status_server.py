@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qs
 
 from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Gauge, Info, generate_latest
 
@@ -83,9 +84,12 @@ class _Handler(BaseHTTPRequestHandler):
     timeout = REQUEST_SECONDS
 
     def do_GET(self) -> None:
-        match path := self.path.partition("?")[0]:
+        path, _, query = self.path.partition("?")
+        match path:
             case "/metrics":
-                self._answer(HTTPStatus.OK, CONTENT_TYPE_LATEST, generate_latest(self.registry))
+                names = parse_qs(query).get("name[]")  # the filter of Prometheus' own client libraries
+                metrics = self.registry.restricted_registry(names) if names else self.registry
+                self._answer(HTTPStatus.OK, CONTENT_TYPE_LATEST, generate_latest(metrics))
             case "/healthz" | "/livez":
                 problems = [problem for component in self.components for problem in component.problems()]
                 hanging = [component.name for component in self.components if component.is_hanging]

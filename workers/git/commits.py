@@ -108,7 +108,8 @@ def write_commits(
     if not landed:
         return parent
     writer = _Writer(repo, workspace, parent, rules)
-    aimed = {"GIT_OBJECT_DIRECTORY": str(common_directory(repo) / "objects"), **_KEEP_MEMORY}
+    objects = common_directory(repo) / "objects"
+    aimed = {"GIT_OBJECT_DIRECTORY": str(objects), **_KEEP_MEMORY}
     try:
         stream = b"".join(
             part for number, change in enumerate(landed, 1) for part in writer.commit(number, change)
@@ -116,7 +117,7 @@ def write_commits(
         stream += b"get-mark :%d\ndone\n" % len(landed)
         with scratch_repository() as scratch:
             tip = git(scratch, ["fast-import", "--quiet", "--date-format=raw"], given=stream, further=aimed)
-        return recommit(repo, common_directory(repo) / "objects", parent, tip.strip(), identity or Identity())
+            return recommit(repo, scratch, objects, parent, tip.strip(), identity or Identity())
     except (GitFailed, pygit2.GitError, OSError) as error:
         raise_if_full(str(error))
         raise Unavailable("git", f"{repo.path} can't be written: {error}", "Check its permissions") from error

@@ -31,8 +31,12 @@ class _Commit(NamedTuple):
     parents: list[str]
 
 
-def recommit(repo: pygit2.Repository, objects: Path, parent: str, tip: str, identity: Identity) -> str:
+def recommit(
+    repo: pygit2.Repository, scratch: Path, objects: Path, parent: str, tip: str, identity: Identity
+) -> str:
     """Write the commits after `parent` up to `tip` again under an identity. Returns the new tip.
+
+    git runs in the empty repository `scratch`.
 
     Raises:
         BadInput: signing failed.
@@ -43,21 +47,20 @@ def recommit(repo: pygit2.Repository, objects: Path, parent: str, tip: str, iden
     while tip != parent:
         drafts.append(repo[tip].peel(pygit2.Commit))
         tip = str(drafts[-1].parent_ids[0])
-    with scratch_repository() as scratch:
-        for draft in reversed(drafts):
-            tree = str(draft.tree_id)
-            parents = [tip, *map(str, draft.parent_ids[1:])]
-            commit = _Commit(
-                _signature(identity.author, draft.author),
-                _signature(identity.committer, draft.committer),
-                trailers.with_digest(draft.message, tree, parents),
-                tree,
-                parents,
-            )
-            if identity.signing:
-                tip = _sign(scratch, objects, commit, identity.signing)
-            else:
-                tip = str(repo.create_commit(None, *commit))
+    for draft in reversed(drafts):
+        tree = str(draft.tree_id)
+        parents = [tip, *map(str, draft.parent_ids[1:])]
+        commit = _Commit(
+            _signature(identity.author, draft.author),
+            _signature(identity.committer, draft.committer),
+            trailers.with_digest(draft.message, tree, parents),
+            tree,
+            parents,
+        )
+        if identity.signing:
+            tip = _sign(scratch, objects, commit, identity.signing)
+        else:
+            tip = str(repo.create_commit(None, *commit))
     return tip
 
 

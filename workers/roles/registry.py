@@ -28,7 +28,8 @@ import shlex
 import tomllib
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from importlib.metadata import entry_points
+from functools import cache
+from importlib import metadata
 from pathlib import Path
 from typing import TypeVar
 
@@ -266,6 +267,12 @@ def _with_defaults(role: Role, defaults: _Defaults, further: tuple[NextProvider,
     if not role.next and role.provider == defaults.provider:
         role = replace(role, next=further)
     return role
+
+
+@cache
+def entry_points(*, group: str) -> metadata.EntryPoints:
+    """Search the installed packages only once: a command loads the roles for each job and connection."""
+    return metadata.entry_points(group=group)
 
 
 def _installed_roles() -> Iterable[Role]:

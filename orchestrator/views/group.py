@@ -78,7 +78,7 @@ def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] |
         for target, reason in unusable.items()
     }
     for name, target in group.targets.items():
-        state, reason = _state_of(group, target, turns, pulls)
+        state, reason = _state_of(target, turns, pulls)
         pull_url = target.pull.url if target.pull else ""
         rows[name] = TargetRow(
             target=name,
@@ -134,16 +134,12 @@ def short_names(targets: Collection[str]) -> dict[str, str]:
     return names
 
 
-def _state_of(
-    group: JobGroup, target: GroupTarget, turns: Mapping[str, Limit | None], pulls: PullStates
-) -> tuple[str, str]:
+def _state_of(target: GroupTarget, turns: Mapping[str, Limit | None], pulls: PullStates) -> tuple[str, str]:
     job = target.current
     if job.is_waiting:
         return "waiting", f"for {_AWAITED[turns[job.job_id]]}"
     if job.is_working:
-        usd = group.spec.usd
-        is_over = usd and not 0 < job.admitted_usd <= usd
-        return "working", "the new budget applies only after you cancel and retry it" if is_over else ""
+        return "working", ""
     if target.pull and (job.status is JobStatus.SUCCEEDED or target.pull.url in pulls.ended):
         return str(pulls.known.get(target.pull.url, "published")), ""
     if job.status is not JobStatus.SUCCEEDED:

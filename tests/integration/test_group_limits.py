@@ -83,9 +83,11 @@ def test_workers_that_race_keep_each_owners_limits_although_redis_is_lost(kafka,
         assert (await fleet.jobs().spec(job_id)).labels == {"group": "same"}
         worker = budgeted(fleet, model)
         await worker.call(replace(request(), origin=origins[0]))
+        await steering.change(usd=3)  # less than the budget with which the jobs have started
+        await steering.read()
         async with asyncio.timeout(WAIT_SECONDS):
             refusals = await asyncio.gather(*(spend_all(worker, origin) for origin in origins[1:]))
-        assert model.bill == {"one": 5, "two": 5}
+        assert model.bill == {"one": 5, "two": 3}
         assert "convoy retry same --budget" in refusals[0]
 
     with ProcessFleet(kafka, redis_url, prefix, tmp_path, roles=ROLES) as processes:

@@ -62,7 +62,6 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     has_changes: bool = False
     problems: int | None = None
     ledger: Ledger = Ledger()
-    admitted_usd: float = 0.0
     branch: str = ""
     wants_pull: bool = False
     pull: MemberPull | None = None
@@ -99,7 +98,6 @@ def member_of(job: JobState) -> GroupMember | None:
         has_changes=job.tally.changes > 0,
         problems=problems_left,
         ledger=job.ledger,
-        admitted_usd=job.membership.usd,
         branch=branch,
         wants_pull=job.spec.pull_request is not None,
         pull=pull,

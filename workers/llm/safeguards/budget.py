@@ -103,6 +103,10 @@ class BudgetLog(Protocol):
         """Read the costs of all jobs of a group from the log, at least up to its current end."""
         raise _unknown()
 
+    async def group_usd(self, owner: str, name: str) -> float:
+        """Return the budget that a group has now; 0: none."""
+        raise _unknown()
+
 
 class _NoLog(BudgetLog):
     """The placeholder in a process without a log. It admits no call."""
@@ -197,6 +201,11 @@ class Budgets:
         """The money that the next call of each waiting task needs."""
 
     async def with_ceilings(self, origin: Origin) -> Origin:
+        """Return an origin with the limits that people may change while its job runs."""
+        if origin.group:
+            with suppress(Unavailable):  # the budget that is known stays
+                usd = await self._log.group_usd(origin.owner, origin.group)
+                origin = replace(origin, group_usd=usd or origin.group_usd)
         return replace(origin, ceilings=await self._source.ceilings(are_needed=origin.needs_ceilings))
 
     async def hold(

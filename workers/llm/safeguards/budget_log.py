@@ -67,3 +67,9 @@ class JobBudgetLog(BudgetLog):
         if group is None:
             raise Unavailable("budget", f"the projection lacks group {name}", "See `convoy doctor`")
         return group.ledger
+
+    @override
+    async def group_usd(self, owner: str, name: str) -> float:
+        if group := await self._jobs.group(owner, name):
+            return group.spec.usd
+        return 0.0

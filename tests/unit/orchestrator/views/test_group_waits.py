@@ -43,13 +43,11 @@ def test_a_finished_pilot_is_a_success_and_keeps_no_fleet_running():
     asyncio.run(follow())
 
 
-@pytest.mark.parametrize(("usd", "is_outdated"), [(0, True), (20, True), (10, False)])
-def test_a_target_at_work_names_an_outdated_budget_and_a_missing_worker(usd, is_outdated):
+def test_a_target_at_work_names_a_missing_worker():
     world = JobWorld(spec(group=GROUP))
-    world.say(JobAdmitted(usd=usd))
+    world.say(JobAdmitted())
     group = JobGroup([member_of(world.state)])
     view = view_group(group, PullStates({}))
-    assert ("new budget" in view.targets[0].reason) is is_outdated
     view = asyncio.run(with_delays(fleet_without_workers(world.state, group), view))
     assert "no worker of role git" in view.targets[0].reason
 

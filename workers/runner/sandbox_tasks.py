@@ -178,9 +178,10 @@ async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: 
     commands = commands.with_setup(check=work.command, check_report=work.check_report)
     seconds = task.deadline_seconds * 2 / 3
     if work.is_preflight:
-        seconds = min(seconds, CHECK_SECONDS)
-        checked = await run_preflight(commands, tree, seconds)
-        return await with_hook_trial(checked, HookRunner(task.hooks, commands, seconds), tree)
+        trial_seconds = min(seconds, CHECK_SECONDS)
+        # A group starts no agent on a red target, so it needs the verdict.
+        checked = await run_preflight(commands, tree, seconds if task.terms.group else trial_seconds)
+        return await with_hook_trial(checked, HookRunner(task.hooks, commands, trial_seconds), tree)
     outcome = await run_check(replace(commands, is_fresh=work.is_fresh), tree, seconds, Reuse.SAME_TREE)
     return Checked(
         passed=outcome.has_passed,

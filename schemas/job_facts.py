@@ -14,7 +14,7 @@ from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.events import Strategy, Tried, Usage
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.proposals import MergeTry
-from codeconvoy.schemas.results import Result
+from codeconvoy.schemas.results import PullRequestLink, Result
 
 
 class JobStatus(StrEnum):
@@ -400,6 +400,8 @@ class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """A time just after the `stated_at` of the replaced limits, so that no client's clock matters."""
     unusable: dict[str, str] | None = None
     """The targets that have got no job, with the reasons; None: unchanged. `at` does not apply to them."""
+    pull_request: PullRequestLink | None = None
+    """The pull request that `convoy publish` has opened after the job's end; None: unchanged."""
 
 
 FactPayload = (

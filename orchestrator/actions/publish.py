@@ -1,5 +1,8 @@
 """Publishes a workspace outside of any job."""
 
+import uuid
+
+from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.actions.own_rounds import run_task
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.titles import describe_link
@@ -7,6 +10,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import GroupChanged
 from codeconvoy.schemas.job_spec import TASK_SECONDS, PullRequestSpec
 from codeconvoy.schemas.tasks import CheckWork, PublishWork
 
@@ -24,7 +28,14 @@ async def publish_work_of(fleet: Fleet, job: JobState, pull_request: PullRequest
         raise BadInput("job", f"{job.job_id} is {job.status}", "It is published when it ends")
     if job.imported is None or not job.change:
         raise BadInput("job", f"{job.job_id} has changed nothing", "`convoy jobs` lists the others")
-    return await publish(fleet, job.spec.workspace, job.change, pull_request)
+    outcome = await publish(fleet, job.spec.workspace, job.change, pull_request)
+    if job.spec.group and pull_request:  # a group knows only what is on the logs of its jobs
+        view = await fleet.workspaces().view(job.spec.workspace)
+        link = view.published.pull_request if view and view.published else None
+        if link and link.number:
+            fact = GroupChanged(group=job.spec.group, at=0, pull_request=link)
+            await write_fact(fleet, job.job_id, fact, uuid.uuid4().hex)
+    return outcome
 
 
 async def publish(

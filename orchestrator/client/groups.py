@@ -64,19 +64,14 @@ class GroupSteering:
         changed = await self.change(**limits)
         for spec in specs:
             if spec.pull_request is not None and not _is_lacking(group, spec):
-                await self._report_missing_pull(group.targets[target_of(spec)])
+                self._report_missing_pull(group.targets[target_of(spec)])
         return [replace(spec, group=changed) for spec in specs if _is_lacking(group, spec)]
 
-    async def _report_missing_pull(self, target: GroupTarget) -> None:
+    def _report_missing_pull(self, target: GroupTarget) -> None:
         job = target.current
         has_changes = any(member.has_changes for member in target.jobs)
-        if job.wants_pull or (job.status is JobStatus.SUCCEEDED and not has_changes):
-            return
-        # Only the workspace records a pull request that `convoy publish` has opened.
-        spec = await self._jobs.spec(job.job_id)
-        view = await self.fleet.workspaces().view(spec.workspace) if spec else None
-        link = view.published.pull_request if view and view.published else None
-        if not (link and link.number):
+        is_clean = job.status is JobStatus.SUCCEEDED and not has_changes
+        if not (job.wants_pull or target.pull or is_clean):
             remedy = f"To open a pull request for finished work: convoy publish {job.job_id[:SHORT_ID]} --pr"
             self.problems[job.target] = f"it was started without --pr. {remedy}"
 

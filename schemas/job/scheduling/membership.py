@@ -39,3 +39,5 @@ def on_group_changed(step: Step, fact: GroupChanged) -> None:
         step.change(membership=membership.updated(group=fact.group, stated_at=fact.at))
     if membership.group and fact.unusable is not None:
         step.change(membership=step.job.membership.updated(unusable=fact.unusable))
+    if membership.group and fact.pull_request is not None:
+        step.change(membership=step.job.membership.updated(pull_request=fact.pull_request))

@@ -14,6 +14,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
+from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
 
 NEVER = 2**63 - 1
@@ -141,6 +142,8 @@ class Membership(Part, frozen=True, kw_only=True):
     """A person has approved the group's pilot through this job."""
     unusable: Mapping[str, str] = {}
     """The group's targets that have got no job, with the reasons. One job holds them for the group."""
+    pull_request: PullRequestLink | None = None
+    """The pull request that was opened after the job's end."""
 
 
 class WorkPause(Part, frozen=True, kw_only=True):

@@ -10,8 +10,9 @@ from codeconvoy.orchestrator.client import groups
 from codeconvoy.orchestrator.views.group import view_group
 from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas.job.scheduling.group import JobGroup, member_of
-from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
+from codeconvoy.schemas.results import PullRequestLink
 from tests.support.worlds.job_world import JobWorld, spec
 
 SPEC = spec(group=GroupSpec(name="types"))
@@ -21,8 +22,8 @@ READY = {**CLEAN, "has_changes": True}
 
 def steering_of(world, link=None, **fields):
     jobs = AsyncMock(**{"spec.return_value": SPEC})
-    workspaces = AsyncMock(**{"view.return_value": Mock(published=Mock(pull_request=link))})
-    fleet = Mock(jobs=lambda: jobs, workspaces=lambda: workspaces, topics=Mock(partitions=1))
+    world.say(GroupChanged(group=SPEC.group, at=0, pull_request=link))
+    fleet = Mock(jobs=lambda: jobs, topics=Mock(partitions=1))
     steering = groups.GroupSteering(fleet, "", "types")
     steering.find = AsyncMock(side_effect=lambda: JobGroup([replace(member_of(world.state), **fields)]))
     return steering
@@ -35,7 +36,7 @@ def steering_of(world, link=None, **fields):
         ({}, None, True),
         (CLEAN, None, False),
         ({"wants_pull": True}, None, False),
-        (READY, Mock(number=1), False),
+        (READY, PullRequestLink(repository="r", number=1, url="u", settings=PullRequestSpec()), False),
     ],
     ids=["ready", "waiting", "clean", "asked before", "opened by hand"],
 )

@@ -3,26 +3,48 @@
 from typing import TYPE_CHECKING
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
-from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.common import Output, terminal_control, with_fleet
-from codeconvoy.schemas.job.scheduling.group import NAME
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.scheduling.group import NAME, JobGroup
+from codeconvoy.workers.runtime.projection.job_search import jobs_matching
+from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 
 
-def own_name() -> str:
-    return load_settings().owner or current_owner()
+def named_group(argument: str | None, output: Output, *, may_be_task: bool = False) -> "GroupCommands | None":
+    """Return the commands for the user's group `NAME`, or for `OWNER/NAME`; None if there is none.
 
-
-def named_group(argument: str | None, output: Output) -> "GroupCommands | None":
-    """Return the commands for the user's group `NAME`, or for `OWNER/NAME`; None if there is none."""
+    Raises:
+        BadInput: the argument `may_be_task`, and a task has that name, too.
+    """
     named_owner, slash, name = (argument or "").rpartition("/")
     if not NAME.fullmatch(name) or not terminal_control().may_have_jobs:
         return None
-    owner = named_owner if slash else own_name()
-    if with_fleet(lambda fleet: fleet.jobs().group(owner, name)) is None:
+    owner = named_owner if slash else current_owner()
+
+    async def exists(fleet: Fleet) -> bool:
+        group = await fleet.jobs().group(owner, name)
+        if group and may_be_task and not slash:
+            await _refuse_task_name(fleet.jobs(), group)
+        return group is not None
+
+    if not with_fleet(exists):
         return None
     from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands  # slow to import
 
     return GroupCommands(owner, name, output)
+
+
+async def _refuse_task_name(jobs: Jobs, group: JobGroup) -> None:
+    """Raise if the owner has a task with the group's name, unless its job ended before the group began."""
+    name = group.spec.name
+    for job in await jobs_matching(jobs, name):
+        is_past = job.ended and job.updated_at < group.members[0].submitted_at
+        task_id = next((task_id for task_id, state in job.tasks.items() if state.name == name), None)
+        if task_id and job.owner == group.owner and not is_past:
+            remedy = f"Write {group.owner}/{name} for the group, or {task_id[:SHORT_ID]} for the task"
+            raise BadInput("TASK", f"{name!r} is the name of a group and of a task", remedy)

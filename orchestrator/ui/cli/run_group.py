@@ -14,13 +14,13 @@ from codeconvoy.orchestrator.actions.project.job_of_goals import check_goal_text
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTrial, list_targets, try_target
 from codeconvoy.orchestrator.client.groups import GroupSteering
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, server_lines
 from codeconvoy.orchestrator.job_file.group_checks import group_problems
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout, terminal_control
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
-from codeconvoy.orchestrator.ui.cli.group_names import own_name
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned, count_cell
 from codeconvoy.orchestrator.views.group import UNUSABLE, short_names
@@ -42,7 +42,7 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
     limits = _limits_of(options)
     group = GroupSpec(**limits)
     goal = _goal_in(arguments)
-    owner = options.owner or own_name()
+    owner = options.owner or current_owner()
     # Each target has the same warnings. And a question would hold a place while nobody sees it.
     control = replace(terminal_control(cache(print_note)), is_watched=False)
     targets = list_targets(arguments[:-1], print_note)

@@ -161,7 +161,7 @@ def cancel_job(
     """
     from codeconvoy.orchestrator.ui.cli.watching import show_to_end
 
-    if (group := named_group(job, output)) is not None:
+    if (group := named_group(job, output, may_be_task=True)) is not None:
         group.cancel(reason, waits=not no_wait)
         return
 

@@ -50,7 +50,7 @@ def retry_job(
     ```
     """
     rules = rule or ()
-    if (group := named_group(job, output)) is not None:
+    if (group := named_group(job, output, may_be_task=True)) is not None:
         group.retry(budget, rules)
         return
     with terminal_control().steer_attended(lambda steering: steering.retry(job, budget, rules)) as outcome:

@@ -98,7 +98,7 @@ def _send(
         text = sys.stdin.buffer.read().decode(errors="replace")
     check_text(text)
     wanted = None if argument is None else task
-    if not is_answer and (group := named_group(wanted, output)) is not None:
+    if not is_answer and (group := named_group(wanted, output, may_be_task=True)) is not None:
         group.tell(text, budget)
         return
     tell = partial(Steering.tell, wanted=wanted, text=text, budget=budget, is_answer=is_answer)

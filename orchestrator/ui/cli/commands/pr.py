@@ -102,23 +102,29 @@ def fix(
     if not all(map(math.isfinite, (budget or 0, interval))):
         bad_flag = "--budget" if math.isfinite(interval) else "--interval"
         raise BadInput(bad_flag, "it is not a number", "Give one")
-    if (group := named_group(pull_request, output)) is not None:
-        if watch:
-            raise BadInput("--watch", "it follows one pull request", "Give its URL, or leave out --watch")
-        group.fix(
-            lambda url: fix(url, False, budget, rounds, interval, trust, allow_ci_changes, output, is_verbose)
-        )
-        return
-    with stored_fleet(writes=True):
-        work = with_fleet(lambda fleet: _find(fleet, pull_request))
-        usd = budget if budget is not None else _default_budget(work.spec, is_watch=watch)
-        host = require_host(work.link.repository, os.environ)
-        fixer = _Fixer(work, host, usd, rounds, tuple(trust or ()), allow_ci_changes, output, is_verbose)
-        if not watch:
-            fixer.fix_all()
-    if watch:  # a fleet on demand runs only while there is work
-        fixer.watch(interval)
-    fixer.report()
+    fixers: list[_Fixer] = []
+
+    def fix_one(wanted: str | None) -> None:
+        with stored_fleet(writes=True):
+            work = with_fleet(lambda fleet: _find(fleet, wanted))
+            usd = budget if budget is not None else _default_budget(work.spec, is_watch=watch)
+            host = require_host(work.link.repository, os.environ)
+            fixer = _Fixer(work, host, usd, rounds, tuple(trust or ()), allow_ci_changes, output, is_verbose)
+            if budget:
+                fixer.spent_elsewhere = sum(earlier.spent for earlier in fixers)
+            fixers.append(fixer)
+            if not watch:
+                fixer.fix_all()
+        if watch:  # a fleet on demand runs only while there is work
+            fixer.watch(interval)
+        fixer.report()
+
+    if (group := named_group(pull_request, output)) is None:
+        fix_one(pull_request)
+    elif watch:
+        raise BadInput("--watch", "it follows one pull request", "Give its URL, or leave out --watch")
+    else:
+        group.fix(fix_one)
 
 
 async def _find(fleet: Fleet, wanted: str | None) -> PullRequestWork:
@@ -131,7 +137,7 @@ def _default_budget(spec: JobSpec, *, is_watch: bool) -> float:
 
 @dataclass(slots=True)
 class _Fixer:
-    """One run of the command."""
+    """The command's work on one pull request."""
 
     work: PullRequestWork
     host: ForgeHost
@@ -144,6 +150,8 @@ class _Fixer:
     state: PullRequestState = PullRequestState.OPEN
     rounds: int = 0
     spent: float = 0.0
+    spent_elsewhere: float = 0.0
+    """The part of `usd` that the other pull requests of a group have used."""
     replied: set[str] = field(default_factory=set)
     stopped: str = ""
     """Why the command has stopped before all feedback was fixed."""
@@ -346,7 +354,7 @@ class _Fixer:
 
         If the rounds or the budget are used up, set `stopped` and return None.
         """
-        left = self.usd - self.spent
+        left = self.usd - self.spent_elsewhere - self.spent
         if self.rounds >= self.max_rounds or (self.usd and left <= 0):
             limit = "--rounds" if self.rounds >= self.max_rounds else "--budget"
             self.stopped = f"{limit} is used up. Left: {work}"

@@ -110,6 +110,22 @@ def test_many_partitions_and_many_fields_go_in_one_commit(shelf: Opened) -> None
     run(go())
 
 
+def test_the_index_of_all_partitions_is_searched_only_if_all_are_live(shelf: Opened) -> None:
+    async def go() -> None:
+        async with shelf() as here:
+            states = here.states
+            for number in range(2):
+                await states.take(number, "me")
+            entries = {"~a1": b"1", "~a2": b"2", "~b": b"", LIVE: b"1"}
+            await states.commit("me", [Write(0, 0, 1, entries), Write(1, 0, 1, {"~a3": b"3"})])
+            assert await states.find_live(2, ["~a"]) is None
+            await states.commit("me", [Write(1, 1, 2, {LIVE: b"1"})])
+            assert await states.find_live(2, ["~a"], limit=1) == {"~a1": b"1", "~a3": b"3"}
+            assert await states.find_live(2, ["~c"]) == {}
+
+    run(go())
+
+
 def test_a_field_may_be_named_after_a_key_that_is_not_utf_8(shelf: Opened) -> None:
     """Anybody may write such a record: its fold asks for a state of that name."""
 

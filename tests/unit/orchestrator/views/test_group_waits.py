@@ -9,11 +9,13 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
 from codeconvoy.orchestrator.views.group import view_group, with_delays
 from codeconvoy.orchestrator.views.pull_states import PullStates
-from codeconvoy.schemas.job.scheduling.group import JobGroup, member_of, needs_command
+from codeconvoy.schemas.job.scheduling.group import JobGroup, MemberPull, member_of, needs_command
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork
+from codeconvoy.workers.git.forge.protocol import PullRequestState
+from codeconvoy.workers.runner import sandbox_tasks
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.job_world import JobWorld, spec
 
@@ -64,3 +66,34 @@ def test_a_red_target_starts_only_if_its_check_runs_the_finder(until, starts):
     red = Checked(passed=False, executed=True, exit_code=1, is_red=True)
     world.answer(world.one(CheckWork)[0], result=red)
     assert ("fails already" not in world.state.reason) is starts
+
+
+@pytest.mark.parametrize("group", [GROUP, None])
+def test_only_a_group_waits_for_the_verdict_of_a_slow_check(monkeypatch, group):
+    world = JobWorld()
+    job = spec(group=group, files=(), until="mypy .", check="make")
+    world.say(JobSubmitted(spec=job, may_use_gate=True, has_preflight=True), JobAdmitted())
+    world.imports()
+    preflight = AsyncMock()
+    monkeypatch.setattr(sandbox_tasks, "run_preflight", preflight)
+    monkeypatch.setattr(sandbox_tasks, "with_hook_trial", AsyncMock())
+    asyncio.run(sandbox_tasks._check(Mock(), *world.one(CheckWork), Mock()))
+    seconds = preflight.call_args.args[2]
+    assert (seconds > sandbox_tasks.CHECK_SECONDS) is bool(group)
+
+
+@pytest.mark.parametrize(
+    ("state", "awaited"),
+    [("open", "fewer open pull requests"), ("merged", "a git worker"), ("closed", "a git worker")],
+)
+def test_a_pull_request_that_has_ended_is_shown_and_makes_room(state, awaited):
+    job = JobWorld(spec(group=GroupSpec(name="types", max_pull_requests=1))).state
+    waiting = replace(member_of(job), target="/second", wants_pull=True)
+    done = replace(waiting, job_id="first", target="/first", is_waiting=False, status=JobStatus.SUCCEEDED)
+    pulls = PullStates({})
+    pulls.known["url"] = PullRequestState(state)
+    first, second = view_group(
+        JobGroup([replace(done, pull=MemberPull("", 1, "url")), waiting]), pulls
+    ).targets
+    assert first.state == state
+    assert second.reason == f"for {awaited}"

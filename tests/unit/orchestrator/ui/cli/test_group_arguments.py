@@ -1,0 +1,51 @@
+"""Commands that take a group's name in place of a task or a pull request."""
+
+import asyncio
+from contextlib import nullcontext
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from codeconvoy.orchestrator.ui.cli import group_names
+from codeconvoy.orchestrator.ui.cli.commands import pr
+from codeconvoy.orchestrator.ui.cli.common import Output
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.scheduling.group import GroupMember, JobGroup
+from codeconvoy.schemas.job_spec import GroupSpec, TaskSpec
+from tests.support.worlds.job_world import JobWorld, spec
+
+
+@pytest.mark.parametrize(
+    ("argument", "task_owner", "is_refused"),
+    [("types", "team", True), ("team/types", "team", False), ("types", "another", False)],
+)
+def test_the_name_of_a_group_and_of_an_own_task_is_refused(monkeypatch, argument, task_owner, is_refused):
+    tasks = (TaskSpec(id="types", role="agent", goal="Add types"),)
+    world = JobWorld(spec(files=(), tasks=tasks, owner=task_owner))
+    world.imports()
+    member = GroupMember(job_id="member", target="/shop", group=GroupSpec(name="types"), owner="team")
+    answers = {"group": JobGroup([member]), "find": [], "load": [world.state]}
+    jobs = Mock(**{name: AsyncMock(return_value=answer) for name, answer in answers.items()})
+    monkeypatch.setenv("CONVOY_OWNER", "team")
+    monkeypatch.setattr(group_names, "terminal_control", Mock())
+    monkeypatch.setattr(group_names, "with_fleet", lambda work: asyncio.run(work(Mock(jobs=lambda: jobs))))
+    with pytest.raises(BadInput, match="team/types for the group") if is_refused else nullcontext():
+        assert group_names.named_group(argument, Output.TEXT, may_be_task=True)
+
+
+def test_the_pull_requests_of_a_group_share_the_budget_for_fixes(monkeypatch):
+    granted = []
+
+    def spend_two_dollars(fixer):
+        granted.append(fixer._money_for_round("a comment"))
+        fixer.spent = min(2, granted[-1] or 0)
+
+    group = Mock(fix=lambda fix_one: [fix_one(url) for url in "abc"])
+    monkeypatch.setattr(pr, "named_group", Mock(return_value=group))
+    monkeypatch.setattr(pr, "stored_fleet", lambda writes: nullcontext())
+    monkeypatch.setattr(pr, "with_fleet", Mock())
+    monkeypatch.setattr(pr, "require_host", Mock())
+    monkeypatch.setattr(pr._Fixer, "fix_all", spend_two_dollars)
+    monkeypatch.setattr(pr._Fixer, "report", Mock())
+    pr.fix("types", budget=3)
+    assert granted == [3, 1, None]

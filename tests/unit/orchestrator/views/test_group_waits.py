@@ -71,7 +71,7 @@ def test_a_red_target_starts_only_if_its_check_runs_the_finder(until, starts):
 @pytest.mark.parametrize("group", [GROUP, None])
 def test_only_a_group_waits_for_the_verdict_of_a_slow_check(monkeypatch, group):
     world = JobWorld()
-    job = spec(group=group, files=(), until="mypy .", check="make")
+    job = spec(group=group, files=(), until="mypy .", check="make", task_deadline_seconds=900)
     world.say(JobSubmitted(spec=job, may_use_gate=True, has_preflight=True), JobAdmitted())
     world.imports()
     preflight = AsyncMock()

@@ -151,7 +151,15 @@ class GroupSteering:
 
     async def open_specs(self) -> list[JobSpec]:
         members = (await self.read()).members
-        specs = [await self._jobs.spec(member.job_id) for member in members if not member.status.ended]
+        return await self._specs_of(member for member in members if not member.status.ended)
+
+    async def specs_with_pull(self, ended_pulls: Container[str]) -> list[JobSpec]:
+        """Return the latest job of each pull request that is not merged or closed."""
+        latest = {member.pull.url: member for member in (await self.read()).members if member.pull}
+        return await self._specs_of(member for url, member in latest.items() if url not in ended_pulls)
+
+    async def _specs_of(self, members: Iterable[GroupMember]) -> list[JobSpec]:
+        specs = [await self._jobs.spec(member.job_id) for member in members]
         return [spec for spec in specs if spec]
 
     async def _resting(self, ended_pulls: Container[str]) -> list[GroupTarget]:

@@ -30,7 +30,7 @@ from codeconvoy.workers.git.forge.markdown import block, inline
 from codeconvoy.workers.git.forge.protocol import CodeLocation
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_index import by_workspace
-from codeconvoy.workers.runtime.projection.job_search import jobs_around
+from codeconvoy.workers.runtime.projection.job_search import jobs_around, with_families
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
@@ -191,7 +191,7 @@ async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:
         raise BadInput("PR", f"workspace {workspace!r} has no pull request any more", "See `convoy jobs`")
     jobs = [
         job
-        for job in reversed(await jobs_around(fleet.jobs(), workspaces=[workspace]))
+        for job in reversed(await with_families(fleet.jobs(), (), [by_workspace(workspace)]))
         if job.spec and job.spec.workspace == workspace
     ]
     return PullRequestWork(view, view.published.pull_request, jobs, await workspaces.changes(workspace))

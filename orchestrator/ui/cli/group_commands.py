@@ -26,6 +26,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, res
 from codeconvoy.orchestrator.views.group import GroupView, view_group, with_delays
 from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.job.scheduling.group import target_of
 from codeconvoy.schemas.job_spec import JobSpec
 
 POLL_SECONDS = 0.5
@@ -84,18 +85,18 @@ class GroupCommands:
         self._continue(lambda group: group.plan_updates(self._pulls.ended), budget)
 
     def fix(self, fix_one: Callable[[str], None]) -> None:
-        """Call `fix_one` with the URL of each pull request that is not known to have ended."""
+        """Call `fix_one` with the workspace of each pull request that is not known to have ended."""
         with stored_fleet(writes=True):
-            for row in self.steer(self._view).targets:
-                if row.pull_request and row.pull_request not in self._pulls.ended:
-                    try:
-                        fix_one(row.pull_request)
-                    except ConvoyError as error:
-                        self.problems[row.target] = str(error)
-                    except typer.Exit as ended:
-                        if ended.exit_code != 1:
-                            raise
-                        self.problems[row.target] = "feedback is left"
+            self.steer(self._view)
+            for spec in self.steer(lambda group: group.specs_with_pull(self._pulls.ended)):
+                try:
+                    fix_one(spec.workspace)
+                except ConvoyError as error:
+                    self.problems[target_of(spec)] = str(error)
+                except typer.Exit as ended:
+                    if ended.exit_code != 1:
+                        raise
+                    self.problems[target_of(spec)] = "feedback is left"
             self._end(self.steer(self._view))
 
     def _continue(

@@ -104,9 +104,9 @@ def fix(
         raise BadInput(bad_flag, "it is not a number", "Give one")
     fixers: list[_Fixer] = []
 
-    def fix_one(wanted: str | None) -> None:
+    def fix_one(workspace: str = "") -> None:
         with stored_fleet(writes=True):
-            work = with_fleet(lambda fleet: _find(fleet, wanted))
+            work = with_fleet(lambda fleet: _find(fleet, pull_request, workspace))
             usd = budget if budget is not None else _default_budget(work.spec, is_watch=watch)
             host = require_host(work.link.repository, os.environ)
             fixer = _Fixer(work, host, usd, rounds, tuple(trust or ()), allow_ci_changes, output, is_verbose)
@@ -120,15 +120,15 @@ def fix(
         fixer.report()
 
     if (group := named_group(pull_request, output)) is None:
-        fix_one(pull_request)
+        fix_one()
     elif watch:
         raise BadInput("--watch", "it follows one pull request", "Give its URL, or leave out --watch")
     else:
         group.fix(fix_one)
 
 
-async def _find(fleet: Fleet, wanted: str | None) -> PullRequestWork:
-    return await read_work(fleet, await find_workspace(fleet, wanted))
+async def _find(fleet: Fleet, wanted: str | None, workspace: str) -> PullRequestWork:
+    return await read_work(fleet, workspace or await find_workspace(fleet, wanted))
 
 
 def _default_budget(spec: JobSpec, *, is_watch: bool) -> float:

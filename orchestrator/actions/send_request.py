@@ -21,9 +21,15 @@ ANSWER_SECONDS = 30.0
 
 
 async def request(
-    fleet: Fleet, key: str, send: Callable[[], Awaitable[object]], seconds: float
+    fleet: Fleet,
+    key: str,
+    send: Callable[[], Awaitable[object]],
+    seconds: float,
+    shared: Reader | None = None,
 ) -> str | None:
     """Call `send`, which submits a record under `key`. Return the job id of its answer; None if that is late.
+
+    A series of requests can use a `shared` reader, which saves two Kafka clients for each.
 
     Raises:
         BadInput: the submission is refused.
@@ -31,13 +37,14 @@ async def request(
     topic = fleet.topics.submission_answers
     counts = await fleet.bus.partition_counts([topic])
     answers = TopicPartition(topic, partition_of(key, counts[topic]))
-    reader = fleet.bus.reader()
+    reader = shared or fleet.bus.reader()
     try:
         _, end = await reader.watermarks(answers)
         await send()
         answer = await _answer(reader, answers, end, key, seconds)
     finally:
-        await reader.close()
+        if shared is None:
+            await reader.close()
     if answer is None:
         return None
     if not answer.job_id:

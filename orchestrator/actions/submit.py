@@ -33,7 +33,7 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.git.publish import check_free
 from codeconvoy.workers.git.selection import Selection, Skipped, select
 from codeconvoy.workers.git.source import open_source
-from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 START_SECONDS = 120.0
@@ -116,11 +116,13 @@ def _submission_key(spec: JobSpec, given: str) -> str:
     return spec.retry.follow_up or given or uuid.uuid4().hex
 
 
-async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key: str = "") -> str:
+async def submit(
+    fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key: str = "", reader: Reader | None = None
+) -> str:
     """Submit a job, wait until it is accepted, and return its id.
 
     If the fleet has the job, but takes long to read its repository, the answer is not waited for. A job that
-    is submitted again under the same `key` is not started twice.
+    is submitted again under the same `key` is not started twice. For `reader`, see `request`.
 
     Raises:
         BadInput: the job is refused.
@@ -130,7 +132,7 @@ async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key:
     key = _submission_key(spec, key)
     job_id = ids.job_id(key.encode(), 0, 0)
     seconds = START_SECONDS if is_starting else ANSWER_SECONDS
-    accepted = await request(fleet, key, lambda: write_submission(fleet, spec, key), seconds)
+    accepted = await request(fleet, key, lambda: write_submission(fleet, spec, key), seconds, reader)
     if accepted is None and not await _is_known(fleet, job_id):
         reason = f"no answer within {seconds:.0f} s"
         remedy = f"Check that `convoy orchestrator` runs. It will take the job: convoy watch {job_id}"

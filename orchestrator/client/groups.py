@@ -43,7 +43,8 @@ class GroupSteering:
         self._owner = owner
         self._name = name
         self._jobs = fleet.jobs()
-        self._ends = LogEnds(fleet.bus.reader(), fleet.topics.jobs, fleet.topics.partitions)
+        self._reader = fleet.bus.reader()
+        self._ends = LogEnds(self._reader, fleet.topics.jobs, fleet.topics.partitions)
 
     async def find(self) -> JobGroup | None:
         """Return the group with all facts that are on the log by now."""
@@ -85,7 +86,7 @@ class GroupSteering:
     async def submit(self, specs: Iterable[JobSpec]) -> None:
         for spec in specs:
             try:
-                await submit(self.fleet, spec, is_starting=True, key=_key_of(spec))
+                await submit(self.fleet, spec, is_starting=True, key=_key_of(spec), reader=self._reader)
             except BadInput as error:
                 self.problems[target_of(spec)] = str(error)
 

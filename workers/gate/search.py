@@ -80,6 +80,8 @@ def next_move(evidence: Evidence) -> Move:
         return RunChecks((*_spread(0, size, evidence.width - 1), size))
     if evidence.is_green:
         return _find_culprit(evidence, judged[0])
+    if judged[0] > 1 and _is_red_without_report(evidence):
+        return _RUN_ALONE  # the next run of the head then confirms its failure, and is this run's control too
     if evidence.is_green is None or evidence.is_due(0):
         return _RUN_HEAD
     if evidence.has_red_report:
@@ -88,6 +90,13 @@ def next_move(evidence: Evidence) -> Move:
 
 
 # A red head ---------------------------------------------------------------------------------------
+
+
+def _is_red_without_report(evidence: Evidence) -> bool:
+    """Return whether no snapshot has ever passed, and the head has just failed without a report."""
+    if evidence.was_green or not evidence.verdicts(0):
+        return False
+    return evidence.head.status is CheckOutcome.FAILED and not evidence.has_red_report
 
 
 def _land_no_worse(evidence: Evidence, judged: list[int]) -> Move | None:

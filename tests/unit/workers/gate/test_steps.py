@@ -361,6 +361,13 @@ def test_a_change_that_a_red_head_has_already_leaves_the_queue(has_report: bool)
     assert world.answer("late").kind is AnswerKind.LANDED
 
 
+def test_on_a_red_head_without_a_report_each_change_takes_one_run_and_one_control() -> None:
+    world = fill(GateWorld({"old": b"broken"}), 5)
+    world.drain()
+    assert world.snapshot == 5
+    assert [request.prefix for request in world.requests] == [5, 0, *[1, 0] * 4, 0]
+
+
 def test_a_merge_that_needs_a_check_never_lands_without_one() -> None:
     world = fill(GateWorld({"old": b"broken"}), 1)
     world.queue("risky", {"b": b""}, rules=tuple(MergeRule))

@@ -154,6 +154,8 @@ class Ecosystem:
     """Patterns for the steps of the `prepare` that `detectors` write, each with the globs of its inputs."""
     generated: tuple[str, ...] = ()
     """Rules of a .gitignore for what the tools leave behind."""
+    output_folders: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Globs of the folders that a build tool owns, by the name of the manifest beside them."""
 
     # Caches
     downloads: tuple[str, ...] = ()

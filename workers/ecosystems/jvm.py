@@ -168,6 +168,10 @@ JVM = Ecosystem(
             "build-logic/",
         ),
     },
+    output_folders={
+        "pom.xml": ("target",),
+        **dict.fromkeys(("build.gradle", "build.gradle.kts", *_GRADLE_SETTINGS), ("build", ".gradle")),
+    },
     downloads=(
         *(".m2/repository", ".m2/wrapper", ".gradle/caches/modules-*", ".gradle/wrapper"),
         *(".ivy2/cache", ".cache/coursier"),

@@ -1,8 +1,10 @@
 """Decides which new files of a checkout git would ignore, by its `.gitignore` files."""
 
 import os
+import posixpath
 import re
 import tempfile
+from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import cached_property
 from pathlib import Path
@@ -31,6 +33,7 @@ _GENERATED = f"""{_OF_TOOLS}
 """Rules that hold in every checkout. Not every repository ignores what tools and agents leave behind."""
 _OF_PEOPLE = re.compile(r"(?:^venv|(?<![^/])node_modules)(?=/)")
 """Matches the folders of `_GENERATED` in which a repository may also track files, such as fixtures."""
+_OUTPUT_FOLDERS = dict(gather(lambda ecosystem: ecosystem.output_folders.items()))
 _SPECIAL = re.compile(r"([\\*?\[])")
 _LITERAL_NEGATION = re.compile(rb"(?m)^(![^*?\[\n]*?)(?<!\\)([\w.\x80-\xff])")
 """Matches a negated rule up to its first character that can be put in brackets with the same meaning."""
@@ -44,8 +47,27 @@ def generated_rules(tracked: FileTable) -> str:
     """
     paths = tracked.select(_looks_generated)
     kept = {path[: match.end()] for path in paths for match in _OF_PEOPLE.finditer(path)}
-    literal = (_SPECIAL.sub(r"\\\1", folder) for folder in sorted(kept))
-    return _GENERATED + "".join(f"!/{folder}/\n" for folder in literal)
+    exceptions = (f"!/{_escape(folder)}/\n" for folder in sorted(kept))
+    outputs = sorted(set(_output_rules(tracked)))
+    return "".join((_GENERATED, *outputs, *exceptions))
+
+
+def _output_rules(tracked: FileTable) -> Iterator[str]:
+    """Yield the rules for build output. Away from a manifest, `build` or `target` may be a source package."""
+    for manifest in tracked.select(_is_manifest):
+        project, name = posixpath.split(manifest)
+        for glob in _OUTPUT_FOLDERS[name]:
+            if not tracked.has_folder(posixpath.join(project, glob.partition("/")[0])):
+                yield f"/{posixpath.join(_escape(project), glob)}/\n"
+
+
+def _escape(folder: str) -> str:
+    """Return a pattern for one folder. A rule can't contain a line break."""
+    return _SPECIAL.sub(r"\\\1", folder).replace("\n", "?")
+
+
+def _is_manifest(path: str, entry: Entry) -> bool:
+    return path.rpartition("/")[2] in _OUTPUT_FOLDERS
 
 
 def _looks_generated(path: str, entry: Entry) -> bool:

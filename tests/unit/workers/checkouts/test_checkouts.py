@@ -153,6 +153,18 @@ def test_only_what_tools_have_made_is_taken_for_theirs(tmp_path: Path) -> None:
     assert git(checkout.path, "ls-files", "--others", "--exclude-standard").split() == sorted(new)
 
 
+def test_build_output_beside_a_manifest_is_not_proposed(tmp_path: Path) -> None:
+    manifests = ("setup.py", "[x]/build.gradle", "api/pom.xml", "core/Cargo.toml", "own/build.gradle")
+    checkout = CheckoutWorld(tmp_path, dict.fromkeys((*manifests, "own/build/release.sh"), b"")).open()
+    new = ("build/release.sh", "[x]/src/build/Step.java", "x/build/a", "target/a", "own/build/sign.sh")
+    built = ("build/temp.linux/a.o", "[x]/build/A.class", "[x]/.gradle/a", "api/target/a", "core/target/a")
+    for name in (*new, *built):
+        (checkout.path / name).parent.mkdir(parents=True, exist_ok=True)
+        (checkout.path / name).write_text("x")
+    assert edits(checkout).keys() == set(new)
+    assert git(checkout.path, "ls-files", "--others", "--exclude-standard").split() == sorted(new)
+
+
 def test_new_files_never_replace_a_submodule(tmp_path: Path) -> None:
     place = CheckoutWorld(tmp_path, {"a.py": b"1\n"})
     repository(tmp_path / "repo/libs/module", {"x": b"x\n"})

@@ -76,6 +76,8 @@ class WorkspaceOpened(
     """The job that has opened the workspace to carry the kept changes of `follows` into it."""
     owner: str | None = None
     """The owner of the job that opened the workspace. None: it is from before jobs had owners."""
+    carries_from: str = ""
+    """The oldest of the replaced workspaces that had kept changes or open jobs left; empty: any may have."""
 
 
 class WorkspaceAdopted(

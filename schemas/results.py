@@ -161,7 +161,7 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     behind: str = ""
     """A sentence for the user if the ref is behind its fetched upstream."""
     inherited_check: ProjectCheck = ""
-    """The check that the job takes on, because its result holds another job's work that has not passed it."""
+    """The check that the job takes on, because it shares a result that has this check."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

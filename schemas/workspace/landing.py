@@ -675,6 +675,7 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
         gate=opened.gate,
         carried_by=opened.carried_by,
         owner=opened.owner,
+        carries_from=opened.carries_from,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
     if base.missing:

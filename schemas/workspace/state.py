@@ -92,6 +92,8 @@ class Base(_State, frozen=True, kw_only=True):
     """The owner of the job that opened the workspace. None: it is from before jobs had owners."""
     adopted_by: str = ""
     """The owner who has claimed a workspace from before jobs had owners."""
+    carries_from: str = ""
+    """The oldest of the replaced workspaces that had kept changes or open jobs left; empty: any may have."""
 
 
 class QueueEntry(_State, frozen=True, kw_only=True):

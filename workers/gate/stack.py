@@ -152,6 +152,10 @@ class Stack(Workspaces):
         return await self.below.load(workspace, needs)
 
     @override
+    async def numbers(self, prefix: str, limit: int) -> Sequence[int]:
+        return await self.below.numbers(prefix, limit)
+
+    @override
     async def names(self) -> Sequence[str]:
         return await self.below.names()
 

@@ -92,6 +92,9 @@ class MemoryWorkspaces:
 
     # What `Workspaces` asks for
 
+    async def numbers(self, prefix: str, limit: int) -> Sequence[int]:
+        return ()  # the first workspace of a series is not in the index
+
     async def names(self) -> Sequence[str]:
         if self.workspace.base:
             return (self.workspace.name,)

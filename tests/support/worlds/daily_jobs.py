@@ -34,6 +34,20 @@ class DailyJobs:
         self.seen: list[dict[str, str]] = []
         """The files that each run of the agent was shown."""
         self._submitted = 0
+        self._running = AsyncExitStack()
+
+    def start(self) -> None:
+        self.wait(self._running.enter_async_context(self.fleet.running()))
+
+    def stop(self) -> None:
+        self.wait(self._running.aclose())
+
+    def lose_states(self) -> None:
+        """Restart the fleet as with an empty Redis."""
+        self.stop()
+        self.fleet.stores.clear()
+        self.start()
+        self.wait(self.fleet.settle())
 
     def write(self, context: Context) -> Edits:
         files = (context.file, *context.others)
@@ -84,9 +98,8 @@ class DailyJobs:
 def daily_jobs(repo: Path) -> Iterator[DailyJobs]:
     with asyncio.Runner() as runner:
         jobs = DailyJobs(repo, runner)
-        stack = AsyncExitStack()
-        runner.run(stack.enter_async_context(jobs.fleet.running()))
+        jobs.start()
         try:
             yield jobs
         finally:
-            runner.run(stack.aclose())
+            jobs.stop()

@@ -19,7 +19,7 @@ import msgspec
 
 from codeconvoy.schemas import decoding, ids
 from codeconvoy.schemas.job.scheduling.group import GroupMember, member_of
-from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.workers.runtime.store.partition_state import INDEX
 
 SUMMARY = f"{INDEX}j:"
@@ -87,8 +87,11 @@ def job_of(entry: str) -> str:
     return entry.removeprefix(SUMMARY).rpartition(_END)[2]
 
 
-def links_of(job: JobState) -> Iterator[str]:
-    """Yield the prefixes that find the jobs which this one continues, and those which continue it."""
+def links_of(job: JobState, *, is_whole: bool = True) -> Iterator[str]:
+    """Yield the prefixes that find the jobs which this one continues, and those which continue it.
+
+    Unless `is_whole`, a goal that the job has carried into another workspace is followed only from there on.
+    """
     yield by_continued(job.job_id)
     if job.spec is not None:
         retry = job.spec.retry
@@ -96,9 +99,18 @@ def links_of(job: JobState) -> Iterator[str]:
             yield SUMMARY + retry.job
         yield from (by_task(earlier) for task in retry.tasks for earlier in task.continues)
     for task_id, state in job.tasks.items():
-        yield from map(by_task, state.task.continues)
+        if is_whole or not _has_moved_goal(state):
+            yield from map(by_task, state.task.continues)
+        else:
+            yield by_workspace(state.task.workspace)
         if state.unit:
             yield by_continued(task_id)
+
+
+def _has_moved_goal(state: TaskState) -> bool:
+    carried = state.task.carried
+    has_landed = state.status is TaskStatus.DONE and bool(state.changed)
+    return has_landed and carried is not None and carried.workspace != state.task.workspace
 
 
 def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:

@@ -1,6 +1,6 @@
 """Finds the jobs that a command needs, without reading all history. Each list has the latest job first."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.runtime.projection import job_index
@@ -17,16 +17,25 @@ def latest_first(jobs: Iterable[JobState]) -> list[JobState]:
 async def with_families(
     projection: Jobs, jobs: Iterable[JobState], prefixes: Iterable[str] = ()
 ) -> list[JobState]:
-    """Return these jobs and those with these prefixes in the index, with all earlier and later attempts."""
+    """Return these jobs and those with these prefixes in the index, with all earlier and later attempts.
+
+    If one of those attempts has also carried other goals, their past is left out. On a branch where each job
+    carries the goal of the one before, that past would be all history.
+    """
     known = {job.job_id: job for job in jobs}
     asked: set[str] = set()
-    wanted = {*prefixes, *(link for job in known.values() for link in job_index.links_of(job))}
-    while wanted:
-        asked |= wanted
-        found = await projection.find(sorted(wanted))
+
+    async def add(wanted: set[str]) -> Sequence[JobState]:
+        found = await projection.find(sorted(wanted - asked))
+        asked.update(wanted)
         added = await projection.load(job_id for job_id in found if job_id not in known)
-        known |= {job.job_id: job for job in added}
-        wanted = {link for job in added for link in job_index.links_of(job)} - asked
+        known.update((job.job_id, job) for job in added)
+        return added
+
+    await add(set(prefixes))
+    links = {link for job in known.values() for link in job_index.links_of(job)}
+    while attempts := await add(links):
+        links = {link for job in attempts for link in job_index.links_of(job, is_whole=False)}
     return latest_first(known.values())
 
 

@@ -33,6 +33,7 @@ from codeconvoy.workers.runtime.projection.fields import (
     version_field,
 )
 from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.workspace_index import entries_of
 from codeconvoy.workers.runtime.projection.workspace_layout import file_field, round_field
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
@@ -69,7 +70,7 @@ class WorkspaceProjector(workspace_fields.WorkspaceFold[ProjectedWorkspace], Sil
 
     @override
     def is_kept(self, field: str) -> bool:
-        # A job that names no workspace reads the heads of all earlier ones of its ref.
+        # A job that names no workspace reads the heads of earlier ones of its ref.
         return field.startswith(workspace_fields.head_field(""))
 
     @override
@@ -95,6 +96,8 @@ class WorkspaceProjector(workspace_fields.WorkspaceFold[ProjectedWorkspace], Sil
         self, key: str, before: ProjectedWorkspace | None, after: ProjectedWorkspace
     ) -> Mapping[str, bytes | None]:
         changes = workspace_fields.dump(before.workspace if before else None, after.workspace)
+        if before is None or before.workspace.base is not after.workspace.base:
+            changes |= dict.fromkeys(entries_of(key, after.workspace.base), b"")
         for change in after.landed:
             changes[change_field(key, change.number)] = _pack(change)
         for path, file in after.replaced:

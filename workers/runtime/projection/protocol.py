@@ -112,6 +112,10 @@ class Workspaces(Protocol):
         """Return all workspaces, sorted."""
         ...
 
+    async def numbers(self, prefix: str, limit: int) -> Sequence[int]:
+        """Return the highest numbers of the workspaces with a prefix in `workspace_index`, descending."""
+        ...
+
     async def view(self, workspace: str) -> WorkspaceView | None:
         """Return the workspace, or None if it has not been begun, or the projection has not read that yet.
         Until `base.missing` is 0 it is not open."""

@@ -24,6 +24,7 @@ from codeconvoy.workers.runtime.projection.protocol import (
     WorkspaceView,
 )
 from codeconvoy.workers.runtime.projection.stored_fields import Fields, StoredFields
+from codeconvoy.workers.runtime.projection.workspace_index import number_in
 from codeconvoy.workers.runtime.store.reads import batches
 
 AT_ONCE = 1_000
@@ -46,6 +47,11 @@ class StoredWorkspaces(Workspaces):
         archived = await self.fields.find(self.partitions, [ARCHIVED])
         names += (name.removeprefix(ARCHIVED) for name, raw in archived.items() if archived_in(raw).kept)
         return sorted(set(names))
+
+    @override
+    async def numbers(self, prefix: str, limit: int) -> Sequence[int]:
+        entries = await self.fields.find(self.partitions, [prefix], limit)
+        return [number_in(entry) for entry in sorted(entries)[:limit]]
 
     @override
     async def view(self, workspace: str) -> WorkspaceView | None:

@@ -20,7 +20,13 @@ from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY, by_workspace
 from codeconvoy.workers.runtime.projection.job_search import with_families
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.tasks.git_work.kept_changes import KeptChange, KeptChanges, in_flight, is_displacement
+from codeconvoy.workers.tasks.git_work.kept_changes import (
+    KeptChange,
+    KeptChanges,
+    in_flight,
+    is_displacement,
+    predecessors,
+)
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
@@ -46,13 +52,12 @@ async def read_jobs(access: WorkspaceAccess, task: Task, workspace: str) -> Sequ
 
     await wait_for(look, _PROJECTION_SECONDS)
     prefixes = set()
-    while workspace and (view := await access.workspaces.view(workspace)) is not None:
-        changes = await access.workspaces.changes(workspace)
-        prefixes.add(by_workspace(workspace))
-        prefixes.update(
-            SUMMARY + change.job_id for change in changes if change.job_id
-        )  # it may have moved on
-        workspace = view.base.follows if view.base.carried_by else ""
+    view = await access.view(workspace)
+    for one in (view, *await predecessors(access, view)):
+        changes = await access.workspaces.changes(one.name)
+        prefixes.add(by_workspace(one.name))
+        # The job of a change may have moved on.
+        prefixes.update(SUMMARY + change.job_id for change in changes if change.job_id)
     return await with_families(jobs, await jobs.recent(ended=0), prefixes)
 
 

@@ -8,6 +8,7 @@ are then carried into it. If the last of these is somebody else's, an owner gets
 import asyncio
 from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import count
 from typing import NamedTuple
 
@@ -22,7 +23,7 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.lifetime import why_discarded, why_not_pending, why_outdated, why_unfit
 from codeconvoy.workers.git.publish import branch_tip
-from codeconvoy.workers.git.source import Source, ref_name
+from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
 from codeconvoy.workers.tasks.git_work.enter_workspace import (
@@ -31,12 +32,19 @@ from codeconvoy.workers.tasks.git_work.enter_workspace import (
     enter_workspace,
     open_workspace,
 )
-from codeconvoy.workers.tasks.git_work.kept_changes import KeptChanges
-from codeconvoy.workers.tasks.git_work.ownership import owned_by, owner_of, why_red, with_successors
+from codeconvoy.workers.tasks.git_work.kept_changes import KeptChanges, predecessors
+from codeconvoy.workers.tasks.git_work.ownership import (
+    owned_by,
+    owner_of,
+    why_red,
+    with_shared_check,
+    with_successors,
+)
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.git_work.workspace_series import WorkspaceSeries
 
 _TRIES = 20
 """The most attempts to open a workspace. A job with other settings may open the same one first."""
@@ -76,17 +84,17 @@ async def choose_workspace(
     for _ in range(_TRIES):
         known, name, owner, why_foreign = await _find_candidates(access, task, work, source, asked)
         last = _last([view for view in known if work.branch in ("", view.base.branch)], task.workspace)
-        if work.is_again and not _inherits(last, known, task.workspace):  # its work would be left behind
-            return Entered(await access.view(task.workspace), "")
+        if work.is_again and not await _inherits(access, last, task.workspace):
+            return Entered(await access.view(task.workspace), "")  # its work would be left behind
         if last is not None and owner and owner_of(last, known) is None:
             await access.record(access.writer.ownerless(last.name, "", WorkspaceAdopted(owner=owner)))
             continue  # another owner may have been first
         reason = why_foreign or f"no earlier job has work pending on {work.branch or ref}"
         is_stranger = not (owner or work.is_again or work.earlier_workspace)
-        if last is not None and is_stranger and (red := await why_red(access, last.name, work)):
+        if last is not None and is_stranger and (red := await why_red(access, last.name, asked)):
             reason = red
             last = None
-        carries = False
+        carries_from = ""
         if last is not None and remote is not None and (over := await remote.why_over(last)):
             reason = over
         elif last is not None:
@@ -96,15 +104,16 @@ async def choose_workspace(
             if isinstance(continued, Entered):
                 return continued
             reason = continued
-            carries = work.follows_ref and await _leave(access, task, last.name, known, source)
+            carries_from = await _leave(access, task, last.name, source) if work.follows_ref else ""
         taken = remote.branches if remote else ()
         branch = work.branch or await asyncio.to_thread(_unused_branch, source, name, taken)
-        base = msgspec.structs.replace(asked, branch=branch, follows=last.name if last else "")
-        carried_by = task.job_id if carries else ""
-        base = msgspec.structs.replace(base, carried_by=carried_by, owner=owner)
+        base = msgspec.structs.replace(asked, branch=branch, follows=last.name if last else "", owner=owner)
+        if last is not None and carries_from:
+            base = msgspec.structs.replace(base, carried_by=task.job_id, carries_from=carries_from)
+            base = with_shared_check(base, last.base)
         if (await open_workspace(access, name, base, source)).base == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
-            kept = f", with the kept work of {last.base.branch}" if last and carries else ""
+            kept = f", with the kept work of {last.base.branch}" if last and carries_from else ""
             return entered._replace(start=f"starts {branch} from {ref}{kept}: {reason}")
     raise Unavailable("git", f"other jobs keep opening workspaces on {asked.ref!a}", "Submit the job again")
 
@@ -128,27 +137,28 @@ async def _stay(
     return None
 
 
-def _inherits(last: WorkspaceView | None, known: Sequence[WorkspaceView], name: str) -> bool:
+async def _inherits(access: WorkspaceAccess, last: WorkspaceView | None, name: str) -> bool:
     """Return whether a workspace's kept changes are carried into the last one, directly or through others."""
-    by_name = {view.name: view for view in known}
-    while last is not None and last.name != name:
-        last = by_name.get(last.base.follows) if last.base.carried_by else None
-    return last is not None
+    return last is not None and name in [view.name for view in (last, *await predecessors(access, last))]
 
 
-async def _leave(
-    access: WorkspaceAccess, task: Task, name: str, known: Sequence[WorkspaceView], source: Source
-) -> bool:
-    """Return whether a workspace has kept changes, or may get some. Its branch stays, with all of them."""
+async def _leave(access: WorkspaceAccess, task: Task, name: str, source: Source) -> str:
+    """Leave a workspace, whose branch stays with all its kept changes.
+
+    Return the oldest of it and its predecessors that has kept changes, or may get some; empty if none does.
+    """
     jobs = await read_jobs(access, task, name)
     task = _moved(task, name)
     view, tip = await read_branch(access, name, source)
     with suppress(BadInput):  # it was reset to a commit of the ref, which adds no work
         await take_in_branch(access, task, view, source, tip)
     view = await access.view(view.name)
-    if not await KeptChanges(access, source, jobs).pending(view):
-        in_use = {job.spec.workspace for job in jobs if job.spec and job.imported and not job.ended}
-        return any(_inherits(view, known, workspace) for workspace in in_use)
+    pending = {kept.view.name for kept in await KeptChanges(access, source, jobs).pending(view)}
+    unsettled = pending | {job.spec.workspace for job in jobs if job.spec and job.imported and not job.ended}
+    line = (view, *await predecessors(access, view))
+    oldest = next((one.name for one in reversed(line) if one.name in unsettled), "")
+    if not pending:
+        return oldest
     await access.withdraw_conflicts(source, await access.lineage(view, source), source.commit)
     green = view.gate.green
     if green is not None and green > (view.published.change if view.published else 0):
@@ -156,7 +166,7 @@ async def _leave(
             published = await publish_changes(access, task, PublishWork(is_interim=True))
             task_id = ids.derived("leave", task.task_id, task.round, green)
             await access.record(access.writer.ownerless(view.name, task_id, published))
-    return True
+    return oldest
 
 
 def _has_pull_request(view: WorkspaceView) -> bool:
@@ -206,41 +216,38 @@ async def _find_candidates(
     stem = workspace_for(asked.repository, asked.ref)
     spelled = stem if work.is_again else task.workspace
     spellings = dict.fromkeys((workspace_for(asked.repository, "HEAD"), spelled))
-    known: list[WorkspaceView] = []
-
-    async def is_used(name: str) -> bool:
-        await access.workspaces.catch_up(name)
-        view = await access.workspaces.view(name)
-        if view is not None and await asyncio.to_thread(ref_name, source, view.base.ref) == asked.ref:
-            known.append(view)
-        return view is not None or await access.workspaces.is_forgotten(name)
-
-    async def first_unused(first: str) -> str:
-        names = _numbered(first, "-")
-        name = next(names)
-        while await is_used(name):
-            name = next(names)
-        return name
-
-    unused = [name for name in spellings if name != stem and not await is_used(name)]
-    following = await first_unused(stem)
-    if not known and task.workspace in unused:
+    series_of = partial(WorkspaceSeries, access.workspaces, source, asked.ref)
+    spelled_first = {name: series_of(name) for name in spellings if name != stem}
+    unused = [name for name, series in spelled_first.items() if not await series.read(1)]
+    before = [view for series in spelled_first.values() for view in series.views]
+    shared = series_of(stem)
+    await shared.read_ends()
+    following = shared.next_name
+    if not (before or shared.views) and task.workspace in unused:
         following = task.workspace
     # A job without an owner stays with the result that it continues, which may have been adopted since.
     origin = task.workspace if work.is_again else work.earlier_workspace
     earlier = await access.workspaces.view(origin) if origin and not task.owner else None
-    owner = task.owner if earlier is None else owner_of(earlier, known)
+    owner = task.owner if earlier is None else owner_of(earlier, before + shared.views)
+    await shared.read_last_of(owner or "", work.branch)
+    if not owner:
+        await shared.read_since(stem if origin in spelled_first else origin)
+    known = before + shared.views
     if owner:
         own_stem = workspace_of_owner(stem, owner)
+        private = series_of(own_stem)
+        await private.read_ends()
+        await private.read_last_of(owner, work.branch)
         is_taken = bool(known) and known[-1] not in owned_by(owner, known, may_adopt=work.may_adopt)
-        if (own_name := await first_unused(own_stem)) != own_stem or is_taken:
-            following = own_name
+        if private.next_name != own_stem or is_taken:
+            following = private.next_name
+        known += private.views
     own = owned_by(owner or "", known, may_adopt=work.may_adopt)
     if not owner:
         own = with_successors(origin, own) or own
     if earlier is not None and owner == "" and not work.check:
-        # A stranger's job may have carried the result away and failed. No check would notice that here.
-        while own and own[-1].name != origin and await why_red(access, own[-1].name, work):
+        # A stranger's job may have carried the result away and failed, which must not fail this job.
+        while own and own[-1].name != origin and await why_red(access, own[-1].name, asked):
             own.pop()
     why_foreign = ""
     if known and not own:
@@ -260,13 +267,13 @@ def _last(known: Sequence[WorkspaceView], spelled: str) -> WorkspaceView | None:
 
 def _unused_branch(source: Source, workspace: str, taken: Container[str]) -> str:
     """Name the branch of a new workspace. Another fleet, or one whose log is gone, may have used the name."""
-    names = _numbered(f"convoy/{workspace}", ".")
+    names = _numbered(f"convoy/{workspace}")
     return next(name for name in names if name not in taken and branch_tip(source, name) is None)
 
 
-def _numbered(stem: str, separator: str) -> Iterator[str]:
+def _numbered(stem: str) -> Iterator[str]:
     yield stem
-    yield from (f"{stem}{separator}{number}" for number in count(2))
+    yield from (f"{stem}.{number}" for number in count(2))
 
 
 def _moved(task: Task, workspace: str) -> Task:

@@ -155,6 +155,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
             gate=base.gate,
             carried_by=base.carried_by,
             owner=base.owner,
+            carries_from=base.carries_from,
             files=part,
             part=number,
             parts=len(parts),

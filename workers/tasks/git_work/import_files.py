@@ -42,7 +42,7 @@ from codeconvoy.workers.tasks.git_work.carry_plan import add_carry_plan
 from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_pull_request
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
-from codeconvoy.workers.tasks.git_work.ownership import inherited_check
+from codeconvoy.workers.tasks.git_work.ownership import shared_check
 from codeconvoy.workers.tasks.git_work.pull_request_remote import open_remote
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, files_after
 
@@ -92,8 +92,6 @@ async def import_files(
     """
     if work.is_again and not work.chooses_workspace:  # `HEAD` may name another branch by now
         work = msgspec.structs.replace(work, ref=(await access.view(task.workspace)).base.ref)
-    if check := await inherited_check(access, task, work):
-        work = msgspec.structs.replace(work, check=check)
     source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
     ref = await asyncio.to_thread(ref_name, source, work.ref)
     view, start, commit = await _enter(access, task, work, source, ref, environment or {})
@@ -118,7 +116,7 @@ async def import_files(
         choice=reported_choice,
         has_gate=view.base.gate is not None,
         protected=linked,
-        inherited_check=check,
+        inherited_check=shared_check(view.base, task, work),
     )
     if work.follows_ref and not _is_for_plan(task):
         source = replace(source, commit=result.commit)

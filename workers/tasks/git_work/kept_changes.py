@@ -55,21 +55,31 @@ class KeptChanges:
 
     async def pending(self, view: WorkspaceView) -> list[KeptChange]:
         """Return all that a workspace's successor has to get, in order."""
+        return await self._pending(view, await self._inherited(view))
+
+    async def lacking(self, view: WorkspaceView) -> list[KeptChange]:
+        """Return the changes that were to be carried into a workspace, and that no task has brought."""
+        own = await self._own(view) or []
+        displaced = await asyncio.to_thread(_displaced, self.source.repo, view, own)
+        return self._lacking(view, await self._inherited(view), displaced)
+
+    async def _inherited(self, view: WorkspaceView) -> list[KeptChange]:
+        inherited: list[KeptChange] = []
+        for earlier in reversed(await predecessors(self.access, view)):
+            inherited = await self._pending(earlier, inherited)
+        return inherited
+
+    async def _pending(self, view: WorkspaceView, inherited: Sequence[KeptChange]) -> list[KeptChange]:
         own = await self._own(view)
         if own is None:
             return []
         displaced = await asyncio.to_thread(_displaced, self.source.repo, view, own)
         present = _without(own, _files_of(displaced))
-        return [*present, *await self._lacking(view, displaced)]
+        return [*present, *self._lacking(view, inherited, displaced)]
 
-    async def lacking(self, view: WorkspaceView) -> list[KeptChange]:
-        """Return the changes that were to be carried into a workspace, and that no task has brought."""
-        own = await self._own(view) or []
-        return await self._lacking(view, await asyncio.to_thread(_displaced, self.source.repo, view, own))
-
-    async def _lacking(self, view: WorkspaceView, displaced: Sequence[KeptChange]) -> list[KeptChange]:
-        earlier = await self.access.workspaces.view(view.base.follows) if view.base.carried_by else None
-        inherited = await self.pending(earlier) if earlier is not None else []
+    def _lacking(
+        self, view: WorkspaceView, inherited: Sequence[KeptChange], displaced: Sequence[KeptChange]
+    ) -> list[KeptChange]:
         dropped = set(_dropped_tasks(self.jobs, view.name))
         wanted = [kept for kept in (*inherited, *displaced) if kept.change.task_id not in dropped]
         return _without(wanted, set(_settled(self.jobs, view.name)))
@@ -80,6 +90,18 @@ class KeptChanges:
         taken = [change.commit for change in lineage.changes if change.commit]
         await asyncio.to_thread(borrow, self.source, [view.base.commit, *taken], self.access.cache)
         return await asyncio.to_thread(_kept, self.source, view, lineage)
+
+
+async def predecessors(access: WorkspaceAccess, view: WorkspaceView) -> list[WorkspaceView]:
+    """Return the workspaces whose kept changes are carried into this one, the latest first."""
+    oldest = view.base.carries_from
+    found = []
+    while view.base.carried_by and view.name != oldest:
+        if (earlier := await access.workspaces.view(view.base.follows)) is None:
+            break
+        found.append(earlier)
+        view = earlier
+    return found
 
 
 def displacement_id(workspace: str, commit: str) -> str:

@@ -13,6 +13,8 @@ from msgspec.structs import replace
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.lifetime import why_unfit
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
@@ -41,15 +43,15 @@ def with_successors(name: str, known: Sequence[WorkspaceView]) -> list[Workspace
     return list(line.values())
 
 
-async def why_red(access: WorkspaceAccess, name: str, work: ImportWork) -> str:
+async def why_red(access: WorkspaceAccess, name: str, asked: Base) -> str:
     """Return why a stranger's job must not build on a workspace; empty if it may."""
     view = await access.view(name)
     branch = view.base.branch
+    may_turn_red = bool(view.base.check) and view.gate.green is None
+    if may_turn_red and not asked.check and (unfit := why_unfit(view.base, asked)):
+        return unfit  # the job could not run the check that would find red work
     if access.jobs is None or not (view.base.check or view.base.prepare) or _has_passed(view):
         return ""
-    if view.base.check and view.base.gate is None and not work.check:
-        # A running job may still land work that fails, and this job would publish it unchecked.
-        return f"{branch} has not passed its check"
     last_changes: dict[str, int] = {}
     for change in reversed(await access.workspaces.changes(name)):
         if change.job_id and not change.commit:
@@ -67,18 +69,21 @@ async def why_red(access: WorkspaceAccess, name: str, work: ImportWork) -> str:
     return ""
 
 
-async def inherited_check(access: WorkspaceAccess, task: Task, work: ImportWork) -> ProjectCheck:
-    """Return the check that a job without one must pass, since a stranger's red work is in its result."""
-    origin = task.workspace if work.is_again else work.earlier_workspace
-    if task.owner or work.check or not (origin and work.chooses_workspace):
-        return ""
-    await access.workspaces.catch_up(origin)
-    view = await access.workspaces.view(origin)
-    if view is None or view.base.owner != "" or not view.base.check:
-        return ""
-    if await why_red(access, origin, replace(work, check=view.base.check)):
-        return view.base.check
+def shared_check(base: Base, task: Task, work: ImportWork) -> ProjectCheck:
+    """Return the check that a job without one takes on, since strangers may land work beside it at any time.
+
+    A gate holds every job to the workspace's check by itself.
+    """
+    if work.chooses_workspace and base.owner == "" and not (task.owner or work.check or base.gate):
+        return base.check
     return ""
+
+
+def with_shared_check(base: Base, earlier: Base) -> Base:
+    """Return the base of a workspace into which work is carried. The work of strangers keeps its check."""
+    if base.owner == "" and earlier.check and not (base.check or why_unfit(earlier, base)):
+        return replace(base, check=earlier.check, gate=base.gate or earlier.gate)
+    return base
 
 
 def _has_passed(view: WorkspaceView) -> bool:

@@ -60,15 +60,18 @@ def start_follow_up(jobs, job):
     return ids.job_id(key.encode(), 0, 0)
 
 
-def end_with_check(jobs, job_id, *, passed):
-    """Answer a job's check in place of the runner, which this fleet lacks."""
-
+def check_of(jobs, job_id):
     async def find_check():
         job = await jobs.fleet.jobs().job(job_id)
         assert not (job and job.ended), f"the job has ended without a check: {job.status}"
         return job and next((one.task for one in job.tasks.values() if one.task.role == "runner"), None)
 
-    task = jobs.wait(jobs.fleet.until(find_check))
+    return jobs.wait(jobs.fleet.until(find_check))
+
+
+def end_with_check(jobs, job_id, *, passed):
+    """Answer a job's check in place of the runner, which this fleet lacks."""
+    task = check_of(jobs, job_id)
     result = Checked(passed=passed, executed=True, exit_code=0 if passed else 1, snapshot=task.after)
     writer = jobs.fleet.writer("runner")
     answer = Proposed(snapshot=task.after, result=result)
@@ -145,7 +148,7 @@ def test_an_unchecked_follow_up_avoids_the_red_work_of_a_later_ticket(repo, jobs
     assert pending(repo, later.published.branch) == ["n1"]
 
 
-def start_held(jobs, path):
+def start_held(jobs, path, **fields):
     """Start a job whose agent answers only after the returned event is set."""
     has_started = asyncio.Event()
     may_answer = asyncio.Event()
@@ -160,7 +163,7 @@ def start_held(jobs, path):
         return has_started.is_set()
 
     jobs.write = write_later
-    job_id = jobs.submit(path)
+    job_id = jobs.submit(path, **fields)
     jobs.wait(jobs.fleet.until(is_held))
     return job_id, may_answer
 
@@ -184,7 +187,7 @@ def test_an_unchecked_job_takes_on_the_check_that_its_result_has_failed(
     job_id, may_answer = start_held(jobs, "n1")
     if is_follow_up:
         may_answer.set()
-        jobs.end_of(job_id)
+        end_with_check(jobs, job_id, passed=True)
     end_with_check(jobs, jobs.submit("red", check="test"), passed=False)
     if is_rewritten:
         git(repo, "commit", "--amend", "-m", "rewritten")
@@ -194,6 +197,27 @@ def test_an_unchecked_job_takes_on_the_check_that_its_result_has_failed(
     job = end_with_check(jobs, job_id, passed=False)
     assert job.status is JobStatus.FAILED
     assert job.spec.check == "test"
+
+
+@pytest.mark.parametrize("is_rewritten", [False, True], ids=["same", "rewritten"])
+def test_red_work_that_lands_after_the_last_import_stays_out_of_an_unchecked_job(repo, jobs, is_rewritten):
+    end_with_check(jobs, jobs.submit("green", check="test"), passed=True)
+    red, may_answer = start_held(jobs, "red", check="test")
+    if is_rewritten:
+        git(repo, "commit", "--amend", "-m", "rewritten")
+    job_id = jobs.submit("n1")
+    assert check_of(jobs, job_id).work.command == "test"
+    may_answer.set()
+    end_with_check(jobs, red, passed=False)
+    job = end_with_check(jobs, job_id, passed=True)
+    assert pending(repo, job.published.job_commit) == ["green", "n1"]
+
+
+def test_a_job_that_could_not_run_the_shared_check_starts_apart(repo, jobs):
+    end_with_check(jobs, jobs.submit("green", check="test", prepare="install"), passed=True)
+    branch, start = jobs.run("n1")
+    assert "`prepare` differs" in start
+    assert pending(repo, branch) == ["n1"]
 
 
 def test_an_owner_builds_on_their_own_red_work(repo, jobs):

@@ -1,0 +1,60 @@
+"""The index of the workspaces that jobs have chosen, which form series: NAME, NAME-2, NAME-3.
+
+    ~s:DIGEST RANK NAME     the workspace has the properties that the digest stands for
+
+The entries are in the partition of their workspace. The highest number has the lowest rank. The first
+workspace of a series needs no entry, and neither does a branch that is named after its workspace.
+"""
+
+import re
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job_spec import workspace_of_owner
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.runtime.store.partition_state import INDEX
+
+_NUMBERED = re.compile(r"(.*[0-9a-f]{6})-([1-9][0-9]{0,6})")
+"""The first name of a series ends with a digest."""
+_LAST_NUMBER = 16**6 - 1
+_DIGEST_CHARS = 12
+_END = "\x1f"
+
+
+def by_series(first: str) -> str:
+    return _prefix(first)
+
+
+def by_owner(first: str, owner: str | None, branch: str = "") -> str:
+    return _prefix(first, owner, branch)
+
+
+def by_adoption(first: str) -> str:
+    return _prefix(first, "adopted")
+
+
+def number_in(entry: str) -> int:
+    return place_of(entry.rpartition(_END)[2])[1]
+
+
+def place_of(name: str) -> tuple[str, int]:
+    """Return the first name of a workspace's series, and its number there."""
+    if match := _NUMBERED.fullmatch(name):
+        return match[1], int(match[2])
+    return name, 1
+
+
+def entries_of(name: str, base: Base | None) -> set[str]:
+    first, number = place_of(name)
+    # The digest of an owner may look like a number.
+    if base is None or number == 1 or name == workspace_of_owner(first, base.owner or ""):
+        return set()
+    prefixes = [by_series(first), by_owner(first, base.owner)]
+    if base.branch != f"convoy/{name}":
+        prefixes.append(by_owner(first, base.owner, base.branch))
+    if base.adopted_by:
+        prefixes.append(by_adoption(first))
+    return {f"{prefix}{_LAST_NUMBER - number:06x}{_END}{name}" for prefix in prefixes}
+
+
+def _prefix(*properties: str | None) -> str:
+    return f"{INDEX}s:{ids.sha256(ascii(properties).encode())[:_DIGEST_CHARS]}:"

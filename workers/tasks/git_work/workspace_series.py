@@ -1,0 +1,85 @@
+"""Reads only those workspaces of a series NAME, NAME-2, NAME-3 that decide which one a job gets."""
+
+import asyncio
+
+from codeconvoy.workers.git.source import Source, ref_name
+from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
+from codeconvoy.workers.runtime.projection.workspace_index import by_adoption, by_owner, by_series, place_of
+
+
+class WorkspaceSeries:
+    """The workspaces of a series that have been read so far. Those of other refs are left out."""
+
+    def __init__(self, workspaces: Workspaces, source: Source, ref: str, first: str) -> None:
+        self._workspaces = workspaces
+        self._source = source
+        self._ref = ref
+        self._first = first
+        self._views: dict[int, WorkspaceView] = {}
+        self._last = 0
+
+    @property
+    def views(self) -> list[WorkspaceView]:
+        """The oldest comes first."""
+        return [self._views[number] for number in sorted(self._views)]
+
+    @property
+    def next_name(self) -> str:
+        return self._name(self._last + 1)
+
+    async def read(self, number: int) -> bool:
+        """Read one workspace, and return whether its name is used."""
+        if number in self._views:
+            return True
+        name = self._name(number)
+        await self._workspaces.catch_up(name)
+        if (view := await self._workspaces.view(name)) is None:
+            return await self._workspaces.is_forgotten(name)
+        if await asyncio.to_thread(ref_name, self._source, view.base.ref) == self._ref:
+            self._views[number] = view
+        return True
+
+    async def read_ends(self) -> None:
+        """Read the first and the last workspace, and the one that shows who has adopted the old ones."""
+        self._last = await self._read_latest(by_series(self._first))
+        if self._last:
+            await self.read(1)
+            await self._read_latest(by_adoption(self._first))
+        while await self.read(self._last + 1):  # the index may be behind the log
+            self._last += 1
+
+    async def read_last_of(self, owner: str, branch: str) -> None:
+        """Read the last workspace that an owner has or may adopt, and the last of those with this branch."""
+        if len(self._views) == self._last:
+            return
+        for opener in (owner, None):
+            for wanted in dict.fromkeys(("", branch)):
+                await self._read_latest(by_owner(self._first, opener, wanted))
+        first, number = place_of(branch.removeprefix("convoy/"))
+        if first == self._first:
+            await self.read(number)
+
+    async def read_since(self, name: str) -> None:
+        """Read a workspace and all later ones, if it is part of the series."""
+        first, since = place_of(name)
+        if first == self._first:
+            for number in range(since, self._last + 1):
+                await self.read(number)
+
+    async def _read_latest(self, prefix: str) -> int:
+        """Read the last workspace with a prefix in the index, and return its number; 0 if there is none."""
+        limit = 1
+        while True:
+            numbers = await self._workspaces.numbers(prefix, limit)
+            for number in numbers[limit // 2 :]:
+                await self.read(number)
+                if number in self._views:  # it may have been forgotten
+                    return number
+            if len(numbers) < limit:
+                return 0
+            limit *= 2
+
+    def _name(self, number: int) -> str:
+        if number == 1:
+            return self._first
+        return f"{self._first}-{number}"

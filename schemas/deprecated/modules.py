@@ -128,6 +128,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "schemas.registry": ("schemas.encoding.registry",),
     "schemas.test_paths": ("schemas.job.reviews.test_paths",),
     "workers.agents.codemod.source": ("workers.agents.codemod.parsed_source",),
+    "workers.agents.codemod.tidy_candidates": ("workers.agents.codemod.tidy_rules",),
     "workers.agents.coding": (
         "workers.coding.programs",
         "workers.coding.wording",
@@ -163,6 +164,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.checkouts.snapshots": ("workers.snapshots.snapshots",),
     "workers.checkouts.submodules": ("workers.snapshots.submodules",),
     "workers.checkouts.update": ("workers.snapshots.update",),
+    "workers.checks.preflight.durations": ("workers.checks.preflight.preflight",),
     "workers.engine": ("workers.runtime.engine",),
     "workers.forge": ("workers.git.forge",),
     "workers.git.forge.address": ("workers.git.forge.hosts",),
@@ -217,6 +219,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.llm.worst_case": ("workers.llm.safeguards.worst_case",),
     "workers.merge.names": ("workers.merge.duplicate_names",),
     "workers.merge.structural.rules": ("workers.merge.structural.edit_rules",),
+    "workers.merge.structural.shared_definitions": ("workers.merge.structural.nodes",),
     "workers.projection": ("workers.runtime.projection",),
     "workers.repo_map": ("workers.agents.model.repo_map",),
     "workers.resolution": ("workers.merge",),

@@ -1,9 +1,10 @@
 """Tries a job's `prepare` and check on the files that the job begins with."""
 
 import asyncio
+from dataclasses import replace
 from functools import partial
 
-from msgspec.structs import replace
+import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.named_checks import check_commands, shell_line
@@ -14,7 +15,6 @@ from codeconvoy.workers.checks.diagnosis import (
     diagnose_check,
     remedy_for_prepare,
 )
-from codeconvoy.workers.checks.preflight.durations import with_durations
 from codeconvoy.workers.checks.preflight.ignored_files import name_ignored_files
 from codeconvoy.workers.checks.runs.causes import shorten
 from codeconvoy.workers.checks.runs.junit import ReportedTest
@@ -23,6 +23,7 @@ from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
+from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missing
 
 CHECK_SECONDS = 180.0
@@ -70,7 +71,7 @@ async def run_preflight(
     warnings = "".join(
         f"\nWarning: {problem}" for problem in commands.preparations.policy.toolchains.problems
     )
-    checked = replace(verdict, reason=verdict.reason + warnings, remedy=remedy)
+    checked = msgspec.structs.replace(verdict, reason=verdict.reason + warnings, remedy=remedy)
     checked = await with_durations(checked, outcome, commands, tree)
     return await asyncio.to_thread(name_ignored_files, checked, outcome, commands, tree)
 
@@ -81,7 +82,7 @@ def after_earlier_pass(checked: Checked) -> Checked:
         return checked
     warning = "Warning: the branch has passed before, so only changes that make the check pass can land"
     reason = f"{_describe_red(checked.exit_code, checked.cause)}\n{warning}"
-    return replace(checked, reason=reason, checks_nothing=False)
+    return msgspec.structs.replace(checked, reason=reason, checks_nothing=False)
 
 
 def _describe_red(exit_code: int, cause: str) -> str:
@@ -133,3 +134,31 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
         reason += f"\nWarning: nothing is checked until it passes: {why}, so any change lands"
     remedy = ". ".join(filter(None, (diagnosis.remedy, problem and _REPORT_REMEDY)))
     return red(executed=True, checks_nothing=True, reason=reason, remedy=remedy, needs_report=bool(problem))
+
+
+async def with_durations(
+    checked: Checked, outcome: CommandOutcome, commands: SnapshotCommands, tree: SnapshotTree
+) -> Checked:
+    """Return a preflight's result with both estimates. A command that has not yet used its cache has none."""
+    if not outcome.durations:
+        return checked
+    setup = commands.setup
+    prepared = await replace(commands, log=CommandLog()).prepare(tree)
+    caches = await commands.preparations.warm_start(setup.prepare, tree, prepared, directory=setup.directory)
+    named = check_commands(setup.check or "true")
+
+    def estimate() -> Checked:
+        warm: dict[str, float] = {}
+        cold: list[float] = []
+        for name, seconds in outcome.durations.items():
+            times = commands.passes_of(named[name], name, tree).times
+            cold.append(times.read(has_build_cache=False) or seconds)
+            if outcome.timed_out or not caches.found:
+                warm[name] = seconds
+            elif (measured := times.read(has_build_cache=True)) is not None:
+                warm[name] = measured
+        # The reused result may be the first one, which also had to download.
+        installing = commands.preparations.latest_seconds(setup.prepare, tree, setup.directory)
+        return msgspec.structs.replace(checked, durations=warm, scratch_seconds=installing + max(cold))
+
+    return await asyncio.to_thread(estimate)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.agents.codemod.tidy import RULES, tidy
-from codeconvoy.workers.agents.codemod.tidy_candidates import may_be_tidied
+from codeconvoy.workers.agents.codemod.tidy_rules import may_be_tidied
 
 
 @pytest.mark.parametrize(

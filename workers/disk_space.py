@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import os
+import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -19,6 +20,8 @@ RESERVE_SHARE = 0.1
 LAST_SHARE = 0.1
 """The fraction of the reserve below which a running task may be unable to store its work."""
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
+NO_ROOM_MESSAGE = re.compile("No space left on device|Disk quota exceeded")
+"""Matches the C library's words for `NO_ROOM`. git and libgit2 pass them on without the error's number."""
 LOOK_SECONDS = 1.0
 
 T = TypeVar("T")

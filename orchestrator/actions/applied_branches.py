@@ -98,7 +98,7 @@ def _is_applied(job: JobState, source: Source, carried: Collection[str]) -> bool
         # Neither a detached HEAD nor another result keeps the work for long.
         if head is None or name not in source.repo.branches.local or name.startswith(_PREFIX):
             continue
-        if not compare_result(source.repo, spec.workspace, published.base_commit, tip, head).pending:
+        if compare_result(source.repo, spec.workspace, published.base_commit, tip, head).is_applied:
             return True
     return False
 

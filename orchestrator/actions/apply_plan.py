@@ -67,7 +67,7 @@ def plan_apply(
     workspace = changes.workspace
     assert workspace is not None, "the job has changes"
     compared = compare_result(repo, workspace.name, workspace.base.commit, commit, head)
-    if not compared.pending:
+    if compared.is_applied:
         absorbed = _own_among(changes, [_identify(changes, one) for one in compared.absorbed])
         return ApplyPlan(commit, None, (), [item.commit for item in absorbed], (), is_applied=True)
     left_out = compared.foreign

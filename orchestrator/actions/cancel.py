@@ -13,8 +13,7 @@ from codeconvoy.schemas.commands import CancelCommand
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.stopping import author_of
-from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact
-from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.schemas.job_facts import CancelRequested, FactPayload
 from codeconvoy.workers.runtime.projection.job_search import jobs_for_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
@@ -92,12 +91,6 @@ async def cancel(fleet: Fleet, job_id: str, requested_by: str, reason: str) -> N
 
 
 async def write_fact(fleet: Fleet, job_id: str, payload: FactPayload, nonce: str) -> None:
-    fact = JobFact(
-        fact_id=ids.derived("fact", job_id, type(payload).__name__, nonce),
-        job_id=job_id,
-        timestamp=fleet.now(),
-        source=SOURCE,
-        payload=payload,
-    )
-    fact_record = Outgoing(fleet.topics.jobs, job_id, fleet.codec.encode(fact))
+    fact_id = ids.derived("fact", job_id, type(payload).__name__, nonce)
+    fact_record = fleet.facts(SOURCE).outgoing(job_id, fact_id, payload, fleet.now())
     await write(fleet, fleet.tracing.stamped([fact_record]))

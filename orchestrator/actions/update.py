@@ -103,7 +103,7 @@ def _is_up_to_date(view: WorkspaceView, cache: Path) -> bool:
     if tip != published.commit or tip not in source.repo:
         return False
     comparison = compare_result(source.repo, view.name, view.base.commit, tip, source.commit)
-    if not comparison.pending:
+    if comparison.is_applied:
         return True
     if is_deleted(view, source):
         reason = f"its result branch {view.base.branch} was deleted"

@@ -15,14 +15,15 @@ from codeconvoy.schemas.deprecated.fleet_fields import with_old_fleet_fields
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
-from codeconvoy.schemas.job_facts import Heartbeat, JobFact
+from codeconvoy.schemas.job_facts import Heartbeat
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.llm.prompt_store import KEEP, Keep, RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
-from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Reader, TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import Bus, Reader, TopicPartition
+from codeconvoy.workers.runtime.bus.records import FactRecords
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.engine.archive import ArchivingFold
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
@@ -118,12 +119,10 @@ class Fleet:
         """Write a fact that changes nothing. `convoy acl` lets workers write `jobs`, but not read it."""
         now = self.now()
         fact_id = ids.derived("restore", job_id, now)
-        fact = JobFact(
-            fact_id=fact_id, job_id=job_id, timestamp=now, source="reader", payload=Heartbeat(at=0)
-        )
-        producer = self.bus.producer(fact.source)
+        facts = self.facts("reader")
+        producer = self.bus.producer(facts.source)
         try:
-            await producer.write([Outgoing(self.topics.jobs, job_id, self.codec.encode(fact))])
+            await producer.write([facts.outgoing(job_id, fact_id, Heartbeat(at=0), now)])
         finally:
             await producer.close()
 
@@ -179,6 +178,9 @@ class Fleet:
             tracing=self.tracing,
             waiters=waiters or ChangeWaiters(),
         )
+
+    def facts(self, source: str) -> FactRecords:
+        return FactRecords(self.codec.encode, self.topics.jobs, source)
 
     def jobs(self) -> StoredJobs:
         return StoredJobs(self.projection(JOBS), self.topics.partitions)

@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.scheduling.group import Limit, MemberPull, plan_turns
-from codeconvoy.schemas.job_facts import JobAdmitted, JobFact
+from codeconvoy.schemas.job_facts import JobAdmitted
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
@@ -105,8 +105,7 @@ class Admissions:
     def _outgoing(self, job_id: str, admitted: JobAdmitted) -> Outgoing:
         fleet = self._fleet
         fact_id = ids.derived("admitted", job_id)
-        fact = JobFact(fact_id=fact_id, job_id=job_id, timestamp=fleet.now(), source=SOURCE, payload=admitted)
-        return Outgoing(fleet.topics.jobs, job_id, fleet.codec.encode(fact))
+        return fleet.facts(SOURCE).outgoing(job_id, fact_id, admitted, fleet.now())
 
 
 @contextmanager

@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.service.orchestrator import NAME
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.errors import BusError, Unavailable
-from codeconvoy.schemas.job_facts import JobFact, WorkPaused
+from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.workers.llm.prices import is_free, own_price
 from codeconvoy.workers.llm.safeguards.budget_scopes import ceiling_reached, day_name, day_of, day_scopes
 from codeconvoy.workers.llm.safeguards.budget_state import room
@@ -137,5 +137,4 @@ class CeilingWatch:
 
     def _outgoing(self, job_id: str, pause: WorkPaused, now: int) -> Outgoing:
         fact_id = ids.derived("pause", job_id, NAME, now)
-        fact = JobFact(fact_id=fact_id, job_id=job_id, timestamp=now, source=NAME, payload=pause)
-        return Outgoing(self._fleet.topics.jobs, job_id, self._fleet.codec.encode(fact))
+        return self._fleet.facts(NAME).outgoing(job_id, fact_id, pause, now)

@@ -35,7 +35,7 @@ from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_text
-from codeconvoy.workers.runtime.bus.records import decoded, outgoing_task
+from codeconvoy.workers.runtime.bus.records import FactRecords, decoded, outgoing_task
 from codeconvoy.workers.runtime.bus.tracing import TRACEPARENT, Headers, carried, context_in, trace_of
 from codeconvoy.workers.runtime.projection.job_projector import JobConsumer
 
@@ -139,17 +139,11 @@ class Orchestrator(JobConsumer):
 
     def _facts(self, job: JobState, payloads: Iterable[FactPayload], now: int) -> list[Outgoing]:
         """Return facts for a job's own log. Their ids are derived from the position in that log."""
-        facts = (
-            JobFact(
-                fact_id=_fact_id(job, payload, number),
-                job_id=job.job_id,
-                timestamp=now,
-                source=NAME,
-                payload=payload,
-            )
+        facts = FactRecords(self._codec.encode, self._topics.jobs, NAME)
+        return [
+            facts.outgoing(job.job_id, _fact_id(job, payload, number), payload, now)
             for number, payload in enumerate(payloads)
-        )
-        return [Outgoing(self._topics.jobs, job.job_id, self._codec.encode(fact)) for fact in facts]
+        ]
 
 
 def _roles_called(spec: JobSpec) -> tuple[str, ...]:

@@ -147,9 +147,9 @@ def _compare(
         commit: compare_result(repo, workspace, base, commit, head) for commit in {*results} if commit
     }
     applied = frozenset(task for comparison in compared.values() for task in comparison.applied_tasks)
-    is_complete = not any(comparison.pending for comparison in compared.values())
+    is_complete = all(comparison.is_applied for comparison in compared.values())
     tip = compared.get(results[0] or "")
-    if tip is None or not tip.pending:
+    if tip is None or tip.is_applied:
         return _Compared(BranchStanding(applied, is_discarded=True), is_complete)
     # If a person's commit on the result branch conflicts, no goal can be applied.
     conflicting = (tip.conflicting_tasks or tip.pending_tasks) if tip.conflicts else set()

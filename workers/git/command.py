@@ -14,6 +14,7 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from codeconvoy.schemas.errors import BadInput, Exhausted, Unavailable
+from codeconvoy.workers.disk_space import NO_ROOM_MESSAGE
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 DEADLINE_SECONDS = 600.0
@@ -55,7 +56,7 @@ _HARMLESS = {
 }
 
 
-_FULL = re.compile(r"(?m)^(?!remote:).*(No space left on device|Disk quota exceeded)")
+_FULL = re.compile(rf"(?m)^(?!remote:).*({NO_ROOM_MESSAGE.pattern})")
 """Matches git's messages about a full disk, except those of a remote, which has another disk."""
 
 

@@ -46,6 +46,11 @@ class Comparison:
     """The commits that count as applied since the branch has their net effect, as of a goal and its undo."""
 
     @property
+    def is_applied(self) -> bool:
+        """Whether the branch has all of the result's own work."""
+        return not self.pending
+
+    @property
     def pending_tasks(self) -> set[str]:
         return _tasks_of(self.pending)
 

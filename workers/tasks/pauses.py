@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -10,7 +9,7 @@ from codeconvoy.schemas.errors import DiskFull, Paused
 from codeconvoy.schemas.job.state import GIT_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.disk_space import NO_ROOM, find_full_disk, is_reserve_used_up
+from codeconvoy.workers.disk_space import NO_ROOM_MESSAGE, find_full_disk, is_reserve_used_up
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -55,7 +54,7 @@ class Pauses:
         if full := find_full_disk(self._folders):
             raise full
         # The repository may be on another disk. A sandbox's own room is a limit that no waiting lifts.
-        if task.role == GIT_ROLE and any(os.strerror(number) in reason for number in NO_ROOM):
+        if task.role == GIT_ROLE and NO_ROOM_MESSAGE.search(reason):
             raise DiskFull(f"the disk of the repository is full: {reason}")
 
     async def is_paused(self, task: Task) -> bool:

@@ -13,6 +13,7 @@ from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Stored
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
+from codeconvoy.workers.runtime.bus.records import FactRecords
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.draft_parts import split_draft
@@ -136,10 +137,8 @@ class ProposalWriter:
             await self._write(self._fact(task, fact_id, payload))
 
     def _fact(self, task: Task, fact_id: str, payload: FactPayload) -> Outgoing:
-        fact = JobFact(
-            fact_id=fact_id, job_id=task.job_id, timestamp=self.now(), source=self.source, payload=payload
-        )
-        return Outgoing(self.jobs, task.job_id, self.encode(fact))
+        facts = FactRecords(self.encode, self.jobs, self.source)
+        return facts.outgoing(task.job_id, fact_id, payload, self.now())
 
     async def _write(self, output: Outgoing) -> None:
         await self.producer.write(self.tracing.stamped([output]))

@@ -4,15 +4,16 @@ A log's records are folded under their keys. A record whose value names a differ
 than its key would be folded into the wrong state, so it is treated as undecodable.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Flaw, Undecodable
 from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job.work_kinds import lane_of
-from codeconvoy.schemas.job_facts import JobFact
+from codeconvoy.schemas.job_facts import FactPayload, JobFact
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import JOB_HEADER, OWNER_HEADER, PRIORITY_HEADER, Topics, file_key
@@ -42,6 +43,21 @@ def outgoing_task(codec: Codec, topics: Topics, task: Task, partition: int | Non
     headers = {PRIORITY_HEADER: task.priority, OWNER_HEADER: task.owner, JOB_HEADER: task.job_id}
     given = {name: str(header).encode() for name, header in headers.items() if header}
     return Outgoing(topics.tasks(task.role), lane_of(task), value, given, partition)
+
+
+@dataclass(frozen=True, slots=True)
+class FactRecords:
+    """Builds the records of the log of jobs in the name of one source."""
+
+    encode: Callable[[JobFact], bytes]
+    topic: str
+    source: str
+
+    def outgoing(self, job_id: str, fact_id: str, payload: FactPayload, timestamp: int) -> Outgoing:
+        fact = JobFact(
+            fact_id=fact_id, job_id=job_id, timestamp=timestamp, source=self.source, payload=payload
+        )
+        return Outgoing(self.topic, job_id, self.encode(fact))
 
 
 class ReadAhead(Generic[R]):

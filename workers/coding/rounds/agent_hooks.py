@@ -11,7 +11,7 @@ from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checks.hooks.runner import HookRunner
-from codeconvoy.workers.coding.turns.agent_run import Objection
+from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.snapshots.path_rules import stays_inside
 from codeconvoy.workers.snapshots.update import FileChange, with_edits

@@ -11,7 +11,8 @@ from typing import Generic, TypeVar
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.sandbox.directory import Directory
 

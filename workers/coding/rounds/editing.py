@@ -45,7 +45,8 @@ from codeconvoy.workers.coding.rounds.round_opening import RoundOpening
 from codeconvoy.workers.coding.rounds.round_proposer import RoundProposer
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
 from codeconvoy.workers.coding.rounds.turn_judge import TurnJudge
-from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,

@@ -17,7 +17,7 @@ from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import TOO_LARGE, Collected
 from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
-from codeconvoy.workers.coding.turns.agent_run import Objection
+from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.merge.markers import has_conflict, new_marker, original_of, without_examples

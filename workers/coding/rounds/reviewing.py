@@ -20,7 +20,8 @@ from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns
 from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
 from codeconvoy.workers.coding.rounds.judgement import protected_edits
-from codeconvoy.workers.coding.turns.agent_run import AgentRun, Objection
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import review_messages
 from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed, no_change_message

@@ -21,7 +21,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
 )
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
-from codeconvoy.workers.coding.turns.agent_run import Objection
+from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import (

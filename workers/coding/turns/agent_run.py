@@ -11,20 +11,18 @@ from typing import TypeVar
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, CheckStillFails
+from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Usage
-from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
-from codeconvoy.schemas.reasons import FailedTests, FailsInCheckout, short_form
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.programs.instructions import install_instructions
-from codeconvoy.workers.coding.programs.presets import Preset, PresetValues, start_of
+from codeconvoy.workers.coding.programs.presets import PresetValues, start_of
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from codeconvoy.workers.coding.turns.agent_conversation import AgentConversation
+from codeconvoy.workers.coding.turns.failures import ObjectedTurns, Objection, failure_of
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.loops import LoopGuard, session_entries, tool_uses_in
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
@@ -46,33 +44,6 @@ _SLASH_COMMAND = re.compile(r"/[\w:.-]+(?:\s|$)")
 T = TypeVar("T")
 Update = Callable[[Collected], Awaitable[str]]
 """Called with the edits of a running agent. Returns a message for the agent, or an empty string."""
-
-
-@dataclass(frozen=True, slots=True)
-class Objection:
-    """A fault in an agent's work, which the agent may correct in another turn."""
-
-    reason: str
-    """The description for the user."""
-    message: str
-    """The description for the agent."""
-    is_final: bool = False
-    """If the agent does not correct it in this round, no further round is paid for."""
-    is_fault: bool = True
-    """False for a notice that the agent may leave as it is. Its turn does not count as failed."""
-    check_cause: str = ""
-    """Set if the fault is that the check fails."""
-    failed_tests: Sequence[str] = ()
-    lacks_work: bool = False
-    """The agent has neither edited nor answered."""
-
-    @property
-    def phrase(self) -> str:
-        """The fault in a few words, for the line of its goal."""
-        if not self.check_cause:
-            return self.reason
-        tests = FailedTests.of(self.failed_tests, str)
-        return short_form(FailsInCheckout(cause=self.check_cause, tests=tests, text=self.reason))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -141,10 +112,8 @@ class AgentRun:
         """
         message = message or description
         preset = self.program.preset
-        failed_turns = 0
-        denied: dict[str, None] = {}
-        has_worked = False
-        while failed_turns < MAX_TURNS:
+        turns = ObjectedTurns()
+        while turns.failed < MAX_TURNS:
             ended = await self._run_turn(description, message, news)
             if failure := failure_of(preset, ended):
                 if self.calls.cut_by:
@@ -155,27 +124,10 @@ class AgentRun:
                 return verdict
             objection = verdict
             message = verdict.message
-            denied |= dict.fromkeys(ended.progress.denied)
-            has_worked = has_worked or not objection.lacks_work
-            if objection.is_fault:
-                failed_turns += 1
+            turns.add(objection, ended)
             fault = objection.phrase if objection.is_fault or objection.check_cause else ""
             await self.reporter.show_fault(fault)
-        raise self._error_for(objection, ended, list(denied), has_worked=has_worked)
-
-    def _error_for(
-        self, objection: Objection, last_turn: Ended, denied: list[str], *, has_worked: bool
-    ) -> AgentError:
-        """Return the error for an uncorrected fault. `denied` has the refused tools of all turns."""
-        reason = f"{self.program.preset.title}: {objection.reason}"
-        if objection.is_final:
-            return AgentError(f"{reason}. {patch_hint(self.task.task_id)}", retryable=False)
-        if objection.check_cause:
-            return CheckStillFails(reason, objection.check_cause, objection.failed_tests)
-        if denied and not last_turn.progress.denied:
-            reason += f". It was not allowed to use {messages.listed(denied)[:MAX_QUOTE_CHARS]}"
-        is_blocked = bool(denied) and not has_worked  # another round would have the same permissions
-        return AgentError(reason, retryable=not is_blocked)
+        raise turns.error_for(objection, ended, preset.title, self.task.task_id)
 
     @property
     def usage(self) -> Usage | None:
@@ -362,27 +314,3 @@ class AgentRun:
             waiting=self.calls.waiting,
             repeats=repeats,
         )
-
-
-def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
-    """Return the error if the program itself has failed, whatever its edits are."""
-    progress = ended.progress
-    title = preset.title
-    reason = (progress.failure or _both_ends(ended.errors.strip()) or progress.step).strip()
-    if progress.failure:
-        return AgentError(f"{title}: {progress.failure[:MAX_QUOTE_CHARS]}", retryable=True)
-    if ended.timed_out:
-        return AgentError(f"{title} was not done in time", retryable=True)
-    has_ended = progress.has_ended if preset.events is not None else ended.exit_code == 0
-    if not has_ended:
-        return AgentError(
-            f"{title} ended with exit status {ended.exit_code}: {reason or 'no reason'}", retryable=True
-        )
-    return None
-
-
-def _both_ends(errors: str) -> str:
-    """Shorten a program's stderr. Claude Code and Codex put the cause first, and a traceback has it last."""
-    if len(errors) <= 2 * MAX_QUOTE_CHARS:
-        return errors
-    return f"{errors[:MAX_QUOTE_CHARS]} …\n{last_lines(errors, MAX_QUOTE_CHARS)}"

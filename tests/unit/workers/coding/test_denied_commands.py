@@ -7,7 +7,7 @@ import pytest
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.coding.programs.printed_events import Progress
-from codeconvoy.workers.coding.turns.agent_run import Objection
+from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from tests.support.agents.agent_rounds import Agent
 

@@ -73,7 +73,9 @@ picture: programs $(VENV)/.dev ## record the pictures of the README: the termina
 	$(BIN)/python -m tests.board_picture
 	$(BIN)/python -m tests.metrics_picture
 
-reference: $(VENV)/.dev ## renew the generated pages: the commands, their JSON output and the Python client
+reference: $(VENV)/.dev ## renew the generated files: schemas/*.avsc, docs/asyncapi.yaml and the reference pages
+	$(BIN)/python -m tests.support.avro_schemas
+	$(BIN)/python -m tests.support.asyncapi
 	$(BIN)/python -m tests.reference
 
 docs: $(VENV)/.dev ## build the manual as a site with search, in build/site; a broken link fails it

@@ -1,7 +1,7 @@
 """Reads the typed records of `codeconvoy.schemas`, writes `schemas/*.avsc`: the same shapes in Avro.
 
 The .avsc files are what other languages read, so they are files in the repository, with the
-docstrings as their docs. `python -m tests.support.avro_schemas` writes them anew after a record has
+docstrings as their docs. `make reference` writes them anew after a record has
 changed; a unit test compares, so that records and files can't drift apart. It never touches
 `schemas/released/`: a released schema stays as it was.
 """

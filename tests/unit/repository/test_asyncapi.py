@@ -22,7 +22,7 @@ SECONDS = 120
 
 
 def test_the_file_is_what_the_tables_give() -> None:
-    assert FILE.read_text() == text(), "run python -m tests.support.asyncapi"
+    assert FILE.read_text() == text(), "run make reference"
 
 
 @pytest.mark.node

@@ -16,7 +16,7 @@ KINDS = pytest.mark.parametrize("kind", list(FILES))
 @KINDS
 def test_the_file_is_what_the_record_is(kind: type[Record]) -> None:
     text = (FOLDER / FILES[kind]).read_text()
-    assert json.loads(text) == avro_schema(kind), "run python -m tests.support.avro_schemas"
+    assert json.loads(text) == avro_schema(kind), "run make reference"
     assert text == pretty(avro_schema(kind)) + "\n"
 
 

@@ -59,7 +59,7 @@ class PersistentMap(Mapping[str, V]):
         were: dict[str, V | None] = {}
         at: PersistentMap[V] = before
         while at is not self:
-            if at._later is None:  # it is no earlier one
+            if at._later is None:  # it is not an earlier one
                 keys = dict.fromkeys((*before, *self))
                 were = {key: before.get(key) for key in keys}
                 break

@@ -28,7 +28,7 @@ def model_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInpu
 def require_model(role: Role, chosen: Mapping[str, str]) -> None:
     """Refuse an agent that has no model of its own, unless its role or the job's `chosen` models name one.
 
-    That is no fault of a job: a worker on another machine may have its own roles file.
+    That is not the job's fault: a worker on another machine may have its own roles file.
     """
     if _needs_model(role) and not (role.model or role.name in chosen):
         preset = _preset_of(role)

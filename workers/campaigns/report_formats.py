@@ -164,7 +164,7 @@ def _place(location: _Location, run: _Run) -> tuple[str, _Region]:
 
 
 def _with_base(location: _Location, run: _Run, resolve: Resolve) -> str:
-    """Return the URI of a place within the folder that its report names; empty if that is no file."""
+    """Return the URI of a place within the folder that its report names; empty if that is not a file."""
     artifact = (location.physical_location or _PhysicalLocation()).artifact_location
     base = run.original_uri_base_ids.get(artifact.uri_base_id)
     if base and resolve(base.uri + artifact.uri):

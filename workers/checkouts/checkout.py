@@ -109,7 +109,7 @@ class Checkout:
         return moved
 
     async def add_generated(self, write: Callable[[], Awaitable[None]]) -> None:
-        """Let `write` add files that are no edits, unless the program changes them or adds them to git."""
+        """Let `write` add files that are not edits, unless the program changes them or adds them to git."""
         before = await asyncio.to_thread(self._work.list)
         await write()
         after = await asyncio.to_thread(self._work.list)

@@ -163,7 +163,7 @@ class _Walk:
         if stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
             self.found.files[path] = status
         elif path in self._tracked:  # a new socket or pipe holds no work, and git skips it, too
-            self.found.left_out[path] = "it is no regular file"
+            self.found.left_out[path] = "it is not a regular file"
         return False
 
 

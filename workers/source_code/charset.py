@@ -179,7 +179,7 @@ def declared(head: str) -> str:
             name = {"ansinew": _WESTERN, "latin9": "iso8859-15"}.get(match[1], match[1])
             try:
                 info = codecs.lookup(name.removesuffix("-unix").removesuffix("-dos"))
-                # Only what ASCII is a part of can have been read this far; others are no text encodings.
+                # Only an encoding that includes ASCII can have been read this far.
                 if "aA#\\\n".encode(info.name) == b"aA#\\\n":
                     return info.name
                 return ""

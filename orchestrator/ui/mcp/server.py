@@ -137,7 +137,7 @@ def _add_reading_tools(server: MCPServer[None], call: _Call) -> None:
 
     @tool
     async def wait(job: _Job) -> str:
-        """Wait until a job has ended or needs the user, for at most 50 seconds. Call again while it runs."""
+        """Wait until a job has ended or needs the user, for about 25 seconds. Call again while it runs."""
         return await call(lambda calls: calls.wait(job))
 
     @tool

@@ -137,7 +137,7 @@ class LoopGuard:
 
 
 def find_loop(uses: Sequence[ToolUse]) -> Loop | None:
-    """Return the shortest loop that the tool calls end with. A cycle that waits for something is no loop."""
+    """Return the shortest loop that the tool calls end with. A cycle that waits is not a loop."""
     for length in range(1, min(MAX_CYCLE_CALLS, len(uses) // MAX_REPEATS) + 1):
         start = len(uses) - length
         while start and uses[start - 1].repeats(uses[start - 1 + length]):

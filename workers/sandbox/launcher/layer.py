@@ -1,7 +1,7 @@
 """Puts directories of the host beneath all files of a sandbox: `layer SOCKET USER MOUNTS RENAMES PATH...`.
 
 USER and MOUNTS are descriptors of the sandbox's namespaces. Writes stay in the sandbox. Because one overlay
-covers everything, their folders are no mount points: they can be removed, and their files moved.
+covers everything, their folders are not mount points: they can be removed, and their files moved.
 If RENAMES is 1, nothing is mounted unless `renames` works here.
 """
 

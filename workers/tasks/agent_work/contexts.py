@@ -57,7 +57,7 @@ class ContextReader:
         return Context(shown, main, base, tuple(others.values()), snapshot=snapshot, change=held.change)
 
     async def import_root(self, context: Context) -> str | None:
-        """Return the folder from which a context's file is imported; None if it is no Python module."""
+        """Return the folder from which a context's file is imported; None unless it is a Python module."""
         path = PurePosixPath(context.file.path)
         if path.suffix != ".py":
             return None

@@ -72,7 +72,8 @@ class GitIndex:
 
 
 def _encode(name: bytes, entry: Entry, status: os.stat_result | None) -> bytes:
-    seconds, size = (status.st_mtime_ns // 10**9, status.st_size) if status is not None else (0, 0)
+    seconds = status.st_mtime_ns // 10**9 if status is not None else 0
+    size = status.st_size if status is not None else 0
     numbers = seconds & 0xFFFFFFFF, GIT_MODES[entry.mode], size & 0xFFFFFFFF
     row = _ENTRY.pack(*numbers, bytes.fromhex(entry.blob), min(len(name), 0xFFF)) + name
     return row + bytes(8 - len(row) % 8)

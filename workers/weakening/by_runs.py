@@ -71,7 +71,11 @@ def without_idle_skips(diff: TestDiff, before: RunResult, after: RunResult) -> T
     def is_idle(pair: Versions) -> bool:
         # Cases are counted, since a test of the same name in another file may be the one that passes.
         was_case, is_case = (partial(contains, _Cases([test])) for test in pair)
-        return not any(map(is_case, others)) and sum(map(is_case, passed)) >= max(1, sum(map(was_case, ran)))
+        if any(map(is_case, others)):
+            return False
+        passed_cases = list(filter(is_case, passed))
+        earlier_cases = list(filter(was_case, ran))
+        return len(passed_cases) >= max(1, len(earlier_cases))
 
     idle = {
         pair: Versions(pair.old, replace(pair.new, skips=pair.old.skips)) for pair in marked if is_idle(pair)

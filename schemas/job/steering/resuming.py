@@ -70,5 +70,6 @@ def _wait_again(step: Step, state: TaskState) -> None:
 
 
 def _reopen(step: Step, unit: Unit) -> None:
-    stage, tasks = (Stage.TEST, (unit.tester,)) if unit.is_test else (Stage.GENERATE, unit.authors)
+    stage = Stage.TEST if unit.is_test else Stage.GENERATE
+    tasks = (unit.tester,) if unit.is_test else unit.authors
     step.put_unit(unit, stage=stage, tasks=tasks, visits=unit.visits + 1, reason="")

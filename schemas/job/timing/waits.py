@@ -72,7 +72,8 @@ def due_facts(job: JobState, now: int) -> Iterator[TaskDispatched | DeadlinePass
     if job.own_deadline <= now:
         is_running = job.status is JobStatus.RUNNING
         own = spec.human.deadline_seconds if job.campaign.pilot is Pilot.WAITING else spec.deadline_seconds
-        round_, seconds = (0, own) if is_running else (job.closing.attempts, GRACE_SECONDS)
+        round_ = 0 if is_running else job.closing.attempts
+        seconds = own if is_running else GRACE_SECONDS
         if job.own_deadline < 0:
             yield TaskDispatched(task_id="", round=round_, deadline=begin + 1000 * seconds)
         else:

@@ -45,7 +45,8 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
     # An agent that must pause ends, too: its task continues the conversation later.
     if isinstance(error, Paused) or (isinstance(error, AgentError) and is_final(error)):
         # Codex asks again after 402, and Claude Code after 400.
-        status, kind = (402, "billing_error") if api == "anthropic" else (400, "insufficient_quota")
+        status = 402 if api == "anthropic" else 400
+        kind = "billing_error" if api == "anthropic" else "insufficient_quota"
         return _refusal(api, status, kind, redact(error.reason))
     pause = error.retry_after if isinstance(error, CallFailed) else None
     if isinstance(error, CallFailed) and error.status and error.body is not None:

@@ -166,7 +166,8 @@ class ForwardingProvider(Provider):
             if received.reader is not None:
                 async for document, is_whole in documents(parts):
                     self._read(document, received)
-                    received.is_complete |= is_whole
+                    if is_whole:
+                        received.is_complete = True
         except (ValueError, AttributeError, TypeError, LookupError) as error:
             if not received.body:
                 raise

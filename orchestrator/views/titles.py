@@ -1,12 +1,9 @@
 """Names jobs and tasks by what they are about."""
 
-import re
 from collections.abc import Callable
 
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.schemas.job.branch.carrying import own_units
-from codeconvoy.schemas.job.life_cycle.ending import count_of_done
-from codeconvoy.schemas.job.reviews.stages import GOAL
+from codeconvoy.orchestrator.views.recorded_reason import reword_reason
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec
@@ -42,17 +39,7 @@ def reason_of(job: JobState, count: str | None = None) -> str:
 
     `count` replaces the count that was recorded at the job's end, which an undo or a retry outdates.
     """
-    reason = job.reason
-    if count is not None and reason.startswith(recorded := count_of_done(own_units(job))):
-        reason = (count + reason.removeprefix(recorded)).lstrip(",; ")
-
-    def title(match: re.Match[str]) -> str:
-        unit = job.units.get(match[0])
-        if unit and unit.authors:
-            return f"“{subject_of(job.tasks[unit.authors[0]].task)}”"
-        return match[0]
-
-    return re.sub(rf"\b{GOAL} \d+(?=:| and \d+ more:)", title, reason)
+    return reword_reason(job, count, subject_of)
 
 
 def label_of(state: TaskState) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from importlib.metadata import entry_points
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
@@ -312,7 +312,7 @@ def _openai(role: Role, credentials: Credentials) -> "OpenAIProvider":
 
     access = _access(role, credentials, _OPENAI_OPTIONS)
     api = role.options.get("api") or ("chat" if "base_url" in role.options else "responses")
-    openai_api = "chat" if api == "chat" else "responses"
+    openai_api: Literal["responses", "chat"] = "chat" if api == "chat" else "responses"
     return OpenAIProvider(
         access.secret,
         base_url=access.url,

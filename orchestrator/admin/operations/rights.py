@@ -127,11 +127,11 @@ def commands(grant: Grant) -> Sequence[str]:
     for (pattern, operation), resources in named.items():
         calls.setdefault((pattern, tuple(resources)), []).extend(("--operation", operation))
     lines = []
-    for (pattern, resources), operations in calls.items():
+    for (pattern, resource_options), operations in calls.items():
         arguments = ["--add", "--allow-principal", grant.principal, *operations]
         if pattern is Pattern.PREFIXED:
             arguments += ["--resource-pattern-type", pattern]
-        lines.append(shlex.join((*arguments, *resources)))
+        lines.append(shlex.join((*arguments, *resource_options)))
     return lines
 
 

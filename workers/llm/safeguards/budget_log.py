@@ -9,10 +9,11 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFact
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.topics import Topics, partition_of
 from codeconvoy.workers.llm.safeguards.budget import BudgetLog
-from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Producer
+from codeconvoy.workers.runtime.bus.protocol import Bus, Producer
+from codeconvoy.workers.runtime.bus.records import FactRecords
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
@@ -47,14 +48,9 @@ class JobBudgetLog(BudgetLog):
         if self._producer is None:
             self._producer = self._bus.producer(self._source)
         repetition = (str(fact.estimate.ms),) if isinstance(fact, CallBegun) and fact.estimate else ()
-        whole = JobFact(
-            fact_id=ids.derived("fact", job_id, type(fact).__name__, fact.call_id, *repetition),
-            job_id=job_id,
-            timestamp=self._now(),
-            source=self._source,
-            payload=fact,
-        )
-        await self._producer.write([Outgoing(self._topics.jobs, job_id, self._codec.encode(whole))])
+        fact_id = ids.derived("fact", job_id, type(fact).__name__, fact.call_id, *repetition)
+        facts = FactRecords(self._codec.encode, self._topics.jobs, self._source)
+        await self._producer.write([facts.outgoing(job_id, fact_id, fact, self._now())])
 
     @override
     async def ledger(self, job_id: str) -> Ledger:

@@ -232,7 +232,7 @@ def _applied(source: Source, view: WorkspaceView, lineage: Lineage) -> set[int]:
     if is_merged(repo, published.commit, source.commit):
         return set(range(1, published.change + 1))
     comparison = compare_result(repo, view.name, view.base.commit, published.commit, source.commit)
-    if not comparison.pending:
+    if comparison.is_applied:
         return set(range(1, published.change + 1))
     named = filter(None, (parse(text_of(commit)) for commit in comparison.applied))
     added = (change for change in lineage.changes if change.commit)

@@ -92,7 +92,7 @@ _SUCCESS = re.compile(
 _STOPPED_EARLY = re.compile(
     r"\(errors prevented further checking\)$|^!+ (?:Interrupted|stopping after)|^error: could not compile "
     r"|^vet: |: too many errors$|^compilation terminated|too many errors emitted"
-    r"|ERR_PNPM_RECURSIVE_\w+_FIRST_FAIL|\[build failed\]$|^error: test failed, to rerun",
+    rf"|{node_output.STOPPED_EARLY}|\[build failed\]$|^error: test failed, to rerun",
     re.MULTILINE,
 )
 _SYNTAX_ERROR = re.compile(

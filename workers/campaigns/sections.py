@@ -7,15 +7,15 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.workers.campaigns.printed_paths import PrintedPaths
+from codeconvoy.workers.ecosystems import node_output
 
 MAX_LINE_CHARS = 2_000
 """Only this many characters of a line are read. A match in a minified file is as long as the file."""
 
 _LINE_END = re.compile(r"\r*\n|[\r\0]")
-_PNPM_PREFIX = re.compile(r"(\S+) \S+[:$](?: |$)")
-_TURBO_PREFIX = re.compile(r"([^\s:]+):\S+:(?: |$)")
-_NPM_HEADING = re.compile(r"> (?:(\S+)@\S* \S+(?: /.*)?|\S+)")
-"""Matches the heading that npm prints before a script. It names the package only if that has a version."""
+_FOLDER_PREFIX = re.compile(node_output.FOLDER_PREFIX)
+_NAME_PREFIX = re.compile(node_output.NAME_PREFIX)
+_SCRIPT_HEADING = re.compile(node_output.SCRIPT_HEADING)
 _MAKE_HEADING = re.compile(r"\w*make(?:\[\d+\])?: (Entering|Leaving) directory [`'‘](.*)['’]")
 
 
@@ -41,12 +41,12 @@ def joined(sections: list[Section]) -> str:
 def _with_folders(lines: list[str], paths: PrintedPaths) -> Iterator[tuple[str, str]]:
     entered = [""]
     for previous, line in zip(["", *lines], lines, strict=False):
-        if ((prefix := _PNPM_PREFIX.match(line)) and (folder := paths.package_at(prefix[1]))) or (
-            (prefix := _TURBO_PREFIX.match(line)) and (folder := paths.package_named(prefix[1]))
+        if ((prefix := _FOLDER_PREFIX.match(line)) and (folder := paths.package_at(prefix[1]))) or (
+            (prefix := _NAME_PREFIX.match(line)) and (folder := paths.package_named(prefix[1]))
         ):
             yield folder, line[prefix.end() :]
             continue
-        if not previous and (heading := _NPM_HEADING.fullmatch(line)):
+        if not previous and (heading := _SCRIPT_HEADING.fullmatch(line)):
             entered[-1] = paths.package_named(heading[1] or "")
         elif heading := _MAKE_HEADING.fullmatch(line):
             is_entering = heading[1] == "Entering"

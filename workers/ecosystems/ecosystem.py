@@ -180,6 +180,18 @@ class Ecosystem:
     """The environment variables that name a file of certificate authorities."""
     offline_variables: Mapping[str, str] = field(default_factory=dict)
     """The variables that make the tools use their caches instead of failing on a network request."""
+    cache_variables: Mapping[str, str] = field(default_factory=dict)
+    """Replaces `offline_variables` behind a proxy that refuses downloads, if the tools show its reason."""
+    quiet_variables: Mapping[str, str] = field(default_factory=dict)
+    """The variables that keep the tools from asking a registry for their own updates."""
+    proxy_variables: tuple[str, ...] = ()
+    """The variables that name a proxy for the tools that ignore `https_proxy` and `http_proxy`."""
+    json_error_headers: tuple[bytes, ...] = ()
+    """The request headers that identify a tool which shows an error only if it is JSON."""
+    container_variables: tuple[str, ...] = ()
+    """Patterns for the user's variables that a fleet in a container gets."""
+    host_variables: tuple[str, ...] = ()
+    """Patterns for the variables that a container never gets, since they name folders of the host."""
 
     # Toolchains
     variables: tuple[str, ...] = ()

@@ -101,6 +101,7 @@ GO = Ecosystem(
     ),
     toolchain_builds=(_STANDARD_LIBRARY,),
     registries=("proxy.golang.org", "sum.golang.org"),
+    container_variables=("GO(?:(?:NO)?(?:PROXY|SUMDB)|PRIVATE|INSECURE|FLAGS)",),
     settings_readers={"go/env": _read_go},
     user_settings=(".config/go/env",),
     settings_variables=("GOENV",),

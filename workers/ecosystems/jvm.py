@@ -178,6 +178,7 @@ JVM = Ecosystem(
     ),
     built_markers={".m2/repository": "maven-metadata-local.xml"},
     registries=("repo.maven.apache.org", "repo1.maven.org", "plugins.gradle.org", "services.gradle.org"),
+    container_variables=("MVNW_REPOURL",),
     settings_readers={".m2/settings.xml": _read_maven},
     user_settings=(".m2/settings.xml",),
     prefix_variables=("JAVA_HOME", "MAVEN_HOME", "M2_HOME", "GRADLE_HOME"),

@@ -127,6 +127,7 @@ RUST = Ecosystem(
     user_settings=(".cargo/config.toml", ".cargo/credentials.toml"),
     certificate_variables=("CARGO_HTTP_CAINFO",),
     offline_variables={"CARGO_NET_OFFLINE": "true"},
+    container_variables=(r"CARGO_REGISTRIES_\w+",),
     variables=("RUSTFLAGS", "RUSTUP_TOOLCHAIN"),
     home_programs=(".cargo/bin",),
     version_managers=(

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
 
+from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.sandbox.certificates import JAVA_PASSWORD, Certificates, certificates_for
 from codeconvoy.workers.sandbox.downloads import DownloadRules
@@ -26,7 +27,11 @@ _SOCKET_PORT = 61001
 """The port that leads to a forwarded socket. It is above the kernel's range of ephemeral ports."""
 _PROXY_PORT = 61002
 """The port of the proxy, also above the range of ephemeral ports."""
-_FROM_CACHES = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_prefer_offline": "true"}
+_PROXY_VARIABLES = gather(lambda ecosystem: ecosystem.proxy_variables)
+_QUIET = dict(gather(lambda ecosystem: ecosystem.quiet_variables.items()))
+_FROM_CACHES = dict(
+    gather(lambda ecosystem: (ecosystem.cache_variables or ecosystem.offline_variables).items())
+)
 """The variables that make tools use the caches that `prepare` has left, if downloads are off."""
 
 
@@ -74,7 +79,7 @@ class Forwarding:
             return {}
         rules = DownloadRules(policy.toolchains.web, is_enabled=policy.agent_downloads)
         variables = await self._start_proxy(policy.refused, rules)
-        variables["npm_config_update_notifier"] = "false"
+        variables |= _QUIET
         if policy.agent_downloads:
             return variables
         return variables | _FROM_CACHES
@@ -98,7 +103,7 @@ class Forwarding:
         url = f"http://{_HERE}:{port}"
         variables = {"https_proxy": url, "http_proxy": url, "no_proxy": f"{_HERE},localhost,0.0.0.0"}
         variables |= {name.upper(): value for name, value in variables.items()}
-        variables |= {"YARN_HTTPS_PROXY": url, "YARN_HTTP_PROXY": url}  # Yarn 2 and later read no others
+        variables |= dict.fromkeys(_PROXY_VARIABLES, url)
         if bundle := certificates.bundle():
             variables |= dict.fromkeys(
                 CERTIFICATE_VARIABLES, sandbox.add_to_library("certificates.pem", bundle)

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 import h11
 
+from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import DEFAULT_PORTS, WebOrigin, login_in
 from codeconvoy.workers.sandbox.addresses import permitted_address
 from codeconvoy.workers.sandbox.certificates import Certificates
@@ -30,6 +31,7 @@ _DOWNLOAD_HEADERS = (b"accept", b"if-", b"range", b"user-agent", b"cache-control
 """Prefixes of the headers sent with a login. Others could change the request's method or path."""
 _QUERY_HEADERS = (b"authorization", b"content-type", b"content-length", b"content-encoding")
 """Further headers that a sandbox without internet access may send."""
+_JSON_ERROR_HEADERS = gather(lambda ecosystem: ecosystem.json_error_headers)
 _LOCATION = re.compile(rb"(?is)\A\S+ 3\d\d\b.*?\r\nlocation:[ \t]*(\S+)")
 _CONNECTION = re.compile(rb"(?i)\r\n(?:connection|keep-alive):[^\r]*")
 _INTERIM = re.compile(rb"\S+ 1\d\d\b")
@@ -121,8 +123,7 @@ class WebProxy:
         if (rules := self._rules_for(origin)) is not None:
             if reason := rules.judge_request(request.method.decode(), origin, target):
                 await _discard_body(client, dict(headers))
-                as_json = b"json" in dict(headers).get(b"accept", b"") or b"npm-command" in dict(headers)
-                raise _RefusalError(HTTPStatus.FORBIDDEN, reason, as_json=as_json)
+                raise _RefusalError(HTTPStatus.FORBIDDEN, reason, as_json=_wants_json(dict(headers)))
             allowed = (*_DOWNLOAD_HEADERS, *_QUERY_HEADERS, b"transfer-encoding")
             headers = [(name, value) for name, value in headers if name.startswith(allowed)]
         if login := self._web.authorization_for(request.method.decode(), origin, target):
@@ -262,8 +263,12 @@ def _proxy_login(proxy: str) -> list[tuple[bytes, bytes]]:
     return []
 
 
+def _wants_json(headers: dict[bytes, bytes]) -> bool:
+    return b"json" in headers.get(b"accept", b"") or any(name in headers for name in _JSON_ERROR_HEADERS)
+
+
 def _response(status: HTTPStatus, reason: str, *, as_json: bool = False) -> bytes:
-    """Return a refusal. npm shows the field `error` of JSON; git, Go and Cargo show plain text."""
+    """Return a refusal. Some tools show the field `error` of JSON, and the others show plain text."""
     text = f"codeconvoy: {reason}"
     body = (json.dumps({"error": text}) if as_json else text).encode() + b"\n"
     head = (

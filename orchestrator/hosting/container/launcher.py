@@ -23,6 +23,7 @@ from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine, fi
 from codeconvoy.orchestrator.hosting.container.image import build_context, image_tag, provide_image
 from codeconvoy.orchestrator.hosting.container.user_files import UserFiles, find_user_files
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.git.command import read_config
 from codeconvoy.workers.git.identity import choose_identity
 from codeconvoy.workers.run_program import run_program
@@ -37,14 +38,15 @@ _STARTING_AGENTS = ("run", "submit", "retry", "up")
 _COMMITTING = (*_STARTING_AGENTS, "publish", "apply")
 DATA = "/var/lib/codeconvoy"
 
+_TOOL_VARIABLES = "|".join(gather(lambda ecosystem: ecosystem.container_variables))
+_TOOL_FOLDERS = "|".join(gather(lambda ecosystem: ecosystem.host_variables))
 _PASSED = re.compile(
     r"(?:CONVOY|ANTHROPIC|CLAUDE_CODE|CODEX|OPENAI|GEMINI|GOOGLE|GCLOUD|CLOUD_ML|VERTEX|AWS|AZURE)_\w+"
     r"|(?:GH|GL|GITHUB|GITLAB|GITEA|OTEL)_\w+|\w+_(?:KEY|TOKEN|BASE_URL|CUSTOM_HEADERS)|CI_SERVER_URL"
-    r"|(?:PIP|UV|CARGO_REGISTRIES|COREPACK|YARN_NPM)_\w+|GO(?:(?:NO)?(?:PROXY|SUMDB)|PRIVATE|INSECURE|FLAGS)"
-    r"|MVNW_REPOURL|(?i:npm_config_.+|(?:https?|all|no)_proxy)"
+    rf"|{_TOOL_VARIABLES}|(?i:(?:https?|all|no)_proxy)"
     r"|GIT_(?:AUTHOR|COMMITTER)_(?:NAME|EMAIL)|EMAIL|USER|TERM|COLORTERM|NO_COLOR|COLUMNS|TZ|CI"
 )
-_NOT_PASSED = re.compile(r"CONVOY_(?:DATA|CACHE)|CODEX_HOME|UV_\w+_DIR|(?i:npm_config_(?:prefix|cache))")
+_NOT_PASSED = re.compile(rf"CONVOY_(?:DATA|CACHE)|CODEX_HOME|{_TOOL_FOLDERS}")
 """Matches the variables that are not passed on, since the container has their folders in other places."""
 _PASSED_OF_GIT = re.compile(r"(?:user|author|committer)\.(?:name|email)|core\.(?:autocrlf|eol)")
 

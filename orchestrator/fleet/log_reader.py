@@ -16,6 +16,7 @@ from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import Topics, partition_of
 from codeconvoy.workers.runtime.bus.dead_letter import skipped_points
+from codeconvoy.workers.runtime.bus.forgotten import ForgetMarks
 from codeconvoy.workers.runtime.bus.protocol import Reader, Record, TopicPartition
 from codeconvoy.workers.runtime.bus.ranges import Progress, ignore_progress, read_range
 from codeconvoy.workers.runtime.bus.records import decoded
@@ -47,6 +48,13 @@ class LogReader:
         self.topics = topics
         self._progress = progress
         self._skipped = skipped
+        self._marks = ForgetMarks(topics.dead_letters)
+
+    async def marks(self) -> ForgetMarks:
+        """Return the marks of `convoy forget` up to now. `records` ignores them: spent money still counts."""
+        at = self._marks.at
+        await self._marks.read_up_to((await self._reader.ends([at]))[at], self.reread)
+        return self._marks
 
     async def ends(self, topic: str) -> Mapping[int, int]:
         """Return the offset after the last one, of each partition.
@@ -75,7 +83,7 @@ class LogReader:
     async def of_key(
         self, topic: str, key: str, kind: type[R], start: int = 0
     ) -> AsyncIterator[tuple[Record, R]]:
-        """Yield every record under a key from an offset up to now, in log order.
+        """Yield every record under a key from an offset up to now, in log order, unless it is forgotten.
 
         Raises:
             Unavailable: as `records`.
@@ -83,6 +91,8 @@ class LogReader:
         """
         at = TopicPartition(topic, partition_of(key, self.topics.partitions))
         _, end = await self._reader.watermarks(at)
+        forgotten = (await self.marks()).hidden.ends_of(topic, key)
+        start = max(start, forgotten.get(topic, {}).get(at.partition, 0))
         async for record in self.records(at, start, end):
             if record.key == key and (value := await self.value(record, kind)) is not None:
                 yield record, value

@@ -304,7 +304,7 @@ def test_merge_stands_alone(fleet: ProcessFleet, tmp_path: Path) -> None:
     assert (conflict.status, conflict.out.count("<<<<<<<")) == (1, 1)
 
 
-def test_a_forgotten_workspace_is_gone_until_its_log_is_read_again(
+def test_a_forgotten_workspace_stays_gone_after_a_rebuild(
     main: MainJob, fleet: ProcessFleet, tmp_path: Path
 ) -> None:
     """`main` is another workspace on the same topics: they can't be erased for the sake of one."""
@@ -321,8 +321,8 @@ def test_a_forgotten_workspace_is_gone_until_its_log_is_read_again(
     refused = fleet.convoy("forget", "secret", "--topics", "--yes")
     assert (refused.status, "other workspaces" in refused.err) == (2, True)
     rebuilt = fleet.convoy("rebuild", "-o", "json")
-    assert (rebuilt.status, rebuilt.json()["equal"]) == (1, False)
-    assert fleet.convoy("state", "a.py", "-w", "secret", "--raw").good().out.startswith('"""Accounts."""')
+    assert (rebuilt.status, rebuilt.json()["equal"]) == (0, True)
+    assert fleet.convoy("state", "a.py", "-w", "secret").status == 2
     report = fleet.audit()
     assert report.clean, report.kept
 

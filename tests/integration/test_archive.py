@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from codeconvoy.orchestrator.actions import retry as retrying
+from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.operations.forget import erase_states, look
 from codeconvoy.orchestrator.admin.operations.rebuild import rebuild
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
@@ -28,7 +29,7 @@ from codeconvoy.workers.runtime.bus.ranges import read_range
 from codeconvoy.workers.runtime.engine import archive
 from codeconvoy.workers.runtime.projection import archive_reader
 from codeconvoy.workers.runtime.store.partition_state import RedisStore
-from tests.support.samples.git_repos import repository
+from tests.support.samples.git_repos import git, repository
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.memory_fleet import MemoryFleet
 
@@ -99,6 +100,7 @@ def runner():
 @pytest.fixture
 def fleet(tmp_path, redis_url, prefix, monkeypatch, runner):
     monkeypatch.setenv("CONVOY_OWNER", "ann")
+    monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)
     monkeypatch.setattr(archive, "IDLE_STATES", 1)
     monkeypatch.setattr(archive, "MIN_IDLE_STATES", 1)
     redis = open_redis(redis_url)
@@ -198,10 +200,13 @@ def test_a_forgotten_workspace_is_not_read_from_the_log(fleet, old, runner):
         names = [name for fold in FOLDS for name in await fleet.store(fold).fields(0)]
         assert {name for name in names if "old" in name or old.job_id in name} == {"forgotten:old"}
         assert await fleet.jobs().job(old.job_id) is None
+        git(fleet.repo, "branch", "-D", "convoy/old")
         async with fleet.running():
-            refused = await fleet.ticket("new", workspace="old")
-            assert refused.status is JobStatus.FAILED
-            assert await fleet.workspaces().changes("old") == []
+            again = await fleet.ticket("old")
+            await fleet.age(again)
+            assert await fleet.jobs().job(old.job_id) == again
+            assert len(await fleet.workspaces().changes("old")) == 1
+        assert not any(part.differences for part in await rebuild(fleet.connect(), lambda passed: None))
 
     runner.run(story())
 

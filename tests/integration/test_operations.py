@@ -331,9 +331,7 @@ def test_forgetting_takes_one_workspace_and_leaves_the_others(run: Run) -> None:
     run(test)
 
 
-def test_a_forgotten_workspace_that_a_rebuild_restores_can_be_worked_in(run: Run) -> None:
-    """Its detector had forgotten it for good, and refused each job: the workspace was not open yet."""
-
+def test_a_rebuild_does_not_restore_a_forgotten_workspace(run: Run) -> None:
     async def test(fleet: Fleet) -> None:
         async def is_known_to_detector() -> bool:
             found = await fleet.store(DETECTOR).load(partition_of("w", PARTITIONS), [head_field("w")])
@@ -345,7 +343,9 @@ def test_a_forgotten_workspace_that_a_rebuild_restores_can_be_worked_in(run: Run
             await until(is_known_to_detector)
             await erase_states(fleet, await look(fleet, "w"))
             assert not await is_known_to_detector()
-            await rebuild(fleet, lambda passed: None)
+            assert not any(each.differences for each in await rebuilt(fleet))
+            assert await fleet.workspaces().names() == []
+            await append(fleet, opened(), added(1))
             await until_projected(fleet, "w", 1)
             await until(is_known_to_detector)
 

@@ -116,7 +116,7 @@ class Gate:
             head = await self._workspaces.view(workspace)
             if head is None or all(entry.proposal != proposal for entry in head.gate.queue):
                 return
-            memory = self._memory_of(head)
+            memory = await self._memory_of(head)
             chosen = memory.backlog.choose(head.gate.queue, _now())
             if not chosen or await self._expects_more(chosen, memory):
                 await asyncio.sleep(LOOK_SECONDS / 2)
@@ -199,7 +199,7 @@ class Gate:
 
     async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
         """Record that a snapshot has passed or failed a preflight, and remember how long that took."""
-        self._memory_of(head).measure_preflight(checked)
+        (await self._memory_of(head)).measure_preflight(checked)
         clean = self._checks.clean
         status = CheckOutcome.PASSED if checked.passed else CheckOutcome.FAILED
         run = CheckRun(status, clean(checked.detail), cause=clean(checked.cause))
@@ -308,10 +308,15 @@ class Gate:
         for job_id in sorted(misled.difference(stack.head.gate.misled_jobs)):
             await self._checks.write(stack.head.name, CacheMisled(job_id=job_id))
 
-    def _memory_of(self, head: WorkspaceView) -> CheckMemory:
+    async def _memory_of(self, head: WorkspaceView) -> CheckMemory:
+        ends = await self._workspaces.forgotten_at(head.name)
         memory = self._memories.get(head.name)
-        if memory is None or memory.base != head.base or memory.head > head.changes:
-            memory = CheckMemory(head.base, head.changes)
+        if (
+            memory is None
+            or (memory.base, memory.forgotten_at) != (head.base, ends)
+            or memory.head > head.changes
+        ):
+            memory = CheckMemory(head.base, head.changes, forgotten_at=ends)
             self._memories[head.name] = memory
         return memory
 

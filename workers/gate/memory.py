@@ -21,6 +21,7 @@ from codeconvoy.workers.checks.time_limits import overdue_after
 from codeconvoy.workers.gate.backlog import Backlog
 from codeconvoy.workers.gate.evidence import CheckRun
 from codeconvoy.workers.gate.stack import Stack
+from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 MIN_BATCH = 4
@@ -59,6 +60,8 @@ class CheckMemory:
     batch_size: int = FIRST_BATCH
     """The most proposals in the next stack. The larger a stack that fails, the longer the search in it."""
     backlog: Backlog = field(default_factory=Backlog)
+    forgotten_at: Ends = field(default_factory=dict)
+    """Distinguishes the workspace from an erased one of the same name."""
 
     def move_to(self, stack: Stack, landed: Iterable[Change]) -> None:
         """Follow the head through the changes that have landed, and forget the passes outside the stack."""

@@ -18,6 +18,7 @@ from codeconvoy.schemas.gate_records import Basis, Stamp
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys, fold, required_keys
 from codeconvoy.schemas.workspace.state import QueueEntry, Round, Workspace
+from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.projection.contents import contents_of
 from codeconvoy.workers.runtime.projection.projector import change_of
 from codeconvoy.workers.runtime.projection.protocol import (
@@ -166,6 +167,10 @@ class Stack(Workspaces):
     @override
     async def is_forgotten(self, workspace: str) -> bool:
         return await self.below.is_forgotten(workspace)
+
+    @override
+    async def forgotten_at(self, workspace: str) -> Ends:
+        return await self.below.forgotten_at(workspace)
 
     @override
     async def cache_contents(self, record: ProposalRecord) -> None:

@@ -27,6 +27,7 @@ from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.git.trees import Files
+from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.sandbox.directory import Directory
@@ -191,6 +192,7 @@ class _Known:
     commit: str
     repositories: WorkspaceRepositories
     contents: ContentFile
+    forgotten_at: Ends
     newest: SnapshotTree | None = None
     """The next snapshot is read as a difference from this one."""
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -261,8 +263,9 @@ class Snapshots:
         view = await self._files.workspaces.view(workspace)
         if view is None:
             raise AgentError(f"workspace {workspace!r} is not open", retryable=True)
+        forgotten_at = await self._files.workspaces.forgotten_at(workspace)
         known = self._known.pop(workspace, None)
-        if known is None or known.commit != view.base.commit:
+        if known is None or known.commit != view.base.commit or known.forgotten_at != forgotten_at:
             base = view.base
             cache = self._files.cache
 
@@ -273,7 +276,7 @@ class Snapshots:
                     repository = WorkspaceRepositories(
                         source, base.ref, cache, self._files.submodule_hosts, workspace
                     )
-                return _Known(base.commit, repository, repository.new_contents())
+                return _Known(base.commit, repository, repository.new_contents(), forgotten_at)
 
             known = await asyncio.to_thread(begin)
             self._in_use[workspace, base.commit] = known.repositories

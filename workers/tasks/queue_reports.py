@@ -17,6 +17,7 @@ from codeconvoy.schemas.job.timing.waits import GRACE_SECONDS
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import JOB_HEADER
+from codeconvoy.workers.runtime.bus.forgotten import is_before
 from codeconvoy.workers.runtime.bus.protocol import Record
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
@@ -95,7 +96,7 @@ class QueueReports:
                     due.append((job, self._codec.decode(next(reversed(job.records.values())).value, Task)))
         self._looked_at = now
         self._served = {record.headers.get(JOB_HEADER) for record in self._running}
-        if waits := [(task, job.waited_ms) for job, task in due if await self._is_open(task)]:
+        if waits := [(task, job.waited_ms) for job, task in due if await self._is_open(job, task)]:
             await self._writer.report_waiting(waits)
         for job, task in due:
             job.waited_ms = 0
@@ -116,7 +117,10 @@ class QueueReports:
                 jobs.setdefault(job_id, {})[record.partition, record.offset] = record
         return jobs
 
-    async def _is_open(self, task: Task) -> bool:
+    async def _is_open(self, job: _WaitingJob, task: Task) -> bool:
+        ends = await self._writer.workspaces.forgotten_at(task.workspace)
+        if all(is_before(record, ends) for record in job.records.values()):
+            return False
         if kind_of(task.work).follows_close:
             return True
         return not await self._writer.workspaces.has_ended(task.workspace, task.job_id)

@@ -57,6 +57,7 @@ from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+from codeconvoy.workers.runtime.bus.forgotten import is_before
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler
@@ -167,6 +168,8 @@ class TaskHandler(Handler):
         self._tracing.describe(task)
         try:
             with self._queue_reports.running(record, task):
+                if is_before(record, await self._workspaces.forgotten_at(task.workspace)):
+                    return ()
                 if kind_of(task.work).is_shared:
                     await self._execute_shared(task)
                     return ()

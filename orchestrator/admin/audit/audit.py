@@ -37,11 +37,12 @@ from codeconvoy.schemas.events import Entry, Event
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import CloseAnswered, JobFact, MergeBegun, Queued, RoundAnswered
-from codeconvoy.schemas.proposals import IN_GIT, Proposed
+from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.runtime.bus.dead_letter import SKIP, all_letters, skipped_points
+from codeconvoy.workers.runtime.bus.forgotten import FORGET, Ends, is_before
 from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Reader, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.archive import differing_fields
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
@@ -110,6 +111,8 @@ class _Expected:
     """The digests of each expected answer, by fact id. A repeated answer holds less than the first."""
     due: dict[str, str] = field(default_factory=dict)
     """The file or job of each event and answer that must be on a log by now, by the record's id."""
+    forgotten: dict[str, dict[str, Ends]] = field(default_factory=dict)
+    """The forgotten workspaces that have answered each job, which may have moved on to another one."""
 
 
 class _Audit:
@@ -156,7 +159,7 @@ class _Audit:
         for name, where in self.expected.due.items():
             self.report.add(Check.LOST, where, f"{name} follows from `proposals`, and is not on its log")
         letters = await all_letters(self.sources.bus, topics.dead_letters)
-        self.report.dead_letters = sum(1 for letter in letters if SKIP not in letter.headers)
+        self.report.dead_letters = sum(1 for letter in letters if {SKIP, FORGET}.isdisjoint(letter.headers))
         return self.report
 
     async def _wait(self, ends: Mapping[int, int], *names: str) -> None:
@@ -179,6 +182,7 @@ class _Audit:
         detector = AuditedDetector(self.sources.codec, self.topics, self.report)
         refold = Refold(self.log, detector, number, MemoryStore(), partial(self._expect, due))
         await refold.up_to(known)
+        await self._note_forgotten(number, known)
         fields = await self._projection(WorkspaceProjector(self.sources.codec, self.topics), number)
         for name in names_in(fields):
             changes = changes_in(self.report, fields, name)
@@ -192,6 +196,15 @@ class _Audit:
             files = FileReader(self.sources.workspaces, self.sources.cache)
             await audit_undone(self.report, files, name, changes, partial(self._proposed, name))
             await audit_commits(self.report, self.sources.workspaces, name, changes, self.sources.cache)
+
+    async def _note_forgotten(self, number: int, end: int) -> None:
+        marks = await self.log.marks()
+        if not marks.count:
+            return
+        async for record in self.log.reread(TopicPartition(self.topics.proposals, number), 0, end):
+            if marks.hidden.covers(record) and (proposal := await self.log.value(record, ProposalRecord)):
+                ends = marks.hidden.ends_of(record.topic, record.key)
+                self.expected.forgotten.setdefault(proposal.job_id, {})[record.key] = ends
 
     def _expect(self, due: int, record: Record, outputs: Sequence[Outgoing]) -> None:
         """Remember a record's outputs. They must be on their logs if the record is before offset `due`."""
@@ -217,9 +230,10 @@ class _Audit:
 
     async def _events(self, number: int, end: int) -> None:
         seen: set[str] = set()
+        hidden = (await self.log.marks()).hidden
         async for record in self.log.records(TopicPartition(self.topics.events, number), 0, end):
             event = await self.log.value(record, Event)
-            if event is None:
+            if event is None or hidden.covers(record):
                 continue
             name = event.event_id
             if name in seen:
@@ -233,13 +247,18 @@ class _Audit:
                 self.report.add(Check.DOUBLED, record.key, what)
 
     async def _answers(self, number: int, end: int) -> None:
+        hidden = (await self.log.marks()).hidden
         async for record in self.log.records(TopicPartition(self.topics.jobs, number), 0, end):
             fact = await self.log.value(record, JobFact)
-            if fact is None or (answer := answer_in(fact)) is None:
+            if fact is None or hidden.covers(record) or (answer := answer_in(fact)) is None:
                 continue
             self.landings.add_fact(fact)
             if self.expected.due.pop(fact.fact_id, None) is not None:
                 self.report.answers += 1
+            if fact.fact_id not in self.expected.answers and any(
+                is_before(record, ends) for ends in self.expected.forgotten.get(fact.job_id, {}).values()
+            ):
+                continue
             if digest(answer) not in self.expected.answers.get(fact.fact_id, ()):
                 kind = type(fact.payload).__name__
                 what = f"{kind} {fact.fact_id} does not follow from `proposals`"

@@ -6,6 +6,7 @@ from typing import Generic, TypeVar
 
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.errors import Unavailable, Undecodable
+from codeconvoy.workers.runtime.bus.forgotten import MarkedKeys
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ArchivingFold
 from codeconvoy.workers.runtime.engine.archiver import Archiver
@@ -67,16 +68,18 @@ class Refold(Generic[S]):
         """
         if self.position == 0:
             await self._store.take(self._at.partition, self._owner)
+        hidden = (await self._log.marks()).hidden
         batch: list[Record] = []
         async for record in self._log.records(self._at, self.position, end):
             batch.append(record)
             if len(batch) == BATCH:
-                await self._fold(batch, record.offset + 1)
+                await self._fold(batch, record.offset + 1, hidden)
                 batch = []
-        await self._fold(batch, max(end, self.position))
+        await self._fold(batch, max(end, self.position), hidden)
 
-    async def _fold(self, batch: Sequence[Record], offset: int) -> None:
+    async def _fold(self, records: Sequence[Record], offset: int, hidden: MarkedKeys) -> None:
         number = self._at.partition
+        batch = [record for record in records if not hidden.covers(record)]
         await self._load(batch)
         after: dict[str, S] = {}
         folded: dict[str, list[int]] = {}
@@ -88,9 +91,11 @@ class Refold(Generic[S]):
                 await self._check_passed(record, undecodable)
             else:
                 folded.setdefault(record.key, []).append(record.offset)
-                self._on_outputs(record, outputs)
+                self._on_outputs(record, hidden.remaining(record, outputs))
         changes = self._archiver.note_batch(folded) if self._archiver else {}
         changes[LIVE] = b"1"
+        for key in {record.key for record in records if hidden.covers(record)}:
+            changes.update(self._consumer.dump_forgotten(key, hidden.ends_of(self._at.topic, key)))
         for key, state in after.items():
             changes.update(self._consumer.dump(key, self._states[number, key], state))
         await self._store.commit(self._owner, [Write(number, self.position, offset, changes)])

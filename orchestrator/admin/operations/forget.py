@@ -1,35 +1,44 @@
 """Erases a workspace from a fleet.
 
-Kafka deletes records from the beginning of a partition or with their topic, never out of the middle, and a
-fold begins at the beginning. So the states of a workspace are erased on their own, and its logs only as a
+Kafka deletes records from the beginning of a partition or with their topic, never out of the middle. So the
+records of a workspace are marked as forgotten, and its states are erased. Its logs are deleted only as a
 whole, if no other workspace is on them.
 """
 
+import asyncio
 import uuid
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from codeconvoy.orchestrator.admin.audit.refold import Refold
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
+from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.hosting.processes.access import access_by_process
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas.errors import BadInput, PartitionLost
+from codeconvoy.schemas.job.scheduling.group import member_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.topics import Topics, check_role, file_key, partition_of
 from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.runtime.bus.forgotten import Ends, ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED
 from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
-from codeconvoy.workers.runtime.projection.job_index import job_of
+from codeconvoy.workers.runtime.projection.job_index import by_workspace, job_of
 from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
-from codeconvoy.workers.runtime.projection.workspace_layout import FORGOTTEN, forgotten_field, head_field
+from codeconvoy.workers.runtime.projection.workspace_layout import (
+    FORGOTTEN,
+    ONLY_IN_REDIS,
+    dump_forgotten,
+)
 from codeconvoy.workers.runtime.store.partition_state import (
     INDEX,
     MemoryStore,
@@ -37,10 +46,18 @@ from codeconvoy.workers.runtime.store.partition_state import (
     Write,
     load_live_marks,
 )
+from codeconvoy.workers.runtime.store.reads import batches
 
 ATTEMPTS = 5
 """Tries to erase a partition's fields, since its process may claim it again meanwhile."""
-STORES = (WORKSPACES, RESULTS, JOBS, DETECTOR, SUBMISSIONS, ORCHESTRATOR)
+WRITERS = (SUBMISSIONS, ORCHESTRATOR, DETECTOR)
+STORES = (*WRITERS, WORKSPACES, RESULTS, JOBS)
+"""The jobs are erased last, so that a command that was interrupted finds them again."""
+SETTLE_SECONDS = 2.0
+"""The time for outputs that a fold is already writing to reach their logs."""
+KEYS_PER_MARK = 10_000
+
+FindChanges = Callable[[RedisStore, int], Awaitable[Mapping[str, bytes | None]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +72,10 @@ class Known:
     """The number of the workspace's records on `proposals`."""
     others: tuple[str, ...]
     """Other workspaces on the same log that are not forgotten, sorted."""
+    tasks: frozenset[str] = frozenset()
+    roles: frozenset[str] = frozenset()
+    open_groups: tuple[str, ...] = ()
+    """The unfinished groups whose budgets count the costs of these jobs, sorted."""
 
 
 async def look(fleet: Fleet, workspace: str) -> Known:
@@ -64,120 +85,203 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         BadInput: the logs hold nothing of it.
         Unavailable: the broker can't be reached.
     """
-    jobs = [job for job in await _read_jobs(fleet) if job.spec is not None]
-    own = [job for job in jobs if job.spec is not None and job.spec.workspace == workspace]
+    projection = await _jobs_of(fleet, workspace)
+    own = await _jobs_in(projection, workspace)
     counts: Counter[str] = Counter()
-    reader = fleet.bus.reader()
-    try:
-        log = LogReader(reader, fleet.codec, fleet.topics)
-        for number, end in (await log.ends(fleet.topics.proposals)).items():
-            async for record in log.records(TopicPartition(fleet.topics.proposals, number), 0, end):
-                counts[record.key] += 1
-    finally:
-        await reader.close()
-    names = {*counts, *(job.spec.workspace for job in jobs if job.spec is not None)}
-    if workspace not in names:
+    remembered = {job.spec.workspace for job in (*own, *await projection.recent()) if job.spec}
+    log = reader_of(fleet)
+    hidden = (await log.marks()).hidden
+    for number, end in (await log.ends(fleet.topics.proposals)).items():
+        async for record in log.records(TopicPartition(fleet.topics.proposals, number), 0, end):
+            counts[record.key] += 1
+            if not hidden.covers(record):
+                remembered.add(record.key)
+    if workspace not in {*remembered, *counts}:
         # A key with a colon is that of a foreign record.
-        known = ", ".join(sorted(name for name in names if ":" not in name)) or "none"
+        known = ", ".join(sorted(name for name in remembered if ":" not in name)) or "none"
         raise BadInput("WORKSPACE", f"the logs hold nothing of {workspace!r}", f"There are: {known}")
+    tasks = [state.task for job in own for state in job.tasks.values()]
     return Known(
         workspace,
         frozenset(job.job_id for job in own),
         tuple(sorted(job.job_id for job in own if not job.ended)),
         counts[workspace],
-        tuple([name for name in sorted(names - {workspace}) if not await _is_forgotten(fleet, name)]),
+        tuple(sorted(remembered - {workspace} - await _erased_without_mark(fleet))),
+        frozenset(task.task_id for task in tasks),
+        frozenset(task.role for task in tasks),
+        await _open_groups(projection, own),
     )
 
 
-async def _read_jobs(fleet: Fleet) -> Sequence[JobState]:
-    """Return all jobs; from the log if Redis lacks them, since a stopped fleet has no projector."""
-    count = fleet.topics.partitions
-    marks = await load_live_marks(fleet.store(JOBS), count)
-    if all(mark.fields[0] is not None for mark in marks.values()):
-        return await fleet.jobs().jobs()
+async def _is_projected(fleet: Fleet) -> bool:
+    marks = await load_live_marks(fleet.store(JOBS), fleet.topics.partitions)
+    return all(mark.fields[0] is not None for mark in marks.values())
+
+
+async def _jobs_of(fleet: Fleet, workspace: str) -> StoredJobs:
+    """Return a reader of jobs; of the log if Redis lacks them, since a stopped fleet has no projector."""
+    if await _is_projected(fleet) and workspace not in await _erased_without_mark(fleet):
+        return fleet.jobs()
     log = reader_of(fleet)
     store = MemoryStore()
     for number, end in (await log.ends(fleet.topics.jobs)).items():
         await Refold(log, JobProjector(fleet.codec, fleet.topics), number, store).up_to(end)
-    return await StoredJobs(StoredFields(store), count).jobs()
+    return StoredJobs(StoredFields(store), fleet.topics.partitions)
 
 
-async def _is_forgotten(fleet: Fleet, workspace: str) -> bool:
-    """Read the mark of an erased workspace. No projector is waited for: the fleet may be stopped."""
-    partition = partition_of(workspace, fleet.topics.partitions)
-    loaded = await fleet.store(WORKSPACES).load(partition, [forgotten_field(workspace)])
-    return loaded.fields[0] is not None
+async def _jobs_in(
+    projection: StoredJobs, workspace: str, but: frozenset[str] = frozenset()
+) -> list[JobState]:
+    jobs = await projection.load(set(await projection.find([by_workspace(workspace)])) - but)
+    return [job for job in jobs if job.spec is not None and job.spec.workspace == workspace]
+
+
+async def _open_groups(projection: StoredJobs, jobs: Sequence[JobState]) -> tuple[str, ...]:
+    members = filter(None, map(member_of, jobs))
+    names = []
+    for owner, name in {(member.owner, member.group.name) for member in members if member.ledger.total.usd}:
+        group = await projection.group(owner, name)
+        if group and group.spec.usd and not all(member.status.ended for member in group.members):
+            names.append(name)
+    return tuple(sorted(names))
+
+
+async def _erased_without_mark(fleet: Fleet) -> set[str]:
+    """Return the workspaces that an earlier version has erased. No projector is waited for."""
+    store = fleet.store(WORKSPACES)
+    return {
+        name.removeprefix(FORGOTTEN)
+        for number in range(fleet.topics.partitions)
+        async for name, value in store.scan(number, FORGOTTEN)
+        if value == ONLY_IN_REDIS
+    }
 
 
 def check_still(known: Known) -> None:
     """Check that no work is going on in the workspace.
 
     Raises:
-        BadInput: a job of it runs.
+        BadInput: a job of it runs, or a group would get back money that it has spent there.
     """
+    remedy = "Wait for its end, or `convoy cancel` it"
     if known.running:
-        reason = f"job {known.running[0]} runs in {known.workspace!r}"
-        raise BadInput("WORKSPACE", reason, "Wait for its end, or `convoy cancel` it")
+        raise BadInput("WORKSPACE", f"job {known.running[0]} runs in {known.workspace!r}", remedy)
+    if known.open_groups:
+        reason = f"group {known.open_groups[0]} runs, and its budget counts the costs of {known.workspace!r}"
+        raise BadInput("WORKSPACE", reason, remedy)
 
 
 async def erase_states(fleet: Fleet, known: Known) -> int:
-    """Erase what the folds keep of the workspace and its jobs. Return the number of fields.
+    """Mark the workspace and its jobs as forgotten, and erase their states. Return the number of fields.
 
-    Processes that hold some of it in memory notice that they have lost their partition, and reload it.
+    Folds write recent outputs again, and a submission that came after its job was erased would run anew. So
+    a first mark ends those repeats while the states still drop them, and only a second hides the records.
 
     Raises:
+        BadInput: the workspace has got another job meanwhile.
         PartitionLost: a process takes a partition back again and again.
     """
-    states = [await fleet.jobs().job(job) for job in sorted(known.jobs)]
-    ids = known.jobs | {task for state in states if state is not None for task in state.tasks}
+    await _mark(fleet, known, is_final=False)
     erased = 0
+    for name in WRITERS:
+        erased += await _change_all(fleet, name, partial(_recent_outputs_of, known))
+    await asyncio.sleep(SETTLE_SECONDS)
+    await _mark(fleet, known, is_final=True)
+    ends = (await reader_of(fleet).marks()).hidden.ends_of(fleet.topics.proposals, known.workspace)
+    home = partition_of(known.workspace, fleet.topics.partitions)
     for name in STORES:
-        for number in range(fleet.topics.partitions):
-            for attempt in range(ATTEMPTS):
-                try:
-                    erased += await _erase(fleet.store(name), number, known.workspace, ids)
-                    break
-                except PartitionLost:
-                    if attempt + 1 == ATTEMPTS:
-                        raise
+        left = {home: dump_forgotten(known.workspace, ends)} if name == WORKSPACES and known.proposals else {}
+        erased += await _change_all(fleet, name, partial(_erasure_of, known, left))
     return erased
 
 
-async def _fields_of(store: RedisStore, partition: int, workspace: str, ids: frozenset[str]) -> list[str]:
-    named = [id_.encode() for id_ in ids]
+async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:
+    topics = fleet.topics
+    ends = await _read_ends(fleet, known)
+    if await _is_projected(fleet) and (new := await _jobs_in(fleet.jobs(), known.workspace, but=known.jobs)):
+        reason = f"job {new[0].job_id} has begun in {known.workspace!r} meanwhile"
+        raise BadInput("WORKSPACE", reason, "Nothing was erased. Try again after its end")
+    keys = {
+        topics.results: sorted(known.tasks),
+        topics.jobs: sorted(known.jobs),
+        topics.events: [known.workspace],
+        topics.proposals: [known.workspace],
+    }
+    marks = (
+        ForgetMark(topic, some, ends, is_final)
+        for topic in keys
+        for some in batches(keys[topic], KEYS_PER_MARK)
+    )
+    await write(fleet, [mark.outgoing(topics.dead_letters) for mark in marks])
+
+
+async def _read_ends(fleet: Fleet, known: Known) -> Ends:
+    topics = fleet.topics
+    queues = map(topics.tasks, sorted(filter(None, {*fleet.all_roles(), *known.roles})))
+    names = [topics.submissions, topics.jobs, topics.proposals, topics.results, topics.events, *queues]
+    counts = await fleet.bus.partition_counts(names)
+    partitions = [TopicPartition(name, number) for name, count in counts.items() for number in range(count)]
+    ends: dict[str, dict[int, int]] = {}
+    for at, end in (await fleet.bus.reader().ends(partitions)).items():
+        if end:
+            ends.setdefault(at.topic, {})[at.partition] = end
+    return ends
+
+
+async def _change_all(fleet: Fleet, name: str, find: FindChanges) -> int:
+    """Take each partition of a fold, and change its fields. Return the number of deleted ones.
+
+    Its process notices the loss, drops what it holds in memory, and reads the marks again.
+    """
+    store = fleet.store(name)
+    loaded = await load_live_marks(store, fleet.topics.partitions)
+    return sum([await _change(store, number, find) for number, state in loaded.items() if state.owner])
+
+
+async def _change(store: RedisStore, partition: int, find: FindChanges, attempts: int = ATTEMPTS) -> int:
+    owner = f"forget/{uuid.uuid4().hex[:12]}"
+    offset = await store.take(partition, owner)
+    if changes := await find(store, partition):
+        try:
+            await store.commit(owner, [Write(partition, offset, offset, changes)])
+        except PartitionLost:
+            if attempts == 1:
+                raise
+            return await _change(store, partition, find, attempts - 1)
+    return sum(1 for value in changes.values() if value is None)
+
+
+async def _recent_outputs_of(known: Known, store: RedisStore, partition: int) -> dict[str, bytes | None]:
+    named = [name.encode() for name in (file_key(known.workspace, ""), *known.jobs)]
+    return {
+        field: None async for field, raw in store.scan(partition, SENT) if any(name in raw for name in named)
+    }
+
+
+async def _erasure_of(
+    known: Known, left: Mapping[int, Mapping[str, bytes]], store: RedisStore, partition: int
+) -> dict[str, bytes | None]:
+    """Return the changes that erase the workspace from a partition. `left` has new fields by partition."""
+    ids = known.jobs | known.tasks
     fields = [
         name
-        async for name, raw in store.scan(partition, "")
-        if not name.startswith(FORGOTTEN)
-        and (
-            belongs(name, workspace, ids)
-            or (name.startswith(SENT) and any(encoded_id in raw for encoded_id in named))
-        )
+        async for name, _ in store.scan(partition, "")
+        if not name.startswith((FORGOTTEN, SENT)) and belongs(name, known.workspace, ids)
     ]
-    entries = await store.find(partition, [INDEX])
-    return fields + [name for name in entries if _is_entry_of(name, workspace, ids)]
+    fields += [
+        name for name in await store.find(partition, [INDEX]) if _is_entry_of(name, known.workspace, ids)
+    ]
+    return {
+        **dict.fromkeys(fields),
+        **await _recent_outputs_of(known, store, partition),
+        **left.get(partition, {}),
+    }
 
 
 def _is_entry_of(entry: str, workspace: str, ids: frozenset[str]) -> bool:
     if entry.startswith(ARCHIVED):
         return belongs(entry, workspace, ids)
     return job_of(entry) in ids
-
-
-async def _erase(store: RedisStore, partition: int, workspace: str, ids: frozenset[str]) -> int:
-    if not await _fields_of(store, partition, workspace, ids):
-        return 0
-    # The next owner would write the latest outputs again, those about the workspace as well.
-    latest = [name async for name, _ in store.scan(partition, SENT)]
-    owner = f"forget/{uuid.uuid4().hex[:12]}"
-    offset = await store.take(partition, owner)
-    # Until now, the last owner could archive or restore a state.
-    fields = await _fields_of(store, partition, workspace, ids)
-    changes: dict[str, bytes | None] = dict.fromkeys((*fields, *latest))
-    if head_field(workspace) in changes or ARCHIVED + workspace in changes:
-        changes[forgotten_field(workspace)] = b"1"
-    await store.commit(owner, [Write(partition, offset, offset, changes)])
-    return len(fields)
 
 
 def belongs(field: str, workspace: str, ids: frozenset[str]) -> bool:
@@ -199,8 +303,8 @@ def check_alone(known: Known, *, is_local: bool = False) -> None:
     if known.others:
         reason = f"other workspaces are on the same topics: {', '.join(known.others)}"
         remedy = "Leave out --topics, or forget those first. Each CONVOY_PREFIX has its own log"
-        if is_local:  # its Redis does not remember what was forgotten
-            remedy = "Erase all of them: convoy clean --history"
+        if is_local:
+            remedy = "Forget those first, or erase all of them: convoy clean --history"
         raise BadInput("--topics", reason, remedy)
 
 

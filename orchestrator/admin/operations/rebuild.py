@@ -22,7 +22,7 @@ from codeconvoy.workers.runtime.engine.archive import RESIDENT, differing_fields
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import ResultIndex, WorkspaceProjector
-from codeconvoy.workers.runtime.projection.workspace_layout import FORGOTTEN
+from codeconvoy.workers.runtime.projection.workspace_layout import FORGOTTEN, ONLY_IN_REDIS
 from codeconvoy.workers.runtime.store.partition_state import INDEX, LIVE, OFFSET
 
 ATTEMPTS = 200
@@ -93,16 +93,18 @@ class _Rebuild(Generic[S]):
         self._shadow = self._live.shadow()
         self._resident: set[str] = set()
         """The states that the live hash has. The shadow keeps them, so that they can be compared."""
+        self._mark_count = 0
         self._refold = Refold(log, consumer, partition, self._shadow, spared=self._resident)
 
     async def run(self) -> Rebuilt:
         await self._shadow.drop(self._number)
+        self._mark_count = (await self._log.marks()).count
         end = (await self._log.ends(self._consumer.topic))[self._number]
         live = await self._live.load(self._number, [LIVE, INDEX])  # reading the index reveals its loss
         if end == 0 and live.offset == 0:
             return self._result(compared=False)
         if live.fields[0] is None:
-            await self._refold.up_to(end)
+            await self._fold_to(end)
             if await self._live.put(self._number):
                 return self._result(compared=False)
             live = await self._live.load(self._number, [LIVE])  # it has caught up meanwhile
@@ -111,7 +113,7 @@ class _Rebuild(Generic[S]):
         # The shadow first catches up, so that the live state does not get far ahead of the copy of it.
         await self._fold_to(live.offset)
         there = await self._live.fields(self._number)
-        if any(name.startswith(FORGOTTEN) for name in there):
+        if any(name.startswith(FORGOTTEN) and value == ONLY_IN_REDIS for name, value in there.items()):
             # The detector has forgotten the workspace, too, and would refuse all work in the restored one.
             await self._detector.drop(self._number)
         await self._fold_to(int(there[OFFSET]))
@@ -131,12 +133,14 @@ class _Rebuild(Generic[S]):
         """Fold the shadow up to the offset of the live state.
 
         Raises:
-            Unavailable: that is behind what was folded: its log or Redis was exchanged.
+            Unavailable: its log or Redis was exchanged, or the shadow may hold what is forgotten by now.
         """
         if offset < self._refold.position:
             reason = f"the live state of {self._consumer.topic}/{self._number} went back to {offset}"
             raise Unavailable("projection", reason, "Try again")
         await self._refold.up_to(offset)
+        if (await self._log.marks()).count != self._mark_count:
+            raise Unavailable("projection", "a workspace was forgotten during the rebuild", "Try again")
 
     def _result(self, *, compared: bool, differing: Sequence[str] = ()) -> Rebuilt:
         return Rebuilt(

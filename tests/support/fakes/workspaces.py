@@ -102,6 +102,9 @@ class MemoryWorkspaces:
 
     async def catch_up(self, workspace: str) -> None: ...
 
+    async def forgotten_at(self, workspace):
+        return {}
+
     async def is_forgotten(self, workspace: str) -> bool:
         return False
 

@@ -6,6 +6,7 @@ from typing import Generic, Protocol, TypeVar
 
 from typing_extensions import override
 
+from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.store.reads import ReadFields
 
@@ -58,6 +59,10 @@ class FoldConsumer(Protocol[S]):
     def dump(self, key: str, before: S | None, after: S) -> Mapping[str, bytes | None]:
         """Return the fields that differ between two states (None: to be deleted)."""
         ...
+
+    def dump_forgotten(self, key: str, ends: Ends) -> Mapping[str, bytes]:
+        """Return the fields that remain of a key whose records before `ends` were forgotten."""
+        return {}
 
     def weigh(self, state: S) -> int:
         """Estimate the bytes that a state takes in memory, in constant time."""

@@ -67,6 +67,7 @@ class FoldEngine(Generic[S]):
         self._stops = Stops(context.bus, context.dead_letters, context.health, context.metrics)
         self._states = FoldStates(consumer, context, store, self._limits, observer)
         self._partitions = self._states.partitions
+        self._marks = self._states.marks
         self._consumer: Consumer
         self._tick_at = 0.0
         self._active_at = 0.0
@@ -174,7 +175,8 @@ class FoldEngine(Generic[S]):
         wanted: dict[int, dict[str, list[Record]]] = {number: {} for number in mine}
         for number, some in mine.items():
             for record in some:
-                wanted[number].setdefault(record.key, []).append(record)
+                if not self._marks.hidden.covers(record):
+                    wanted[number].setdefault(record.key, []).append(record)
         await asyncio.gather(
             *(self._states.load(self._partitions[number], keys) for number, keys in wanted.items())
         )
@@ -210,6 +212,9 @@ class FoldEngine(Generic[S]):
 
     def _step(self, partition: Partition, batch: Batch[S], record: Record) -> None:
         key = record.key
+        if self._marks.hidden.covers(record):
+            batch.forgotten.add(key)
+            return
         now = self._now()
         before = batch.states[key] if key in batch.states else self._states.loaded(partition, key)
         is_live = record.offset >= partition.live_from
@@ -222,6 +227,7 @@ class FoldEngine(Generic[S]):
             outputs = carried(outputs, context_in(record.headers))
         else:
             state, outputs = self._declared.step(before, record, now)
+        outputs = self._marks.muted.remaining(record, outputs)
         batch.before.setdefault(key, before)
         batch.states[key] = state
         batch.offsets.setdefault(key, []).append(record.offset)

@@ -99,5 +99,7 @@ class Batch(Generic[S]):
     """Outputs that were written before, and are written once more."""
     offsets: dict[str, list[int]] = field(default_factory=dict)
     """The offsets of the folded records, by key."""
+    forgotten: set[str] = field(default_factory=set)
+    """The keys of the records that were passed over because of `convoy forget`."""
     last: Record | None = None
     """The record that was folded last."""

@@ -11,6 +11,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from codeconvoy.schemas.errors import PartitionLost, TornState
+from codeconvoy.workers.runtime.bus.forgotten import ForgetMarks
 from codeconvoy.workers.runtime.bus.protocol import Committed, Reader, Record, TopicPartition
 from codeconvoy.workers.runtime.bus.ranges import read_range
 from codeconvoy.workers.runtime.engine.archive import ArchivingFold
@@ -48,6 +49,7 @@ class FoldStates(Generic[S]):
         self._owner = f"{context.instance}/{uuid.uuid4().hex[:12]}"
         self._cache = StateCache[S](limits.states, limits.state_bytes, fold.weigh)
         self.partitions: dict[int, Partition] = {}
+        self.marks = ForgetMarks(context.dead_letters)
         self._reader: Reader | None = None
         self._reading = asyncio.Lock()
 
@@ -56,7 +58,9 @@ class FoldStates(Generic[S]):
     ) -> Mapping[TopicPartition, int]:
         """Take the partitions at M, and return the offsets to read from."""
         starts = {at: await self._store.take(at.partition, self._owner) for at in committed}
-        limits = await watermarks(self._context.bus, committed)  # later: the last owner might be ahead
+        # Only now: the last owner might be ahead, and `convoy forget` takes partitions after it has marked.
+        limits = await watermarks(self._context.bus, [*committed, self.marks.at])
+        await self.marks.read_up_to(limits[self.marks.at][1], self._read_log)
         for at, offsets in committed.items():
             position = starts[at]
             (_, end) = limits[at]
@@ -203,6 +207,8 @@ class FoldStates(Generic[S]):
         for key, state in batch.states.items():
             changes.update(self._fold.dump(key, batch.before[key], state))
             changes.update(partition.note_wait(key, self._fold.wait(state)))
+        for key in batch.forgotten:
+            changes.update(self._fold.dump_forgotten(key, self.marks.hidden.ends_of(self._fold.topic, key)))
         if partition.needs_mark(batch.position):
             changes[LIVE] = b"1"
         if batch.last is not None:

@@ -15,6 +15,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.schemas.workspace.landing import Verdict, fold
 from codeconvoy.schemas.workspace.state import File, Workspace
+from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import ReadAhead, decoded
 from codeconvoy.workers.runtime.engine.fold_consumer import (
@@ -103,6 +104,10 @@ class WorkspaceProjector(workspace_fields.WorkspaceFold[ProjectedWorkspace], Sil
         for path, file in after.replaced:
             changes[version_field(key, path, file.versions)] = _pack(file)
         return changes
+
+    @override
+    def dump_forgotten(self, key: str, ends: Ends) -> Mapping[str, bytes]:
+        return workspace_fields.dump_forgotten(key, ends)
 
     @override
     def weigh(self, state: ProjectedWorkspace) -> int:

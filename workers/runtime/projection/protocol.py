@@ -22,6 +22,7 @@ from codeconvoy.schemas.proposals import IN_GIT, UNKNOWN_START, ProposalRecord, 
 from codeconvoy.schemas.results import Imported, Published
 from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys
 from codeconvoy.schemas.workspace.state import NEW_GATE, Base, GateState, Round, Workspace
+from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
 
 RECENT_JOBS = 100
@@ -126,8 +127,14 @@ class Workspaces(Protocol):
         ...
 
     async def is_forgotten(self, workspace: str) -> bool:
-        """Whether the workspace was erased, and its log was not. The next rebuild restores the old work from
-        it, and would lose new work."""
+        """Whether a workspace of this name was ever erased."""
+        ...
+
+    async def forgotten_at(self, workspace: str) -> Ends:
+        """Return the ends of the logs when a workspace of this name was last erased; empty without a mark.
+
+        Whatever was queued or cached under the name before then belongs to another workspace.
+        """
         ...
 
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:

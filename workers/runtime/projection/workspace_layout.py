@@ -5,7 +5,7 @@
     n:WORKSPACE:NAME        the spellings of a name (see `path_names`)
     r:WORKSPACE:TASK        the latest round of a task
     e:WORKSPACE:JOB         how far the end of a job has come
-    forgotten:WORKSPACE     a mark: all of these were erased, and the log was kept
+    forgotten:WORKSPACE     the ends of the logs when all of these were last erased
 
 So the cost of a record depends on the fields that it reads, not on the size of the workspace or its log.
 A missing field is cached as a default value, which is never written.
@@ -35,6 +35,7 @@ from codeconvoy.schemas.workspace.state import (
     Round,
     Workspace,
 )
+from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.bus.records import ReadAhead
 from codeconvoy.workers.runtime.engine.archive import ArchivingFold
 from codeconvoy.workers.runtime.engine.fold_consumer import Wanted
@@ -42,6 +43,8 @@ from codeconvoy.workers.runtime.store.reads import ReadFields
 
 _HEAD = "w:"
 FORGOTTEN = "forgotten:"
+ONLY_IN_REDIS = b"1"
+"""The value of that field if an earlier version has erased the workspace, and left no mark in Kafka."""
 MAX_QUIET_OFFSETS = 1_000
 """The number of offsets after a workspace's last record for which its rounds keep it in Redis.
 
@@ -110,6 +113,16 @@ def head_field(workspace: str) -> str:
 
 def forgotten_field(workspace: str) -> str:
     return FORGOTTEN + workspace
+
+
+def dump_forgotten(workspace: str, ends: Ends) -> dict[str, bytes]:
+    return {forgotten_field(workspace): _pack(ends)}
+
+
+def ends_in(raw: bytes | None) -> Ends:
+    if raw is None or raw == ONLY_IN_REDIS:
+        return {}
+    return decoding.from_msgpack(raw, type=dict[str, dict[int, int]])
 
 
 def file_field(workspace: str, path: str) -> str:

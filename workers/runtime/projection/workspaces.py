@@ -11,6 +11,7 @@ from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.workspace.landing import RequiredKeys
 from codeconvoy.schemas.workspace.state import File, Round, Workspace
+from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED, archived_in
 from codeconvoy.workers.runtime.projection import workspace_layout as ws
@@ -73,6 +74,11 @@ class StoredWorkspaces(Workspaces):
     async def is_forgotten(self, workspace: str) -> bool:
         (mark,) = await self.fields.read(self._partition(workspace), [ws.forgotten_field(workspace)])
         return mark is not None
+
+    @override
+    async def forgotten_at(self, workspace: str) -> Ends:
+        (mark,) = await self.fields.read(self._partition(workspace), [ws.forgotten_field(workspace)])
+        return ws.ends_in(mark)
 
     @override
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:

@@ -65,9 +65,9 @@ def forget(
 ) -> None:
     """Erase a workspace from Redis, and with --topics from Kafka.
 
-    Without --topics the logs stay, and a rebuild restores the workspace: Kafka can't delete single records.
-    New jobs then need a workspace of another name. With --topics, this machine's caches of repositories and
-    a local fleet's logs are erased, too. Git branches and backups are never touched.
+    Kafka can't delete single records. Without --topics they stay, with a mark that keeps any rebuild from
+    restoring them. A new job may use the name once the old branch is deleted. With --topics, this machine's
+    caches of repositories and a local fleet's logs are erased, too. Git branches and backups stay.
 
     ```sh
     convoy forget docutils-head-1a2b3c4d
@@ -94,7 +94,7 @@ def forget(
         left = [*_erase_files(settings), "branches in git, backups, and files on other machines"]
     else:
         erased = with_fleet(lambda fleet: _erase(fleet, known), may_linger=False)
-        left = _remaining_lines(known, is_local=is_local)
+        left = _remaining_lines(known)
     if output is Output.JSON:
         print_json({"workspace": workspace, "erased": erased, "left": left})
         return
@@ -152,15 +152,13 @@ def _erase_files(settings: Settings) -> Iterator[str]:
             yield f"{topics} of other prefixes, as before a migration: `convoy clean --history` erases them"
 
 
-def _remaining_lines(known: Known, *, is_local: bool) -> list[str]:
+def _remaining_lines(known: Known) -> list[str]:
     """Return a line for each thing that only --topics erases."""
     left = ["branches in git, mirrors of repositories in CONVOY_CACHE, backups and logs of processes"]
     left.append(
         f"the logs: {known.proposals} proposals with all contents, what follows from them, and the facts "
-        f"about {len(known.jobs)} jobs. A rebuild brings all of it back: use another name for new work"
+        f"about {len(known.jobs)} jobs. They are marked as forgotten, but any Kafka client can read them"
     )
-    if is_local:
-        left.append("a local fleet rebuilds its Redis at each start, which brings the workspace back")
     left.append(
         "replies and maps in Redis that are kept so that no prompt is paid for twice, for up to an hour"
     )

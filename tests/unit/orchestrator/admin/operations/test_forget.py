@@ -2,20 +2,34 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
+from unittest.mock import patch
 
+import msgspec
 import pytest
 
+from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
+from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.operations.forget import erase_log, erase_states, look
-from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet import ceilings
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.hosting.processes.access import access_by_process
+from codeconvoy.orchestrator.views.history.history import events_of
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.llm.safeguards.budget_scopes import day_name, day_of
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
+from codeconvoy.workers.snapshots.snapshots import Snapshots
 from tests.support.samples.git_repos import git, repository, tree_of
+from tests.support.worlds import memory_fleet
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 FORMER = "former-role"
@@ -65,32 +79,153 @@ def test_only_the_log_of_this_fleet_is_deleted(own: Topics, other: Topics) -> No
         erase_log(fleet, Broker(running=own.group("detector")))  # type: ignore[arg-type]
 
 
-def test_a_workspace_whose_log_was_kept_takes_no_new_work(tmp_path: Path) -> None:
-    """A rebuild would restore the old work, and lose the new."""
-    repo = repository(tmp_path / "repo", {"a.txt": b"one\n\n\n\ntwo\n"})
-    agents = {"ones": replacing(b"one", b"1"), "twos": replacing(b"two", b"2")}
+class Appending(MemoryFleet):
+    """Its agent appends its goal to a file."""
 
-    def spec(role: str) -> JobSpec:
-        pipeline = Pipeline(generate=(role,), review=(), test=())
-        return JobSpec(repository=str(repo), workspace="w", goal="Count", files=("*.txt",), pipeline=pipeline)
+    def __init__(self, root):
+        super().__init__({"writer": self._append}, root / "cache")
+        self.repo = repository(root / "repo", {"a.txt": b"\n"})
+        self.goals = []
 
-    async def run() -> None:
-        memory = MemoryFleet(agents, tmp_path / "cache")
+    def _append(self, context):
+        self.goals.append(context.task.goal)
+        return replacing(b"\n", f"{context.task.goal}\n".encode())(context)
+
+    def spec(self, goal, workspace="w"):
+        pipeline = Pipeline(generate=("writer",), review=(), test=())
+        return JobSpec(
+            repository=str(self.repo), workspace=workspace, goal=goal, files=("a.txt",), pipeline=pipeline
+        )
+
+    async def submit(self, goal, key="key", workspace="w"):
+        await self.write(
+            Outgoing(self.topics.submissions, key, msgspec.json.encode(self.spec(goal, workspace)))
+        )
+        job = await self.end_of(ids.job_id(key.encode(), 0, 0))
+        await self.settle()
+        return job
+
+    async def forget(self, workspace="w"):
+        return await erase_states(self.connect(), await look(self.connect(), workspace))
+
+    async def faults(self):
+        sources = Sources(self.bus, self.codec, self.topics, self.store, self.workspaces(), self.cache)
+        report = await audit(sources)
+        assert report.dead_letters == 0
+        return report.kept
+
+
+@pytest.fixture
+def memory(tmp_path, monkeypatch):
+    monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)
+    # The bus in memory stamps records by the loop's clock. This makes all of them recent.
+    monkeypatch.setattr(memory_fleet, "FoldLimits", partial(FoldLimits, resend_seconds=1e10))
+    return Appending(tmp_path)
+
+
+@pytest.mark.parametrize("lost", [(), ("submissions",), forget.STORES])
+def test_nothing_comes_back_or_runs_again_and_name_and_key_are_free(memory, lost):
+    async def run():
+        snapshots = Snapshots(memory.files())
         async with memory.running():
-            assert (await memory.do("j", spec("ones"))).status is JobStatus.SUCCEEDED
-        fleet = cast(Fleet, memory)
-        known = await look(fleet, "w")
-        assert await erase_states(fleet, known)
-        assert not await erase_states(fleet, known)
-        git(repo, "branch", "-D", "convoy/w")
+            await memory.submit("old")
+        old_tree = await snapshots.read("w", 1)
+        assert await memory.forget()
+        assert not await memory.forget()
+        git(memory.repo, "branch", "-D", "convoy/w")
+        for name in lost:
+            memory.store(name).lose()
         async with memory.running():
-            refused = await memory.do("k", spec("twos"))
-            assert refused.status is JobStatus.FAILED
-            assert "erased by `convoy forget`" in refused.reason
-        memory.stores.clear()  # as a rebuild, or the loss of Redis
+            other = await memory.submit("other", key="other", workspace="other")
+            assert list(await memory.jobs().summaries()) == [other.job_id]
+            assert await memory.workspaces().names() == ["other"]
+            assert (await memory.submit("new")).status is JobStatus.SUCCEEDED
+        assert memory.goals == ["old", "other", "new"]
+        assert tree_of(memory.repo, "convoy/w")["a.txt"][1] == b"new\n"
+        assert (await snapshots.read("w", 1)).files.changes != old_tree.files.changes
+        assert "old\\" not in repr(await events_of(reader_of(memory.connect()), "w", "a.txt"))
+        assert not await memory.faults()
+
+    asyncio.run(run())
+
+
+def test_a_task_that_is_still_queued_is_dropped_and_spent_money_still_counts(memory):
+    async def is_queued():
+        return any((await reader_of(memory.connect()).ends(memory.topics.tasks("writer"))).values())
+
+    async def run():
+        agents = memory.agents
+        memory.agents = {}
+        await memory.bus.create_topics({memory.topics.tasks("writer"): {}}, memory.topics.partitions)
+        day = day_of(memory.now())
         async with memory.running():
-            assert (await memory.do("l", spec("twos"))).status is JobStatus.SUCCEEDED
-        assert tree_of(repo, "convoy/w")["a.txt"][1] == b"1\n\n\n\n2\n"
+            job = asyncio.create_task(memory.do("j", memory.spec("old")))
+            await memory.until(is_queued)
+            await memory.tell("j", CallBegun(call_id="c", worst=Amounts(nano_usd=3), day=day))
+            await memory.tell("j", CallEnded(call_id="c", spent=Amounts(nano_usd=2)))
+            await memory.tell("j", CancelRequested(requested_by="ann"))
+            await job
+        await memory.forget()
+        memory.agents = agents
+        memory.stores.clear()
+        async with memory.running():
+            new = await memory.submit("new")
+        assert list(await memory.jobs().summaries()) == [new.job_id]
+        assert memory.goals == ["new"]
+        with patch.object(ceilings, "CLOCK_SKEW_MS", memory.now()):
+            ledger = await ceilings.FleetCeilings(memory.connect()).ledger(day, day_name(day))
+        assert ledger.spent.nano_usd == 2
+
+    asyncio.run(run())
+
+
+def test_a_job_that_has_passed_through_a_forgotten_workspace_stays_whole(memory):
+    async def run():
+        async with memory.running():
+            first = await memory.submit("first", key="first", workspace="")
+        await memory.forget(first.spec.workspace)
+        async with memory.running():
+            second = await memory.submit("second", key="second", workspace="")
+        assert second.status is JobStatus.SUCCEEDED
+        assert second.spec.workspace != first.spec.workspace
+        await memory.forget(first.spec.workspace)
+        assert list(await memory.jobs().summaries()) == [second.job_id]
+        assert not await memory.faults()
+
+    asyncio.run(run())
+
+
+def test_a_job_that_begins_after_the_question_is_not_erased(memory):
+    async def run():
+        async with memory.running():
+            await memory.submit("first")
+            known = await look(memory.connect(), "w")
+            await memory.submit("second", key="second")
+        with pytest.raises(BadInput, match="meanwhile"):
+            await erase_states(memory.connect(), known)
+        assert len(await memory.workspaces().changes("w")) == 2
+
+    asyncio.run(run())
+
+
+def test_what_an_earlier_version_has_erased_takes_new_work_once_it_is_forgotten_again(memory):
+    async def run():
+        async with memory.running():
+            await memory.submit("old")
+        with (
+            patch.object(forget, "write"),
+            patch.object(forget, "dump_forgotten", return_value={"forgotten:w": b"1"}),
+        ):
+            await memory.forget()
+        git(memory.repo, "branch", "-D", "convoy/w")
+        async with memory.running():
+            assert "Forget it again" in (await memory.submit("refused", key="refused")).reason
+        await memory.forget()
+        memory.stores.clear()
+        async with memory.running():
+            new = await memory.submit("new", key="new")
+        assert new.status is JobStatus.SUCCEEDED
+        assert list(await memory.jobs().summaries()) == [new.job_id]
 
     asyncio.run(run())
 

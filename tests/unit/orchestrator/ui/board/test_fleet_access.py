@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import suppress
 
+from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.operations.forget import Known, erase_states
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession
 from codeconvoy.schemas.errors import Unavailable
@@ -10,7 +11,9 @@ from codeconvoy.schemas.job_facts import CancelRequested
 from tests.support.worlds.memory_fleet import MemoryFleet
 
 
-def test_a_list_is_read_again_if_the_projection_is_another_at_the_same_offsets(tmp_path):
+def test_a_list_is_read_again_if_the_projection_is_another_at_the_same_offsets(tmp_path, monkeypatch):
+    monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)
+
     async def go():
         memory = MemoryFleet({}, tmp_path)
         session = FleetSession(memory.connect())
@@ -31,7 +34,7 @@ def test_a_list_is_read_again_if_the_projection_is_another_at_the_same_offsets(t
         for store in memory.stores.values():
             store.lose()
         async with memory.running():
-            assert await listed() == ["job"], "after a rebuild"
+            assert await listed() == [], "after a rebuild"
         await session.close()
 
     asyncio.run(go())

@@ -7,16 +7,19 @@ from pathlib import Path
 
 import pygit2
 
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.branch.carrying import has_all_goals
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.results import Published
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.comparison import compare_result
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.publish import branch_tip, check_not_checked_out
 from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_name, ref_tip
+from codeconvoy.workers.runtime.projection.archive_reader import read_each
+from codeconvoy.workers.runtime.projection.job_index import by_workspace
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 _PREFIX = "convoy/"
 """Only branches with this prefix are deleted. The user has chosen any other name, and may still need it."""
@@ -46,6 +49,32 @@ class AppliedBranch:
             raise BadInput("branch", f"it can't be deleted: {error}", "Delete it with git") from error
 
 
+async def read_branch_jobs(fleet: Fleet) -> list[JobState]:
+    """Return the open jobs, those whose local branches still exist, and those that carry their work."""
+    workspaces = fleet.workspaces()
+    projection = fleet.jobs()
+    jobs = {job.job_id: job for job in await projection.recent(ended=0)}
+    views = await read_each(workspaces.view, await workspaces.names())
+    wanted = _with_local_branch([view for view in views if view is not None], fleet.cache)
+    asked: set[str] = set()
+    while wanted:
+        asked |= wanted
+        job_ids = await projection.find([by_workspace(name) for name in wanted])
+        added = await projection.load(job_id for job_id in job_ids if job_id not in jobs)
+        jobs |= {job.job_id: job for job in added}
+        wanted = {job.spec.workspace for job in added if job.spec} - asked
+    return list(jobs.values())
+
+
+def _with_local_branch(views: Sequence[WorkspaceView], cache: Path) -> set[str]:
+    branches: set[tuple[str, str]] = set()
+    for repository in {view.base.repository for view in views}:
+        with suppress(BadInput, Unavailable):  # the repository is gone
+            if source := _open_local(repository, cache):
+                branches.update((repository, name) for name in source.repo.branches.local)
+    return {view.name for view in views if (view.base.repository, view.base.branch) in branches}
+
+
 def find_applied_branches(jobs: Sequence[JobState], cache: Path) -> Iterator[AppliedBranch]:
     """Yield the jobs' result branches that were merged, rebased or squashed, and that nothing uses.
 
@@ -62,17 +91,17 @@ def find_applied_branches(jobs: Sequence[JobState], cache: Path) -> Iterator[App
         if workspace not in seen:
             seen.add(workspace)
             with suppress(BadInput, Unavailable):  # the repository is gone, or the branch is checked out
-                if (source := _open_local(job.spec, cache)) and _is_applied(job, source, carried):
+                if (source := _open_local(job.spec.repository, cache)) and _is_applied(job, source, carried):
                     applied.add(workspace)
                     yield from _deletable(job.published, source)
         if workspace in applied and has_all_goals(job):
             carried.update(state.task.carried.workspace for state in job.tasks.values() if state.task.carried)
 
 
-def _open_local(spec: JobSpec, cache: Path) -> Source | None:
-    is_local = isinstance(locate(spec.repository), Local)
+def _open_local(repository: str, cache: Path) -> Source | None:
+    is_local = isinstance(locate(repository), Local)
     if is_local:
-        return open_source(spec.repository, "HEAD", cache)
+        return open_source(repository, "HEAD", cache)
     return None
 
 

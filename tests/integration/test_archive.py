@@ -75,6 +75,7 @@ class Tickets(MemoryFleet):
 
     async def hot_fields(self, job):
         names = [name for fold in FOLDS async for name, _ in self.store(fold).scan(0, "")]
+        names = [name for name in names if not name.startswith("forgotten:")]
         return [name for name in names if job.job_id in name or f":{job.spec.workspace}" in name]
 
     async def age(self, job):

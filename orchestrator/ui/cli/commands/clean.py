@@ -6,8 +6,13 @@ from typing import Annotated
 import typer
 from rich.filesize import decimal
 
-from codeconvoy.orchestrator.actions.applied_branches import AppliedBranch, find_applied_branches
+from codeconvoy.orchestrator.actions.applied_branches import (
+    AppliedBranch,
+    find_applied_branches,
+    read_branch_jobs,
+)
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.hosting.local.data_directory import HISTORY, foreign_history, is_up, locked_data
@@ -98,9 +103,9 @@ def _remove(settings: Settings, *, history: bool, is_confirmed: bool) -> None:
     stop_lingering(settings, print_note)
     if history:
         _check_history(settings)
-    jobs = _read_jobs(settings)
+    jobs, count = _read_jobs(settings)
     if history:
-        _confirm_history(jobs, is_confirmed)
+        _confirm_history(jobs, count, is_confirmed)
     _remove_branches(list(find_applied_branches(jobs or (), cache)), is_confirmed=is_confirmed)
     if history:
         with only_here(data):  # it also ends a broker that a killed fleet has left running
@@ -160,15 +165,19 @@ def _remove_worktree(worktree: Worktree, *, is_confirmed: bool) -> None:
         print_note(f"{kept}: {error.reason}. {error.remedy}")
 
 
-def _read_jobs(settings: Settings) -> Sequence[JobState] | None:
-    """Return all jobs; None if the fleet can't list them, as on a full disk."""
+def _read_jobs(settings: Settings) -> tuple[Sequence[JobState] | None, int]:
+    """Return the jobs that matter here, or None if the fleet can't list them; and the number of all jobs."""
+
+    async def read(fleet: Fleet) -> tuple[Sequence[JobState], int]:
+        return await read_branch_jobs(fleet), len(await fleet.jobs().summaries())
+
     if not (has_fleet(settings) or has_history(settings)):
-        return ()
+        return (), 0
     try:
-        return with_fleet(lambda fleet: fleet.jobs().jobs(), may_linger=False)
+        return with_fleet(read, may_linger=False)
     except (ConvoyError, OSError) as error:
         print_note(f"Warning: the open jobs are unknown, since the fleet can't list them: {error}")
-        return None
+        return None, 0
 
 
 def _check_history(settings: Settings) -> None:
@@ -182,10 +191,10 @@ def _check_history(settings: Settings) -> None:
         raise BadInput("--history", f"it would remove {path}, which no fleet has written", "Move that away")
 
 
-def _confirm_history(jobs: Sequence[JobState] | None, is_confirmed: bool) -> None:
+def _confirm_history(jobs: Sequence[JobState] | None, count: int, is_confirmed: bool) -> None:
     if job := next((job for job in jobs or () if not job.ended), None):
         remedy = f"End it, which publishes its work: convoy cancel {job.job_id}"
         raise BadInput("--history", f"job {job.job_id} is open", remedy)
     if not is_confirmed and jobs != ():
-        what = "all jobs" if jobs is None else counted(len(jobs), "job")
+        what = "all jobs" if jobs is None else counted(count, "job")
         typer.confirm(f"Erase {what}, with drafts and unpublished work, for good?", abort=True, err=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions.applied_branches import find_applied_branches
+from codeconvoy.orchestrator.actions.applied_branches import find_applied_branches, read_branch_jobs
 from codeconvoy.orchestrator.ui.cli.commands import clean
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.support.agents.shop_agent import FILES, ShopAgent
@@ -54,7 +54,7 @@ def test_it_is_deleted_only_with_consent(jobs, tmp_path, monkeypatch, typed, yes
     git(jobs.repo, "merge", job.published.branch)
     monkeypatch.setenv("CONVOY_DATA", str(tmp_path / "data"))
     monkeypatch.setenv("CONVOY_CACHE", str(tmp_path / "other-cache"))
-    monkeypatch.setattr(clean, "_read_jobs", lambda settings: [job])
+    monkeypatch.setattr(clean, "_read_jobs", lambda settings: ([job], 1))
     monkeypatch.setattr(clean, "is_interactive", lambda: typed is not None)
     monkeypatch.setattr("sys.stdin", io.StringIO(typed))
     clean.clean(yes=yes)
@@ -72,7 +72,8 @@ def test_the_branches_that_carries_have_left_go_with_the_last_one_unless_a_perso
         first, second, last = (job.published.branch for job in ended)
 
         def offered() -> set[str]:
-            return {found.name for found in find_applied_branches(ended, jobs.fleet.cache)}
+            read = jobs.wait(read_branch_jobs(jobs.fleet))
+            return {found.name for found in find_applied_branches(read, jobs.fleet.cache)}
 
         assert offered() == set()
         git(repo, "merge", last)
@@ -82,3 +83,5 @@ def test_the_branches_that_carries_have_left_go_with_the_last_one_unless_a_perso
         commit(repo, {"idea": b"x"})
         git(repo, "switch", "main")
         assert offered() == {second}
+        git(repo, "branch", "-D", first, second)
+        assert jobs.wait(read_branch_jobs(jobs.fleet)) == []

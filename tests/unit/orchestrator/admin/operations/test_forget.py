@@ -13,7 +13,7 @@ import pytest
 
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
 from codeconvoy.orchestrator.admin.operations import forget
-from codeconvoy.orchestrator.admin.operations.forget import erase_log, erase_states, look
+from codeconvoy.orchestrator.admin.operations.forget import check_still, erase_log, erase_states, look
 from codeconvoy.orchestrator.fleet import ceilings
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.hosting.processes.access import access_by_process
@@ -21,8 +21,8 @@ from codeconvoy.orchestrator.views.history.history import events_of
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus
-from codeconvoy.schemas.job_spec import JobSpec, Pipeline
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.llm.safeguards.budget_scopes import day_name, day_of
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -123,7 +123,7 @@ def memory(tmp_path, monkeypatch):
     return Appending(tmp_path)
 
 
-@pytest.mark.parametrize("lost", [(), ("submissions",), forget.STORES])
+@pytest.mark.parametrize("lost", [(), forget.STORES])
 def test_nothing_comes_back_or_runs_again_and_name_and_key_are_free(memory, lost):
     async def run():
         snapshots = Snapshots(memory.files())
@@ -161,7 +161,7 @@ def test_a_task_that_is_still_queued_is_dropped_and_spent_money_still_counts(mem
         async with memory.running():
             job = asyncio.create_task(memory.do("j", memory.spec("old")))
             await memory.until(is_queued)
-            await memory.tell("j", CallBegun(call_id="c", worst=Amounts(nano_usd=3), day=day))
+            await memory.tell("j", CallBegun(call_id="c", task_id="", worst=Amounts(nano_usd=3), day=day))
             await memory.tell("j", CallEnded(call_id="c", spent=Amounts(nano_usd=2)))
             await memory.tell("j", CancelRequested(requested_by="ann"))
             await job
@@ -175,6 +175,28 @@ def test_a_task_that_is_still_queued_is_dropped_and_spent_money_still_counts(mem
         with patch.object(ceilings, "CLOCK_SKEW_MS", memory.now()):
             ledger = await ceilings.FleetCeilings(memory.connect()).ledger(day, day_name(day))
         assert ledger.spent.nano_usd == 2
+
+    asyncio.run(run())
+
+
+def test_a_running_group_does_not_get_its_money_back(memory):
+    async def cancel(job_id):
+        await memory.tell(job_id, CancelRequested(requested_by="ann"))
+        await memory.end_of(job_id)
+        await memory.settle()
+        return await look(memory.connect(), "w")
+
+    async def run():
+        async with memory.running():
+            for name in ("w", "x"):
+                spec = msgspec.structs.replace(
+                    memory.spec("goal", name), group=GroupSpec(name="group", usd=5)
+                )
+                await memory.tell(name, JobSubmitted(spec=spec))
+            await memory.tell("w", CallBegun(call_id="c", task_id="", worst=Amounts(nano_usd=3)))
+            with pytest.raises(BadInput, match="its budget counts"):
+                check_still(await cancel("w"))
+            check_still(await cancel("x"))
 
     asyncio.run(run())
 

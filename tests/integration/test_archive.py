@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.ui.cli import common
 from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
 from codeconvoy.orchestrator.ui.cli.common import Output
+from codeconvoy.orchestrator.views.history.history import locate
 from codeconvoy.orchestrator.views.inbox import read_result_changes
 from codeconvoy.orchestrator.views.job_result import read_job_diff
 from codeconvoy.orchestrator.views.lookup import find_job, find_task
@@ -193,6 +194,14 @@ def test_a_rebuild_archives_too_even_if_only_the_index_was_lost(fleet, old, runn
         assert (await find_job(fleet.jobs(), old.job_id[:8])).tasks == old.tasks
 
     runner.run(story())
+
+
+def test_the_workspaces_that_have_changed_a_file_are_found_without_the_log(fleet, old, runner, monkeypatch):
+    (change,) = runner.run(fleet.workspaces().changes("old"))
+    monkeypatch.delattr(archive_reader, "read_range")
+    assert runner.run(fleet.workspaces().changed_at("old", ["notes", "other"])) == [change.timestamp, None]
+    with pytest.raises(BadInput, match="there are several"):
+        runner.run(locate(fleet.workspaces(), None, "notes"))
 
 
 def test_a_forgotten_workspace_is_not_read_from_the_log(fleet, old, runner):

@@ -169,6 +169,10 @@ class Stack(Workspaces):
         return await self.below.is_forgotten(workspace)
 
     @override
+    async def changed_at(self, workspace: str, paths: Sequence[str]) -> Sequence[int | None]:
+        return await self.below.changed_at(workspace, paths)
+
+    @override
     async def forgotten_at(self, workspace: str) -> Ends:
         return await self.below.forgotten_at(workspace)
 

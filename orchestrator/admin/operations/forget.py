@@ -27,17 +27,19 @@ from codeconvoy.schemas.topics import Topics, check_role, file_key, partition_of
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.runtime.bus.forgotten import Ends, ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
-from codeconvoy.workers.runtime.engine.archive import ARCHIVED
+from codeconvoy.workers.runtime.engine.archive import ARCHIVED, archived_in
 from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
 from codeconvoy.workers.runtime.projection.job_index import by_workspace, job_of
 from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
+from codeconvoy.workers.runtime.projection.workspace_index import entries_of
 from codeconvoy.workers.runtime.projection.workspace_layout import (
     FORGOTTEN,
-    ONLY_IN_REDIS,
     dump_forgotten,
+    head_field,
+    head_in,
 )
 from codeconvoy.workers.runtime.store.partition_state import (
     INDEX,
@@ -85,7 +87,7 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         BadInput: the logs hold nothing of it.
         Unavailable: the broker can't be reached.
     """
-    projection = await _jobs_of(fleet, workspace)
+    projection = await _jobs_of(fleet)
     own = await _jobs_in(projection, workspace)
     counts: Counter[str] = Counter()
     remembered = {job.spec.workspace for job in (*own, *await projection.recent()) if job.spec}
@@ -106,7 +108,7 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         frozenset(job.job_id for job in own),
         tuple(sorted(job.job_id for job in own if not job.ended)),
         counts[workspace],
-        tuple(sorted(remembered - {workspace} - await _erased_without_mark(fleet))),
+        tuple(sorted(remembered - {workspace})),
         frozenset(task.task_id for task in tasks),
         frozenset(task.role for task in tasks),
         await _open_groups(projection, own),
@@ -118,9 +120,9 @@ async def _is_projected(fleet: Fleet) -> bool:
     return all(mark.fields[0] is not None for mark in marks.values())
 
 
-async def _jobs_of(fleet: Fleet, workspace: str) -> StoredJobs:
+async def _jobs_of(fleet: Fleet) -> StoredJobs:
     """Return a reader of jobs; of the log if Redis lacks them, since a stopped fleet has no projector."""
-    if await _is_projected(fleet) and workspace not in await _erased_without_mark(fleet):
+    if await _is_projected(fleet):
         return fleet.jobs()
     log = reader_of(fleet)
     store = MemoryStore()
@@ -144,17 +146,6 @@ async def _open_groups(projection: StoredJobs, jobs: Sequence[JobState]) -> tupl
         if group and group.spec.usd and not all(member.status.ended for member in group.members):
             names.append(name)
     return tuple(sorted(names))
-
-
-async def _erased_without_mark(fleet: Fleet) -> set[str]:
-    """Return the workspaces that an earlier version has erased. No projector is waited for."""
-    store = fleet.store(WORKSPACES)
-    return {
-        name.removeprefix(FORGOTTEN)
-        for number in range(fleet.topics.partitions)
-        async for name, value in store.scan(number, FORGOTTEN)
-        if value == ONLY_IN_REDIS
-    }
 
 
 def check_still(known: Known) -> None:
@@ -188,10 +179,11 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
     await asyncio.sleep(SETTLE_SECONDS)
     await _mark(fleet, known, is_final=True)
     ends = (await reader_of(fleet).marks()).hidden.ends_of(fleet.topics.proposals, known.workspace)
-    home = partition_of(known.workspace, fleet.topics.partitions)
     for name in STORES:
-        left = {home: dump_forgotten(known.workspace, ends)} if name == WORKSPACES and known.proposals else {}
-        erased += await _change_all(fleet, name, partial(_erasure_of, known, left))
+        find = partial(_erasure_of, known)
+        if name == WORKSPACES and known.proposals:
+            find = partial(_erasure_of_projection, known, ends, fleet.topics.partitions)
+        erased += await _change_all(fleet, name, find)
     return erased
 
 
@@ -258,24 +250,31 @@ async def _recent_outputs_of(known: Known, store: RedisStore, partition: int) ->
     }
 
 
-async def _erasure_of(
-    known: Known, left: Mapping[int, Mapping[str, bytes]], store: RedisStore, partition: int
-) -> dict[str, bytes | None]:
-    """Return the changes that erase the workspace from a partition. `left` has new fields by partition."""
+async def _erasure_of(known: Known, store: RedisStore, partition: int) -> dict[str, bytes | None]:
     ids = known.jobs | known.tasks
     fields = [
         name
         async for name, _ in store.scan(partition, "")
         if not name.startswith((FORGOTTEN, SENT)) and belongs(name, known.workspace, ids)
     ]
-    fields += [
-        name for name in await store.find(partition, [INDEX]) if _is_entry_of(name, known.workspace, ids)
-    ]
-    return {
-        **dict.fromkeys(fields),
-        **await _recent_outputs_of(known, store, partition),
-        **left.get(partition, {}),
-    }
+    entries = await store.find(partition, [INDEX])
+    fields += [name for name in entries if _is_entry_of(name, known.workspace, ids)]
+    return dict.fromkeys(fields) | await _recent_outputs_of(known, store, partition)
+
+
+async def _erasure_of_projection(
+    known: Known, ends: Ends, partitions: int, store: RedisStore, partition: int
+) -> dict[str, bytes | None]:
+    """Return the changes that leave the projection of workspaces as a rebuild would."""
+    name = known.workspace
+    changes = await _erasure_of(known, store, partition)
+    if partition == partition_of(name, partitions):
+        head, archived = (await store.load(partition, [head_field(name), ARCHIVED + name])).fields
+        if head is None and archived is not None:
+            head = archived_in(archived).kept.get(head_field(name))
+        changes.update(dict.fromkeys(entries_of(name, head_in(head).base)))
+        changes.update(dump_forgotten(name, ends))
+    return changes
 
 
 def _is_entry_of(entry: str, workspace: str, ids: frozenset[str]) -> bool:

@@ -15,14 +15,12 @@ from codeconvoy.orchestrator.admin.audit.refold import Refold
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.runtime.bus.dead_letter import skipped_points
 from codeconvoy.workers.runtime.bus.ranges import Progress
 from codeconvoy.workers.runtime.engine.archive import RESIDENT, differing_fields
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import ResultIndex, WorkspaceProjector
-from codeconvoy.workers.runtime.projection.workspace_layout import FORGOTTEN, ONLY_IN_REDIS
 from codeconvoy.workers.runtime.store.partition_state import INDEX, LIVE, OFFSET
 
 ATTEMPTS = 200
@@ -89,7 +87,6 @@ class _Rebuild(Generic[S]):
         self._consumer = consumer
         self._number = partition
         self._live = fleet.store(consumer.name)
-        self._detector = fleet.store(DETECTOR)
         self._shadow = self._live.shadow()
         self._resident: set[str] = set()
         """The states that the live hash has. The shadow keeps them, so that they can be compared."""
@@ -113,9 +110,6 @@ class _Rebuild(Generic[S]):
         # The shadow first catches up, so that the live state does not get far ahead of the copy of it.
         await self._fold_to(live.offset)
         there = await self._live.fields(self._number)
-        if any(name.startswith(FORGOTTEN) and value == ONLY_IN_REDIS for name, value in there.items()):
-            # The detector has forgotten the workspace, too, and would refuse all work in the restored one.
-            await self._detector.drop(self._number)
         await self._fold_to(int(there[OFFSET]))
         differing = differing_fields(self._consumer, there, await self._shadow.fields(self._number))
         if not differing:

@@ -24,9 +24,8 @@ from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.topics import file_key
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.runtime.projection.archive_reader import AT_ONCE, read_each
-from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
-from codeconvoy.workers.runtime.store.reads import batches
+from codeconvoy.workers.runtime.projection.archive_reader import read_each
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces
 from codeconvoy.workers.source_code.charset import as_utf_8
 
 MAX_BEFORE = 5
@@ -66,24 +65,20 @@ async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str
     If jobs have named their workspaces, none is the latest, so only one of them may have changed the file.
     """
     views = [view for view in await read_each(workspaces.view, names) if view is not None]
-    has_named = not all(_is_chosen(view, views[0].base.repository) for view in views)
+    times = await read_each(
+        lambda name: workspaces.changed_at(name, (path, "")), [view.name for view in views]
+    )
     ranked = []
-    changers = 0
-    for some in batches([view.name for view in views], AT_ONCE):
-        for name, changes in zip(some, await read_each(workspaces.changes, some), strict=True):
-            own = (change for change in changes if not change.commit)
-            ranks = ((any(file.path == path for file in change.files), change.timestamp) for change in own)
-            ranked.append((max(ranks, default=(False, 0)), name))
-        changers = sum(1 for (has_changed, _), _ in ranked if has_changed)
-        if has_named and changers > 1:  # replaying the other workspaces would not change that
-            break
+    has_named = False
+    for view, (of_file, of_any) in zip(views, times, strict=True):
+        stems = tuple(workspace_for(views[0].base.repository, ref) for ref in ("HEAD", view.base.ref))
+        if not view.name.startswith(stems):
+            has_named = True
+        ranked.append(((of_file is not None, of_file or of_any or 0), view.name))
+    changers = sum(1 for (has_changed, _), _ in ranked if has_changed)
     if ranked and (changers == 1 or not has_named):
         return max(ranked)[1]
     return ""
-
-
-def _is_chosen(view: WorkspaceView, repository: str) -> bool:
-    return view.name.startswith(tuple(workspace_for(repository, ref) for ref in ("HEAD", view.base.ref)))
 
 
 # Versions -------------------------------------------------------------------------------------------

@@ -2,16 +2,20 @@
 
     c:WORKSPACE:NUMBER          a change
     v:WORKSPACE:NUMBER:PATH     what a path has held before, from 0 on
+    p:WORKSPACE:DIGEST          when the fleet last changed a path; without a digest, any path
     t:TASK                      where a task's latest results and draft are on `results`
 
-All but the last are written once, so that a landing costs the same after a thousand changes as after ten.
+The first two are written once, so that a landing costs the same after a thousand changes as after ten.
 """
 
 import msgspec
 
-from codeconvoy.schemas import decoding
+from codeconvoy.schemas import decoding, ids
 from codeconvoy.schemas.workspace.state import File
 from codeconvoy.workers.runtime.projection.protocol import Change
+
+CHANGED_AT = "p:"
+_DIGEST_CHARS = 12
 
 
 class Stored(msgspec.Struct, frozen=True, array_like=True):
@@ -35,6 +39,11 @@ def change_field(workspace: str, number: int) -> str:
 
 def version_field(workspace: str, path: str, number: int) -> str:
     return f"v:{workspace}:{number}:{path}"
+
+
+def changed_at_field(workspace: str, path: str) -> str:
+    digest = ids.sha256(ascii(path).encode())[:_DIGEST_CHARS] if path else ""
+    return f"{CHANGED_AT}{workspace}:{digest}"
 
 
 def results_field(task_id: str) -> str:

@@ -27,8 +27,10 @@ from codeconvoy.workers.runtime.engine.fold_consumer import (
 )
 from codeconvoy.workers.runtime.projection import workspace_layout as workspace_fields
 from codeconvoy.workers.runtime.projection.fields import (
+    CHANGED_AT,
     Stored,
     change_field,
+    changed_at_field,
     results_field,
     results_in,
     version_field,
@@ -72,7 +74,8 @@ class WorkspaceProjector(workspace_fields.WorkspaceFold[ProjectedWorkspace], Sil
     @override
     def is_kept(self, field: str) -> bool:
         # A job that names no workspace reads the heads of earlier ones of its ref.
-        return field.startswith(workspace_fields.head_field(""))
+        # `why` and `log` ask every workspace when it has changed a file.
+        return field.startswith((workspace_fields.head_field(""), CHANGED_AT))
 
     @override
     def empty(self, key: str) -> ProjectedWorkspace:
@@ -101,6 +104,9 @@ class WorkspaceProjector(workspace_fields.WorkspaceFold[ProjectedWorkspace], Sil
             changes |= dict.fromkeys(entries_of(key, after.workspace.base), b"")
         for change in after.landed:
             changes[change_field(key, change.number)] = _pack(change)
+            if not change.commit:
+                for path in ("", *(file.path for file in change.files)):
+                    changes[changed_at_field(key, path)] = b"%d" % change.timestamp
         for path, file in after.replaced:
             changes[version_field(key, path, file.versions)] = _pack(file)
         return changes

@@ -130,8 +130,12 @@ class Workspaces(Protocol):
         """Whether a workspace of this name was ever erased."""
         ...
 
+    async def changed_at(self, workspace: str, paths: Sequence[str]) -> Sequence[int | None]:
+        """Return when the fleet last changed each path, without reading the log. An empty path means any."""
+        ...
+
     async def forgotten_at(self, workspace: str) -> Ends:
-        """Return the ends of the logs when a workspace of this name was last erased; empty without a mark.
+        """Return the ends of the logs when a workspace of this name was last erased; empty if none was.
 
         Whatever was queued or cached under the name before then belongs to another workspace.
         """

@@ -43,8 +43,6 @@ from codeconvoy.workers.runtime.store.reads import ReadFields
 
 _HEAD = "w:"
 FORGOTTEN = "forgotten:"
-ONLY_IN_REDIS = b"1"
-"""The value of that field if an earlier version has erased the workspace, and left no mark in Kafka."""
 MAX_QUIET_OFFSETS = 1_000
 """The number of offsets after a workspace's last record for which its rounds keep it in Redis.
 
@@ -120,7 +118,7 @@ def dump_forgotten(workspace: str, ends: Ends) -> dict[str, bytes]:
 
 
 def ends_in(raw: bytes | None) -> Ends:
-    if raw is None or raw == ONLY_IN_REDIS:
+    if raw is None:
         return {}
     return decoding.from_msgpack(raw, type=dict[str, dict[int, int]])
 

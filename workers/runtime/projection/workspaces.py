@@ -16,7 +16,13 @@ from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED, archived_in
 from codeconvoy.workers.runtime.projection import workspace_layout as ws
 from codeconvoy.workers.runtime.projection.contents import Contents
-from codeconvoy.workers.runtime.projection.fields import change_field, change_in, version_field, version_in
+from codeconvoy.workers.runtime.projection.fields import (
+    change_field,
+    change_in,
+    changed_at_field,
+    version_field,
+    version_in,
+)
 from codeconvoy.workers.runtime.projection.protocol import (
     Change,
     SeenFile,
@@ -72,8 +78,12 @@ class StoredWorkspaces(Workspaces):
 
     @override
     async def is_forgotten(self, workspace: str) -> bool:
-        (mark,) = await self.fields.read(self._partition(workspace), [ws.forgotten_field(workspace)])
-        return mark is not None
+        return bool(await self.forgotten_at(workspace))
+
+    @override
+    async def changed_at(self, workspace: str, paths: Sequence[str]) -> Sequence[int | None]:
+        raws = await self._read(workspace, [changed_at_field(workspace, path) for path in paths])
+        return [None if raw is None else int(raw) for raw in raws]
 
     @override
     async def forgotten_at(self, workspace: str) -> Ends:

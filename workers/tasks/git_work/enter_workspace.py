@@ -73,8 +73,6 @@ async def enter_workspace(
     name = task.workspace
     await access.workspaces.catch_up(name)
     before = await access.workspaces.view(name)
-    if before is None:
-        await _check_free(access, name)
     if before is not None:
         await asyncio.to_thread(check_job, before, work, source)
     if before is None or before.base.missing:  # the worker that began to open it may have died
@@ -237,13 +235,6 @@ def _check_new_branch(source: Source, workspace: str, base: Base) -> None:
     trailers = of_commit(source.repo[tip].peel(pygit2.Commit)) if tip else None
     if trailers is not None and trailers.workspace != workspace:
         _check_unused(source, base.branch, tip, Lineage(workspace, base.commit, ()))
-
-
-async def _check_free(access: WorkspaceAccess, name: str) -> None:
-    """Refuse a name under which a rebuild would restore old work, and lose the new."""
-    if await access.workspaces.is_forgotten(name) and not await access.workspaces.forgotten_at(name):
-        reason = f"{name!a} was erased by `convoy forget` of an earlier version, only from Redis"
-        raise BadInput("workspace", reason, "Forget it again, or set another `workspace` in the job file")
 
 
 def _check_unused(source: Source, branch: str, tip: str | None, lineage: Lineage) -> None:

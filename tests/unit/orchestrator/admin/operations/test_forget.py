@@ -161,7 +161,9 @@ def test_a_task_that_is_still_queued_is_dropped_and_spent_money_still_counts(mem
         async with memory.running():
             job = asyncio.create_task(memory.do("j", memory.spec("old")))
             await memory.until(is_queued)
-            await memory.tell("j", CallBegun(call_id="c", task_id="", worst=Amounts(nano_usd=3), day=day))
+            await memory.tell(
+                "j", CallBegun(call_id="c", task_id="", round=1, worst=Amounts(nano_usd=3), day=day)
+            )
             await memory.tell("j", CallEnded(call_id="c", spent=Amounts(nano_usd=2)))
             await memory.tell("j", CancelRequested(requested_by="ann"))
             await job
@@ -193,7 +195,7 @@ def test_a_running_group_does_not_get_its_money_back(memory):
                     memory.spec("goal", name), group=GroupSpec(name="group", usd=5)
                 )
                 await memory.tell(name, JobSubmitted(spec=spec))
-            await memory.tell("w", CallBegun(call_id="c", task_id="", worst=Amounts(nano_usd=3)))
+            await memory.tell("w", CallBegun(call_id="c", task_id="", round=1, worst=Amounts(nano_usd=3)))
             with pytest.raises(BadInput, match="its budget counts"):
                 check_still(await cancel("w"))
             check_still(await cancel("x"))
@@ -213,6 +215,8 @@ def test_a_job_that_has_passed_through_a_forgotten_workspace_stays_whole(memory)
         await memory.forget(first.spec.workspace)
         assert list(await memory.jobs().summaries()) == [second.job_id]
         assert not await memory.faults()
+        await memory.forget(second.spec.workspace)
+        assert not await memory.faults()
 
     asyncio.run(run())
 
@@ -226,28 +230,6 @@ def test_a_job_that_begins_after_the_question_is_not_erased(memory):
         with pytest.raises(BadInput, match="meanwhile"):
             await erase_states(memory.connect(), known)
         assert len(await memory.workspaces().changes("w")) == 2
-
-    asyncio.run(run())
-
-
-def test_what_an_earlier_version_has_erased_takes_new_work_once_it_is_forgotten_again(memory):
-    async def run():
-        async with memory.running():
-            await memory.submit("old")
-        with (
-            patch.object(forget, "write"),
-            patch.object(forget, "dump_forgotten", return_value={"forgotten:w": b"1"}),
-        ):
-            await memory.forget()
-        git(memory.repo, "branch", "-D", "convoy/w")
-        async with memory.running():
-            assert "Forget it again" in (await memory.submit("refused", key="refused")).reason
-        await memory.forget()
-        memory.stores.clear()
-        async with memory.running():
-            new = await memory.submit("new", key="new")
-        assert new.status is JobStatus.SUCCEEDED
-        assert list(await memory.jobs().summaries()) == [new.job_id]
 
     asyncio.run(run())
 

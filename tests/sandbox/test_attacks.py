@@ -36,7 +36,7 @@ def written(attack: Attack, directory: Path, facts: dict[str, object]) -> Path:
 
 def run(checkout: Path, limits: Limits) -> CommandOutcome:
     outcome = asyncio.run(run_sandboxed([sys.executable, "attack.py"], copy_of(checkout), limits))
-    assert (outcome.is_sandboxed, outcome.unset_limits) == (True, ()), outcome.output
+    assert (outcome.isolation.is_sandboxed, outcome.isolation.unset_limits) == (True, ()), outcome.output
     return outcome
 
 

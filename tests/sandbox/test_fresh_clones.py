@@ -59,15 +59,15 @@ def test_each_run_from_scratch_has_a_path_of_its_own(project: Project) -> None:
 
 
 def test_an_install_for_one_clone_serves_no_other_sandbox(project: Project) -> None:
-    assert run(project, "true", prepare=PREPARE).is_fresh
+    assert run(project, "true", prepare=PREPARE).provenance.is_fresh
     warm = run(project, "cat installed", is_fresh=False, prepare=PREPARE)
     assert warm.output == "/checkout"
-    assert not warm.is_fresh
+    assert not warm.provenance.is_fresh
 
 
 def test_a_check_of_edits_with_nothing_to_reuse_runs_as_in_a_clone(project: Project) -> None:
     outcome = run(project, "pwd", is_fresh=False)
-    assert outcome.is_fresh
+    assert outcome.provenance.is_fresh
     assert outcome.output != "/checkout"
 
 

@@ -82,7 +82,7 @@ from codeconvoy.workers.sandbox import limits, policy
 from tests.support.worlds.sandboxed import run_sandboxed
 lenient = policy.SandboxPolicy(unsandboxed=True)
 outcome = asyncio.run(run_sandboxed("echo ran", str, limits.Limits(), policy=lenient))
-print(outcome.is_sandboxed, outcome.output)
+print(outcome.isolation.is_sandboxed, outcome.output)
 """
     source = [str(Path(__file__).parents[2])]
     outcome = asyncio.run(

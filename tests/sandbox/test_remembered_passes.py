@@ -1,6 +1,7 @@
 """Which passes of a check replace a run, and how several named commands run."""
 
 import asyncio
+import json
 import os
 import time
 from contextlib import suppress
@@ -54,7 +55,7 @@ def check(project, command, tree=None, reuse=Reuse.SAME_TREE, job="", fresh=Fals
 def test_a_pass_counts_only_for_the_same_files_command_and_environment(project: Project) -> None:
     first = check(project, REPORT, check_report="junit.xml")
     again = check(project, REPORT, check_report="junit.xml")
-    assert (first.is_remembered, again.is_remembered) == (False, True)
+    assert (first.provenance.is_remembered, again.provenance.is_remembered) == (False, True)
     assert (again.junit, again.seconds) == (first.junit, first.seconds)
     assert again.junit.passed
     others = [
@@ -66,16 +67,28 @@ def test_a_pass_counts_only_for_the_same_files_command_and_environment(project: 
     ]
     project.use(TZ="Asia/Tokyo")
     others.append(check(project, REPORT, check_report="junit.xml"))
-    assert [(one.exit_code, one.is_remembered) for one in others] == [(0, False)] * len(others)
+    assert [(one.exit_code, one.provenance.is_remembered) for one in others] == [(0, False)] * len(others)
 
 
 def test_an_old_or_damaged_pass_does_not_count(project: Project) -> None:
     check(project, "true")
     [stored] = project.preparations.passes.iterdir()
     os.utime(stored, (0, time.time() - VALID_SECONDS - 1))
-    assert not check(project, "true").is_remembered
+    assert not check(project, "true").provenance.is_remembered
     stored.write_text("{")
-    assert not check(project, "true").is_remembered
+    assert not check(project, "true").provenance.is_remembered
+
+
+def test_a_pass_that_an_earlier_release_has_stored_flat_is_read_whole(project: Project) -> None:
+    check(project, "true", job="one", fresh=True)
+    [path] = project.preparations.passes.iterdir()
+    stored = json.loads(path.read_text())
+    for part in ("isolation", "provenance"):
+        stored["outcome"] |= stored["outcome"].pop(part)
+    path.write_text(json.dumps(stored))
+    again = check(project, "true", job="one", fresh=True)
+    assert again.provenance.is_remembered
+    assert again.isolation.is_sandboxed
 
 
 def test_a_failure_is_not_remembered_and_cancels_an_earlier_pass(project: Project, tmp_path: Path) -> None:
@@ -84,7 +97,7 @@ def test_a_failure_is_not_remembered_and_cancels_an_earlier_pass(project: Projec
     project.use(settings={"paths": [str(tmp_path / "shown")]})
     assert check(project, f"test -e {flag}").exit_code == 0
     flag.unlink()
-    assert check(project, f"test -e {flag}").is_remembered
+    assert check(project, f"test -e {flag}").provenance.is_remembered
     assert check(project, f"test -e {flag}", reuse=Reuse.NONE).exit_code == 1
     assert check(project, f"test -e {flag}").exit_code == 1
 
@@ -110,7 +123,7 @@ def test_the_run_after_an_agents_turn_counts_but_not_its_ignored_files(project: 
     assert asyncio.run(agent.failure(checkout.tree, collect(checkout).edits))
     (checkout.path / "api/a.py").write_text("x = 21\n")
     assert not asyncio.run(agent.failure(checkout.tree, collect(checkout).edits))
-    assert check(project, line, project.tree().with_file("api/a.py", b"x = 21\n")).is_remembered
+    assert check(project, line, project.tree().with_file("api/a.py", b"x = 21\n")).provenance.is_remembered
 
 
 def test_the_run_of_a_single_agent_replaces_that_of_the_gate(project: Project) -> None:
@@ -121,7 +134,7 @@ def test_the_run_of_a_single_agent_replaces_that_of_the_gate(project: Project) -
     agent = AgentCheck(commands, WAIT_SECONDS, is_gated=True)
     assert asyncio.run(agent.failure(checkout.tree, collect(checkout).edits)) is None
     edited = project.tree().with_file("api/a.py", b"x = 2\n")
-    assert check(project, "true", edited, job="one", fresh=True, prepare="true").is_remembered
+    assert check(project, "true", edited, job="one", fresh=True, prepare="true").provenance.is_remembered
 
 
 def test_a_pass_of_convoy_init_counts_for_the_preflight(project: Project) -> None:
@@ -140,18 +153,20 @@ def test_every_named_command_runs_on_other_files(project: Project) -> None:
 
 
 def test_only_the_jobs_own_run_without_caches_replaces_a_fresh_one(project: Project) -> None:
-    assert check(project, "true", job="first", fresh=True, prepare="true").is_fresh
-    assert check(project, "true", job="first", fresh=True, prepare="true").is_remembered
-    assert not check(project, "true", reuse=Reuse.NONE, job="second", prepare="true").is_fresh
+    assert check(project, "true", job="first", fresh=True, prepare="true").provenance.is_fresh
+    assert check(project, "true", job="first", fresh=True, prepare="true").provenance.is_remembered
+    assert not check(project, "true", reuse=Reuse.NONE, job="second", prepare="true").provenance.is_fresh
     for job in ("second", "third"):
         ended = check(project, "true", job=job, fresh=True, prepare="true")
-        assert (ended.is_remembered, ended.is_fresh, ended.has_prepared) == (False, True, True)
+        assert not ended.provenance.is_remembered
+        assert ended.provenance.is_fresh
+        assert ended.provenance.has_prepared
 
 
 def test_a_fresh_check_installs_once_for_all_of_its_commands(project: Project) -> None:
     setup = CheckSetup(check={"one": "true", "two": "true"}, prepare="true")
     commands = SnapshotCommands(project.preparations, setup, is_fresh=True)
-    assert asyncio.run(run_check(commands, project.tree(), WAIT_SECONDS, Reuse.NONE)).is_fresh
+    assert asyncio.run(run_check(commands, project.tree(), WAIT_SECONDS, Reuse.NONE)).provenance.is_fresh
     assert commands.log.content().count(b"[prepare runs") == 1
 
 

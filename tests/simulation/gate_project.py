@@ -10,7 +10,7 @@ from enum import Enum
 from random import Random
 
 from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.workers.checks.runs.outcome import Prerequisite
+from codeconvoy.workers.checks.runs.outcome import Prerequisite, Provenance
 from codeconvoy.workers.gate.checker import CheckRequest
 from codeconvoy.workers.gate.evidence import CheckRun
 from tests.support.worlds.gate_world import report_of
@@ -115,7 +115,7 @@ class Project:
             cause="it fails",
             arguments={test: test for test in failed},
             seconds=seconds,
-            is_fresh=request.is_fresh,
+            provenance=Provenance(is_fresh=request.is_fresh),
             failed_commands=frozenset(("lint", "test") if has_crashed else map(self.command_of, failed)),
         )
 

@@ -18,7 +18,7 @@ from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.causes import shorten
-from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Provenance
 from codeconvoy.workers.checks.runs.passes import CommandPasses, Reuse
 from codeconvoy.workers.checks.runs.preparation import (
     Preparations,
@@ -190,7 +190,7 @@ class SnapshotCommands:
         if part.reuse is not Reuse.NONE:
             installed = None if self.is_fresh else _name_of(await part.prepare.get(self, tree))
             if passed := await asyncio.to_thread(passes.recall, installed, part.reuse):
-                which = "of this job, without caches," if passed.is_fresh else "of the last hour"
+                which = "of this job, without caches," if passed.provenance.is_fresh else "of the last hour"
                 note = f"[not run again: a pass {which} was made on the same files]"
                 self.log.note("\n".join(filter(None, (f"$ {command}", passed.output, note))))
                 return passed
@@ -256,7 +256,8 @@ class SnapshotCommands:
                 await warm.keep(command, project.sandbox, outcome.timed_out or outcome.exit_code > _SIGNALLED)
         has_prepared = prepared is not None and not prepared.is_reused
         has_build_cache = bool(warm and warm.found)
-        return replace(outcome, is_fresh=is_fresh, has_prepared=has_prepared, has_build_cache=has_build_cache)
+        provenance = Provenance(is_fresh=is_fresh, has_prepared=has_prepared, has_build_cache=has_build_cache)
+        return replace(outcome, provenance=provenance)
 
     async def _with_toolchain_builds(
         self, command: str, tree: SnapshotTree, prepared: Prepared | None, warm: WarmStart | None
@@ -319,7 +320,7 @@ def _describe_files(tree: SnapshotTree) -> str:
 
 def _describe_result(outcome: CommandOutcome) -> str:
     if outcome.failed_prerequisite is not None:
-        if outcome.has_prepared:
+        if outcome.provenance.has_prepared:
             return "prepare failed"
         return "could not run"
     if outcome.timed_out:
@@ -332,7 +333,7 @@ def _describe_result(outcome: CommandOutcome) -> str:
 def _describe_ending(outcome: CommandOutcome) -> str:
     if (result := _describe_result(outcome)) == "failed":
         return f"failed with exit status {outcome.exit_code}"
-    if outcome.is_remembered:
+    if outcome.provenance.is_remembered:
         return "has passed before"
     return result
 

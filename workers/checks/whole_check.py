@@ -82,10 +82,7 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         failed_commands=frozenset(failed),
         last_output_seconds=max(outcomes, key=lambda outcome: outcome.seconds).last_output_seconds,
         seconds=max(outcome.seconds for outcome in outcomes),
-        is_remembered=all(outcome.is_remembered for outcome in outcomes),
-        has_older_pass=any(outcome.has_older_pass for outcome in outcomes),
-        is_fresh=all(outcome.is_fresh for outcome in outcomes),
-        has_prepared=any(outcome.has_prepared for outcome in outcomes),
+        provenance=last.provenance.of_whole_check([outcome.provenance for outcome in outcomes]),
         earlier_failure=earlier_failure,
         junit=None,
     )

@@ -194,7 +194,7 @@ class Gate:
             exit_code=last.exit_code,
             detail=last.output,
             reason=last.cause,
-            is_remembered=last.is_remembered,
+            is_remembered=last.provenance.is_remembered,
         )
 
     async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
@@ -207,7 +207,7 @@ class Gate:
 
     async def _record_head(self, head: WorkspaceView, run: CheckRun) -> None:
         gate = head.gate
-        is_fresh = run.is_fresh and run.has_passed
+        is_fresh = run.provenance.is_fresh and run.has_passed
         is_known = gate.is_green_at(head.changes) if run.has_passed else gate.red == head.changes
         if not is_known or (is_fresh and gate.fresh != head.changes):
             output = "" if run.has_passed else run.output
@@ -249,7 +249,7 @@ class Gate:
             if is_green is not None:
                 await self._record_head(head, evidence.head)
                 gate = after_check(
-                    head.gate, head.changes, has_passed=is_green, is_fresh=evidence.head.is_fresh
+                    head.gate, head.changes, has_passed=is_green, is_fresh=evidence.head.provenance.is_fresh
                 )
                 head = replace(head, gate=gate)
             if is_green:
@@ -288,7 +288,9 @@ class Gate:
 
     async def _land(self, stack: Stack, memory: CheckMemory, size: int, basis: Basis) -> None:
         """Land a batch, unless a proposal has to go back first because it weakens tests."""
-        is_fresh = any(run.has_passed and run.is_fresh and run.is_verdict for run in memory.runs_on(size))
+        is_fresh = any(
+            run.has_passed and run.provenance.is_fresh and run.is_verdict for run in memory.runs_on(size)
+        )
         stack = replace(stack, is_fresh=is_fresh)
         if basis is Basis.PASSED:
             await self._note_wrong_caches(stack, memory, size)
@@ -365,7 +367,7 @@ class Gate:
         order = memory.moves
         # The runs for blame may differ only in the change: if one has installed, all do.
         failures = (run for tree in memory.trees for run in latest_failures(memory.runs[tree]))
-        needs_fresh = settings.fresh_check or any(run.has_prepared for run in failures)
+        needs_fresh = settings.fresh_check or any(run.provenance.has_prepared for run in failures)
 
         async def run(prefix: int) -> None:
             begun = _now()
@@ -390,7 +392,7 @@ class Gate:
                 memory.warm = math.inf
             is_cut_short = ended.timed_out and is_shortened
             # Once this prefix is the head, an older pass must not count as a run after the failure.
-            place = 0 if ended.has_passed and ended.has_older_pass else order
+            place = 0 if ended.has_passed and ended.provenance.has_older_pass else order
             ended = replace(ended, is_cut_short=is_cut_short, order=place, was_alone=prefix == 1)
             memory.add(prefix, ended, _now() - begun)
 

@@ -98,7 +98,7 @@ class CheckMemory:
         has_ended = run.status in (CheckOutcome.PASSED, CheckOutcome.FAILED)
         if has_ended and run.is_verdict:
             self.measure(max(run.seconds, seconds))
-        elif run.is_warm and not run.is_remembered and run.has_passed:
+        elif run.is_warm and not run.provenance.is_remembered and run.has_passed:
             self.warm = seconds
 
     def measure(self, seconds: float) -> None:

@@ -54,7 +54,7 @@ class RecordedChecks:
                 output=self.clean(run.output),
                 cause=self.clean(run.cause),
                 tests=request.tests,
-                is_warm=request.is_warm and not run.is_fresh,
+                is_warm=request.is_warm and not run.provenance.is_fresh,
             )
             return run
         finally:
@@ -97,7 +97,7 @@ class RecordedChecks:
             outcome=run.status,
             seconds=seconds,
             is_flaky=is_flaky,
-            is_remembered=run.is_remembered,
+            is_remembered=run.provenance.is_remembered,
             output=failure_output,
             failed_tests=self.test_names(sorted(shown.failed_tests)),
         )

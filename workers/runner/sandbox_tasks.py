@@ -190,7 +190,7 @@ async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: 
         detail=outcome.output,
         reason=outcome.cause,
         snapshot=tree.number,
-        is_remembered=outcome.is_remembered,
+        is_remembered=outcome.provenance.is_remembered,
         earlier_failure=outcome.earlier_failure,
     )
 

@@ -19,6 +19,7 @@ from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest
+from codeconvoy.workers.checks.runs.outcome import Provenance
 from codeconvoy.workers.gate.checker import CheckRequest
 from codeconvoy.workers.gate.evidence import CheckRun
 from codeconvoy.workers.gate.gate import Gate
@@ -119,7 +120,7 @@ class GateWorld(TaskWorld):
             f"FAILED {sorted(failed)}",
             report if self._has_report else None,
             arguments={test: test for test in failed},
-            is_fresh=request.is_fresh,
+            provenance=Provenance(is_fresh=request.is_fresh),
             seconds=seconds,
         )
 

@@ -98,9 +98,9 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
         return checked(executed=False, reason=prefix + output, remedy=outcome.remedy)
     if code == 0:
         reason = "the check passes" if setup.check else "prepare succeeds"
-        if outcome.is_remembered and setup.check:
+        if outcome.provenance.is_remembered and setup.check:
             reason += " (remembered from a run of the last hour)"
-        return checked(executed=True, reason=reason, is_remembered=outcome.is_remembered)
+        return checked(executed=True, reason=reason, is_remembered=outcome.provenance.is_remembered)
     if outcome.timed_out:
         reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
         return checked(executed=True, reason=reason)

@@ -1,6 +1,7 @@
 """The result of a command, and of a check that consists of several."""
 
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Self
 
@@ -23,48 +24,47 @@ class Prerequisite(StrEnum):
 
 
 @dataclass(frozen=True, kw_only=True)
-class _Conditions:
-    """The conditions under which a command has run."""
+class Isolation:
+    """How well a command was kept from the machine."""
 
     is_sandboxed: bool = False
-    """The command was isolated from the machine."""
     unset_limits: tuple[str, ...] = ()
     """The limits that could not be enforced: `files`, `memory`, `processes`."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Provenance:
+    """What an outcome owes to caches and earlier runs. That decides how far it is trusted."""
+
     is_fresh: bool = False
     """The run has reused nothing but downloads."""
     has_build_cache: bool = False
     """The command has started with what an earlier run had built."""
     has_prepared: bool = False
     """`prepare` was run for this command, and not reused."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class _History:
-    """What earlier runs contribute to an outcome."""
-
     is_remembered: bool = False
     """No command was run: each has passed before."""
     has_older_pass: bool = False
     """At least one command was not run again."""
-    earlier_failure: str = ""
-    """Why this command, which has now passed, once failed on the same files. If set, it is flaky."""
 
+    def remembered(self, *, is_fresh: bool) -> Self:
+        """Return the provenance of this pass when it replaces a later run."""
+        return replace(self, is_remembered=True, has_older_pass=True, is_fresh=is_fresh, has_prepared=False)
 
-@dataclass(frozen=True, kw_only=True)
-class _Times:
-    """How long a command has taken."""
-
-    seconds: float = 0.0
-    """The time of the slowest command, including those that were not run again."""
-    durations: dict[str, float] = field(default_factory=dict)
-    """The time of each command of a check that has run, by its name."""
-    last_output_seconds: float = 0.0
-    """The time from the command's start to its last output."""
+    def of_whole_check(self, commands: Sequence["Provenance"]) -> Self:
+        """Return the provenance of a check with these commands, for which this one's outcome is shown."""
+        return replace(
+            self,
+            is_remembered=all(command.is_remembered for command in commands),
+            has_older_pass=any(command.has_older_pass for command in commands),
+            is_fresh=all(command.is_fresh for command in commands),
+            has_prepared=any(command.has_prepared for command in commands),
+        )
 
 
 @dataclass(frozen=True)
-class CommandOutcome(_Conditions, _History, _Times):
-    """How a command has ended. Its parts are base classes, because a pass is stored as one flat object."""
+class CommandOutcome:
+    """How a command has ended."""
 
     status: CheckOutcome
     output: str = ""
@@ -87,8 +87,18 @@ class CommandOutcome(_Conditions, _History, _Times):
     """The command has exited with 0, and fails only because of its reports."""
     may_be_outage: bool = False
     """`prepare` has used the network and failed. No wording shows whether the files are at fault."""
+    earlier_failure: str = ""
+    """Why this command, which has now passed, once failed on the same files. If set, it is flaky."""
     failed_commands: frozenset[str] = frozenset()
     """The names of the failed commands, if the check has several."""
+    seconds: float = 0.0
+    """The time of the slowest command, including those that were not run again."""
+    durations: dict[str, float] = field(default_factory=dict)
+    """The time of each command of a check that has run, by its name."""
+    last_output_seconds: float = 0.0
+    """The time from the command's start to its last output."""
+    isolation: Isolation = field(default_factory=Isolation)
+    provenance: Provenance = field(default_factory=Provenance)
 
     @classmethod
     def without(cls, prerequisite: Prerequisite, output: str, cause: str, remedy: str = "") -> Self:
@@ -100,7 +110,7 @@ class CommandOutcome(_Conditions, _History, _Times):
             exit_code=-1,
             failed_prerequisite=prerequisite,
             remedy=remedy,
-            has_prepared=prerequisite is Prerequisite.PREPARE,
+            provenance=Provenance(has_prepared=prerequisite is Prerequisite.PREPARE),
         )
 
     @classmethod

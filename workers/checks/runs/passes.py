@@ -80,12 +80,12 @@ class CommandPasses:
             return None
         if reuse is Reuse.SAME_FILES and prepared is not None:
             for other in self._on_same_files():
-                if other.outcome.is_fresh:
+                if other.outcome.provenance.is_fresh:
                     return _remembered(other, is_fresh=False)
         if (stored := _read(self._path, StoredPass)) is None:
             return None
         # Since an earlier job's pass, the date or the package index may have changed.
-        is_fresh = stored.outcome.is_fresh and bool(self.job_id) and stored.job_id == self.job_id
+        is_fresh = stored.outcome.provenance.is_fresh and bool(self.job_id) and stored.job_id == self.job_id
         if not (is_fresh if prepared is None else stored.prepared == prepared):
             return None
         return _remembered(stored, is_fresh=is_fresh)
@@ -96,11 +96,12 @@ class CommandPasses:
         if not outcome.has_passed:
             self._record_failure(outcome)
             return outcome
-        if outcome.is_sandboxed:  # otherwise any file of the machine may have had a part in the result
+        # Without a sandbox, any file of the machine may have had a part in the result.
+        if outcome.isolation.is_sandboxed:
             self._write(self._path, StoredPass(outcome=outcome, prepared=prepared, job_id=self.job_id))
         failure = self._earlier_failure()
         # If only the failure has used caches, these may have been outdated.
-        if failure is not None and (failure.is_fresh or not outcome.is_fresh):
+        if failure is not None and (failure.is_fresh or not outcome.provenance.is_fresh):
             return replace(outcome, earlier_failure=failure.cause)
         return outcome
 
@@ -110,7 +111,9 @@ class CommandPasses:
             for path in self.directory.glob(f"{self.key}.*"):
                 path.unlink(missing_ok=True)
         if self.job_id and not outcome.timed_out:  # the next run may simply have more time
-            self._write(self._failure_path, StoredFailure(cause=outcome.cause, is_fresh=outcome.is_fresh))
+            self._write(
+                self._failure_path, StoredFailure(cause=outcome.cause, is_fresh=outcome.provenance.is_fresh)
+            )
 
     def _on_same_files(self) -> list[StoredPass]:
         passes = (_read(path, StoredPass) for path in self.directory.glob(f"{self._path.stem}.*"))
@@ -145,9 +148,7 @@ class CommandPasses:
 
 
 def _remembered(stored: StoredPass, *, is_fresh: bool) -> CommandOutcome:
-    return replace(
-        stored.outcome, is_remembered=True, has_older_pass=True, is_fresh=is_fresh, has_prepared=False
-    )
+    return replace(stored.outcome, provenance=stored.outcome.provenance.remembered(is_fresh=is_fresh))
 
 
 def remove_passes(directory: Path, before: float = 0.0) -> None:
@@ -173,6 +174,14 @@ def _read(path: Path, kind: type[_Stored]) -> _Stored | None:
         with path.open() as file:
             if abs(time.time() - os.fstat(file.fileno()).st_mtime) > VALID_SECONDS:
                 return None
-            return decoding.convert(json.load(file), kind)
+            return decoding.convert(json.load(file, object_hook=_with_nested_outcome), kind)
     except (OSError, ValueError, msgspec.ValidationError):  # absent, damaged, or of another version
         return None
+
+
+def _with_nested_outcome(stored: dict[str, object]) -> dict[str, object]:
+    """Convert a pass of an earlier release, whose outcome has the fields of its parts as its own."""
+    outcome = stored.get("outcome")
+    if isinstance(outcome, dict):
+        return stored | {"outcome": {"isolation": outcome, "provenance": outcome, **outcome}}
+    return stored

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.services import Services
 from codeconvoy.workers.checks.runs.causes import find_cause
-from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Isolation, end_of
 from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.limits import Limits
@@ -110,8 +110,7 @@ class ProjectSandbox:
             cause=cause,
             exit_code=exit_code,
             excerpt=excerpt,
-            is_sandboxed=self.sandbox.is_isolated,
-            unset_limits=session.unset_limits,
+            isolation=Isolation(is_sandboxed=self.sandbox.is_isolated, unset_limits=session.unset_limits),
             seconds=seconds,
             last_output_seconds=last_output - begun,
         )

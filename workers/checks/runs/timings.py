@@ -34,12 +34,12 @@ class CommandTimes:
     def record(self, outcome: CommandOutcome) -> None:
         if outcome.status is not CheckOutcome.PASSED:  # a failure may end a run early
             return
-        latest = [*self._latest(outcome.has_build_cache), outcome.seconds][-KEPT_RUNS:]
+        latest = [*self._latest(outcome.provenance.has_build_cache), outcome.seconds][-KEPT_RUNS:]
         new = self.directory / f"new.{secrets.token_hex(8)}"
         try:
             self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             new.write_text(" ".join(map(str, latest)))
-            new.replace(self._path(outcome.has_build_cache))
+            new.replace(self._path(outcome.provenance.has_build_cache))
         except OSError as error:  # it is only measured again
             logger.warning("the duration of the check was not stored: %s", error)
 

@@ -227,7 +227,7 @@ class AgentCheck:
         return min(self.seconds, overdue_after(usual))
 
     def _may_show_for_free(self, commands: SnapshotCommands, run: CommandOutcome) -> bool:
-        is_warm = commands.setup.fresh_check and not run.is_fresh
+        is_warm = commands.setup.fresh_check and not run.provenance.is_fresh
         is_new = run.cause not in self._warm_causes and len(self._warm_causes) < MAX_WARM_FAILURES
         return is_warm and is_new and run.status is CheckOutcome.FAILED
 
@@ -262,7 +262,7 @@ class AgentCheck:
         first = runs[0]
         unjudged = [first]
         # The runs for blame may differ only in the edits: if one has installed, all do.
-        commands = replace(commands, is_fresh=commands.setup.fresh_check or first.has_prepared)
+        commands = replace(commands, is_fresh=commands.setup.fresh_check or first.provenance.has_prepared)
 
         async def fails_with_edits() -> bool:
             if not unjudged:
@@ -271,7 +271,7 @@ class AgentCheck:
             if outcome.earlier_failure:
                 self.warn(f"{FLAKY_CHECK}, so it is flaky: {outcome.earlier_failure}")
             elif outcome.has_passed and outcome is not first:
-                await self._note_pass(first, is_warm=not first.is_fresh)
+                await self._note_pass(first, is_warm=not first.provenance.is_fresh)
             return outcome.has_verdict and not outcome.has_passed
 
         async def passes_without_edits() -> bool:
@@ -288,6 +288,10 @@ async def _passes_with_same_caches(
 ) -> bool:
     """Return whether the check passes with the same caches and without the edits. A stored pass counts."""
     control = await run_check(commands, tree, seconds, Reuse.SAME_TREE)
-    if control.has_older_pass and failure.has_build_cache and not control.has_build_cache:
+    if (
+        control.provenance.has_older_pass
+        and failure.provenance.has_build_cache
+        and not control.provenance.has_build_cache
+    ):
         control = await run_check(commands, tree, seconds, Reuse.NONE)
     return control.has_passed

@@ -9,7 +9,7 @@ from msgspec import structs
 
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.checks.check_setup import CheckSetup
-from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Provenance
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.runs.timings import KEPT_RUNS, CommandTimes
@@ -117,8 +117,13 @@ def test_only_a_pass_with_the_same_caches_replaces_the_control_of_a_warm_failure
     class FailingNow(SnapshotCommands):
         async def run(self, command, tree, seconds, part):
             if tree.edited or part.reuse is Reuse.NONE:
-                return CommandOutcome(CheckOutcome.FAILED, exit_code=1, has_build_cache=True)
-            return CommandOutcome(CheckOutcome.PASSED, has_older_pass=True, has_build_cache=had_build_cache)
+                return CommandOutcome(
+                    CheckOutcome.FAILED, exit_code=1, provenance=Provenance(has_build_cache=True)
+                )
+            return CommandOutcome(
+                CheckOutcome.PASSED,
+                provenance=Provenance(has_older_pass=True, has_build_cache=had_build_cache),
+            )
 
     commands = FailingNow(turn.preparations, CheckSetup(check="test", fresh_check=True))
     failure = turn.end(AgentCheck(commands, LIMIT, is_gated=True, agents=3))

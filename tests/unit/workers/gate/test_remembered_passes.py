@@ -12,12 +12,15 @@ from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork
+from codeconvoy.workers.checks.runs.outcome import Provenance
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.gate.evidence import CheckRun
 from tests.support.fakes.workspaces import NAME
 from tests.support.worlds.gate_world import GateWorld, runner_with
 
-REMEMBERED = CheckRun(CheckOutcome.PASSED, "ok", is_remembered=True, has_older_pass=True)
+REMEMBERED = CheckRun(
+    CheckOutcome.PASSED, "ok", provenance=Provenance(is_remembered=True, has_older_pass=True)
+)
 
 
 def test_a_remembered_pass_is_green_and_no_run_but_blame_gets_a_fresh_one() -> None:
@@ -99,7 +102,7 @@ def test_if_prepare_has_run_for_a_change_it_runs_for_the_head() -> None:
 
     async def index_is_down(request):
         if request.prefix or request.is_fresh:
-            return CheckRun(CheckOutcome.NOT_STARTED, "no index", has_prepared=True)
+            return CheckRun(CheckOutcome.NOT_STARTED, "no index", provenance=Provenance(has_prepared=True))
 
     world.interfere = index_is_down
     world.queue("innocent", {"b": b"fine"})

@@ -77,7 +77,11 @@ def gone(marker: str) -> bool:
 
 def test_the_interpreter_works_and_imports_from_the_checkout(checkout: Path, either: str) -> None:
     outcome = run(python("import ssl, sqlite3, pkg.mod; print(pkg.mod.VALUE)"), checkout)
-    assert (outcome.exit_code, outcome.output, outcome.is_sandboxed) == (0, "41", either == "bubblewrap")
+    assert (outcome.exit_code, outcome.output, outcome.isolation.is_sandboxed) == (
+        0,
+        "41",
+        either == "bubblewrap",
+    )
     assert not outcome.timed_out
 
 
@@ -165,7 +169,7 @@ def test_processes_are_bounded(checkout: Path) -> None:
         "print(made)"
     )
     outcome = run(python(code), checkout, Limits(processes=20, wall_seconds=30))
-    assert outcome.unset_limits == ()
+    assert outcome.isolation.unset_limits == ()
     assert 10 <= int(outcome.output) <= 24
 
 
@@ -184,7 +188,7 @@ def test_memory_is_bounded_for_all_processes_together(checkout: Path) -> None:
         "print(os.wait()[1] != 0)"
     )
     outcome = run(python(code), checkout, Limits(memory_bytes=150 * MIB, wall_seconds=60))
-    assert outcome.unset_limits == ()
+    assert outcome.isolation.unset_limits == ()
     assert outcome.exit_code == 137 or outcome.output == "True"
 
 
@@ -285,7 +289,7 @@ def test_without_bubblewrap_nothing_runs_unless_allowed(
         asyncio.run(run_sandboxed(f"touch {tmp_path}/ran", copy_of(checkout), Limits()))
     assert not (tmp_path / "ran").exists()
     allowed = run(f"touch {tmp_path}/ran", checkout)
-    assert (allowed.is_sandboxed, allowed.unset_limits) == (False, ("files",))
+    assert (allowed.isolation.is_sandboxed, allowed.isolation.unset_limits) == (False, ("files",))
     assert (tmp_path / "ran").exists()
 
 
@@ -316,7 +320,7 @@ def test_limits_hold_without_cgroups_too(
     fill = "import time; x = bytearray(400 * 2**20); time.sleep(60)"
     outcome = run(python(fill), checkout, Limits(memory_bytes=200 * MIB))
     assert "killed the command for its memory: over 200 MiB" in outcome.output
-    assert "memory" not in outcome.unset_limits
+    assert "memory" not in outcome.isolation.unset_limits
     code = (
         "import os, time\nfor _ in range(4):\n    if not os.fork(): x = bytearray(60 * 2**20); time.sleep(60)"
     )
@@ -344,7 +348,7 @@ def test_a_limit_that_nothing_holds_is_named_and_refused(
     with pytest.raises(NoSandbox, match="no limit can be set here on: memory"):
         asyncio.run(run_sandboxed("echo ran", copy_of(checkout), Limits()))
     allowed = run("echo ran", checkout)
-    assert (allowed.output, allowed.is_sandboxed, allowed.unset_limits) == (
+    assert (allowed.output, allowed.isolation.is_sandboxed, allowed.isolation.unset_limits) == (
         "ran",
         True,
         ("memory",),

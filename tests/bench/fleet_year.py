@@ -1,7 +1,7 @@
 """A fleet's year: its speed, its memory and the cost of routine commands after 1,000 and 10,000 jobs.
 
-The history consists of copies of a real job's records, with other ids and a workspace each. The fleet then
-rebuilds Redis from it, and runs real jobs.
+The history consists of copies of a real job's records, with other ids and a workspace each, all of one owner
+and branch. The fleet then rebuilds Redis from it, and runs real jobs.
 """
 
 import asyncio
@@ -27,6 +27,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.fold import fold
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact, JobStatus
+from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.topics import PARTITIONER
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.runtime.store.partition_state import load_live_marks
@@ -45,6 +46,7 @@ REAL_JOBS = 100
 REPEATS = 3
 AIM_BYTES = 2_000
 LIMIT_SECONDS = 900
+OWNER = "payments"
 _UUID = re.compile(rb"(?<!')[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 """An id, except the quoted one that the agent writes into its file, whose hash must stay right."""
 _HOUR_MS = 3_600_000
@@ -52,7 +54,7 @@ _HOUR_MS = 3_600_000
 
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     few = testbed.count(SIZES[0], 3)
-    many = testbed.count(SIZES[1], 6)
+    many = testbed.count(SIZES[1], 7)
     with testbed.prefix() as prefix, commands(testbed, prefix, roles_file(20)) as fleet:
         year = _Year(testbed, fleet)
         before = list(map(year.report, year.after(few)))
@@ -88,7 +90,7 @@ class _Year:
         testbed.say(f"{count:,} jobs are on the logs")
         erase_prefix(testbed.redis, fleet.prefix)
         rebuild = fleet.ask(self._start)
-        if not fleet.ask(lambda connected: connected.workspaces().changes(_name(count - 1))):
+        if not fleet.ask(lambda connected: connected.workspaces().changes(self._workspace(count - 1))):
             raise Wrong("the change of a generated job has not landed")
         with redis.Redis.from_url(testbed.redis) as client:
             used = sum(
@@ -105,6 +107,8 @@ class _Year:
             fleet[SHARED].terminate()
             yield Figure("restart", fleet.ask(self._start), "s")
         yield from self._real_jobs(testbed.count(REAL_JOBS))
+        unnamed = fleet.ask(partial(self._run_jobs, 1, is_named=False))
+        yield Figure("a job that names no workspace", unnamed, "s")
         yield Figure("status", self._median(partial(self._convoy, "status")), "s")
         yield Figure(
             "the oldest job by a short id", self._median(partial(self._convoy, "tasks", _job_id(0)[:8])), "s"
@@ -128,18 +132,23 @@ class _Year:
         )
         yield Figure("git and caches for each job", (files() - files_before) / count, "bytes")
 
-    async def _run_jobs(self, count: int, fleet) -> float:
+    def _workspace(self, number: int) -> str:
+        """Return a name in the series from which the branch's jobs choose. All have the same length."""
+        return f"{workspace_for(str(self._repo), 'main')}-{100_000 + number}"
+
+    async def _run_jobs(self, count: int, fleet, *, is_named: bool = True) -> float:
         numbers = range(self._count, self._count + count)
         self._count += count
         job = {
             "repository": str(self._repo),
             "tasks": [{"role": "generator", "path": "f1.txt", "goal": "Edit"}],
             "pipeline": {"review": [], "test": []},
-            "owner": "payments",
+            "owner": OWNER,
         }
-        values = {
-            _name(number): json.dumps(job | {"workspace": _name(number)}).encode() for number in numbers
-        }
+        values = {}
+        for number in numbers:
+            named = {"workspace": self._workspace(number)} if is_named else {}
+            values[_name(number)] = json.dumps(job | named).encode()
         began = time.monotonic()
         await fleet.bus.producer("bench").write(
             [Outgoing(fleet.topics.submissions, *pair) for pair in values.items()]
@@ -182,6 +191,7 @@ class _Year:
             return (renamed.get(match[0].decode()) or ids.derived(match[0].decode(), number)).encode()
 
         def copy(raw: bytes) -> bytes:
+            raw = raw.replace(self._workspace(0).encode(), self._workspace(number).encode())
             return _UUID.sub(rename, raw).replace(_name(0).encode(), _name(number).encode())
 
         for record in self._records:
@@ -221,7 +231,7 @@ class _Year:
         done = subprocess.run(
             [CONVOY, *arguments],
             cwd=self._repo,
-            env=self._fleet.environment,
+            env={**self._fleet.environment, "CONVOY_OWNER": OWNER},
             capture_output=True,
             text=True,
             timeout=LIMIT_SECONDS,
@@ -244,7 +254,7 @@ class _Year:
         # Old jobs must be reachable from there.
         for path in (f"/?all=1&page={self._count}", f"/jobs/{_job_id(0)[:8]}"):
             with browser.open(urllib.parse.urljoin(link, path), timeout=LIMIT_SECONDS) as page:
-                if b"ticket-" not in page.read():
+                if workspace_for(str(self._repo), "main").encode() not in page.read():
                     raise Wrong(f"the board shows no old job at {path}")
         board.kill()
         return seconds

@@ -318,7 +318,7 @@ def read_commit(
     """
     source = open_source(repository, ref, cache)
     repositories = WorkspaceRepositories(source, ref, cache, submodule_hosts)
-    known = _Known(source.commit, repositories, repositories.new_contents())
+    known = _Known(source.commit, repositories, repositories.new_contents(), forgotten_at={})
     return _tree(known, 0, repositories.store.files, (source.commit,))
 
 

@@ -1,4 +1,4 @@
-"""The problems of one tree, with the digests by which records refer to them."""
+"""A census: all problems that a finder lists on one tree, with the digests by which records refer to them."""
 
 from collections import Counter
 from collections.abc import Collection, Iterator

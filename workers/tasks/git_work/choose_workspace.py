@@ -107,7 +107,8 @@ async def choose_workspace(
             carries_from = await _leave(access, task, last.name, source) if work.follows_ref else ""
         taken = remote.branches if remote else ()
         branch = work.branch or await asyncio.to_thread(_unused_branch, source, name, taken)
-        base = msgspec.structs.replace(asked, branch=branch, follows=last.name if last else "", owner=owner)
+        follows = last.name if last else ""
+        base = msgspec.structs.replace(asked, branch=branch, follows=follows, owner=owner)
         if last is not None and carries_from:
             base = msgspec.structs.replace(base, carried_by=task.job_id, carries_from=carries_from)
             base = with_shared_check(base, last.base)

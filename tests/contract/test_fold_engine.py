@@ -275,7 +275,8 @@ def test_readers_do_not_wait_for_records_that_the_broker_loses_during_a_rebuild(
 
             async def before_the_loss(bus, partitions):
                 found = await watermarks(bus, partitions)
-                return {at: (low, end + lost) for at, (low, end) in found.items()}
+                folded = {at: limits for at, limits in found.items() if at.topic != place.letters}
+                return found | {at: (low, end + lost) for at, (low, end) in folded.items()}
 
             monkeypatch.setattr(fold_states, "watermarks", before_the_loss)
             consumers: list[Consumer] = []

@@ -280,7 +280,8 @@ async def _erasure_of_projection(
 def _is_entry_of(entry: str, workspace: str, ids: frozenset[str]) -> bool:
     if entry.startswith(ARCHIVED):
         return belongs(entry, workspace, ids)
-    return job_of(entry) in ids
+    subject = job_of(entry)  # an entry of `workspace_index` ends with its workspace instead
+    return subject == workspace or subject in ids
 
 
 def belongs(field: str, workspace: str, ids: frozenset[str]) -> bool:

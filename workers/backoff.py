@@ -3,10 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import partial
 from typing import TypeVar
-
-from tenacity import AsyncRetrying, retry_if_result, wait_exponential
 
 T = TypeVar("T")
 Pauses = tuple[float, float]
@@ -45,13 +42,11 @@ async def poll(
     wake = wake or asyncio.Event()
     clock = asyncio.get_running_loop().time
     deadline = clock() + seconds
-
-    async def attempt() -> T | None:
+    misses = 0
+    while True:
         wake.clear()
-        return await read()
-
-    return await AsyncRetrying(
-        retry=retry_if_result(lambda value: value is None and clock() < deadline),
-        wait=wait_exponential(*pauses),
-        sleep=partial(sleep_unless, wake),
-    )(attempt)
+        value = await read()
+        if value is not None or clock() >= deadline:
+            return value
+        misses += 1
+        await sleep_unless(wake, pause_after(misses, pauses))

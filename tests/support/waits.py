@@ -1,4 +1,4 @@
-"""The one limit for a test's waits, and the wait for a day with enough time left."""
+"""The one limit for a test's waits, their pauses, and the wait for a day with enough time left."""
 
 import time
 
@@ -8,6 +8,11 @@ WAIT_SECONDS = 240.0
 
 It only ends a hang, and measures nothing: a busy machine is ten times slower than an idle one.
 """
+
+
+def pause_after_waiting(waited, shortest):
+    """Return the seconds until a wait's next look. Each look takes CPU time from what is waited for."""
+    return min(max(shortest, waited / 10), 10 * shortest)
 
 
 def wait_for_one_day(seconds, say=print):

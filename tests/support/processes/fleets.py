@@ -49,7 +49,7 @@ from codeconvoy.workers.runtime.bus.kafka.client import admin_settings
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from tests.support.processes.command_line import Command, ForkedProcess, run_command_line
 from tests.support.servers.services import delete_topics
-from tests.support.waits import WAIT_SECONDS
+from tests.support.waits import WAIT_SECONDS, pause_after_waiting
 
 PARTITIONS = 4
 CORE = ("orchestrator", "projector", "detector", "git", "merge", "runner")
@@ -90,14 +90,15 @@ def _last_words(log: str) -> str:
 
 def until(look: Callable[[], T | None], what: str | Callable[[], str], seconds: float = READY_SECONDS) -> T:
     """Look until there is something (no empty text, no 0), and answer it."""
-    deadline = time.monotonic() + seconds
+    began = time.monotonic()
     while True:
         found = look()
         if found:
             return found
-        if time.monotonic() > deadline:
+        waited = time.monotonic() - began
+        if waited > seconds:
             raise AssertionError(f"not within {seconds:.0f} s: {what if isinstance(what, str) else what()}")
-        time.sleep(0.05)
+        time.sleep(pause_after_waiting(waited, 0.03))
 
 
 @dataclass(frozen=True, slots=True)

@@ -58,11 +58,13 @@ from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.fakes.blobs import MemoryBlobs
 from tests.support.fakes.bus import MemoryBus
 from tests.support.fakes.engine_stores import MemoryAttempts, NoLeases
-from tests.support.waits import WAIT_SECONDS
+from tests.support.waits import WAIT_SECONDS, pause_after_waiting
 from tests.support.worlds.offline_fleet import OfflineFleet
 
 CODEC = Codec.create()
 TURN_SECONDS = 0.005
+IDLE_SECONDS = 0.1
+"""How long an engine waits for a record. One that arrives wakes it, so a shorter wait only costs CPU time."""
 
 Work = Callable[[Context], Answer | Awaitable[Answer]]
 
@@ -169,7 +171,7 @@ class MemoryFleet:
         ]
 
     def _fold(self, consumer: FoldConsumer[Any]) -> FoldEngine[Any]:
-        limits = FoldLimits(poll_seconds=TURN_SECONDS, tick_seconds=TURN_SECONDS)
+        limits = FoldLimits(poll_seconds=IDLE_SECONDS, tick_seconds=IDLE_SECONDS)
         observer = ChangePublisher(self._tell) if consumer.name == WORKSPACES else None
         return FoldEngine(consumer, self._context(consumer.name), self.store(consumer.name), limits, observer)
 
@@ -233,7 +235,7 @@ class MemoryFleet:
         return handlers.for_executor(tasks)
 
     def _pool(self, role: str) -> PoolEngine:
-        limits = PoolLimits(poll_seconds=TURN_SECONDS, beat_seconds=TURN_SECONDS, retry_seconds=TURN_SECONDS)
+        limits = PoolLimits(poll_seconds=IDLE_SECONDS, beat_seconds=TURN_SECONDS, retry_seconds=TURN_SECONDS)
         context = self._context(f"worker.{role}")
         topic = self.topics.tasks(role)
         return PoolEngine(self._handler(role), context, topic, MemoryAttempts(), NoLeases(), limits)
@@ -261,10 +263,11 @@ class MemoryFleet:
 
     async def until(self, happened: Callable[[], Any]) -> Any:
         """Wait until this coroutine function answers something true, and give that."""
-        deadline = time.monotonic() + WAIT_SECONDS
+        began = time.monotonic()
         while not (found := await happened()):
-            assert time.monotonic() < deadline, "it did not happen"
-            await asyncio.sleep(TURN_SECONDS)
+            waited = time.monotonic() - began
+            assert waited < WAIT_SECONDS, "it did not happen"
+            await asyncio.sleep(pause_after_waiting(waited, TURN_SECONDS))
         return found
 
     async def do(self, job_id: str, spec: JobSpec) -> JobState:

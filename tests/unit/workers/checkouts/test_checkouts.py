@@ -165,6 +165,13 @@ def test_build_output_beside_a_manifest_is_not_proposed(tmp_path: Path) -> None:
     assert git(checkout.path, "ls-files", "--others", "--exclude-standard").split() == sorted(new)
 
 
+def test_a_repository_can_exempt_its_build_folder(tmp_path: Path) -> None:
+    checkout = CheckoutWorld(tmp_path, {"build.gradle": b"", ".gitignore": b"!/build/\n"}).open()
+    (checkout.path / "build").mkdir()
+    (checkout.path / "build/release.sh").write_text("x")
+    assert edits(checkout).keys() == {"build/release.sh"}
+
+
 def test_new_files_never_replace_a_submodule(tmp_path: Path) -> None:
     place = CheckoutWorld(tmp_path, {"a.py": b"1\n"})
     repository(tmp_path / "repo/libs/module", {"x": b"x\n"})

@@ -15,7 +15,7 @@ from tests.support.processes.recordings import PREFIX, RECORDINGS, Recording, le
 from tests.support.samples.git_repos import git, tree_of
 
 COMMITS = sorted(path.parent.name for path in RECORDINGS.glob("*/after.jsonl"))
-VARIES = r"jobs\[0\]\.elapsed_seconds|audit\.(fields|repeated)"
+VARIES = r"jobs\[0\]\.elapsed_seconds|audit\.(fields|counts\.projection_fields|repeated)"
 """The age of the unfinished job, the size of the states, and outputs that a restart wrote again."""
 AFTER_PAUSE = r"jobs\[0\]\.(updated_at|facts|paused_seconds)|(tasks|conflicts)(\[\d+\])?\.deadline"
 """If the unfinished job records pauses, the time since the recording is one, and moves its deadlines."""

@@ -1,5 +1,6 @@
 """Opens the client of a forge."""
 
+import functools
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 
@@ -21,6 +22,8 @@ _FORGES: Mapping[ForgeKind, Callable[[ForgeApi, RepositoryName], Forge]] = {
     ForgeKind.GITEA: GiteaForge,
     ForgeKind.GITLAB: GitLabForge,
 }
+_ssl_context = functools.cache(httpx2.create_ssl_context)
+"""Loading the certificates blocks the event loop, and a group opens a client for each of its targets."""
 
 
 @asynccontextmanager
@@ -28,7 +31,7 @@ async def open_forge(host: ForgeHost, url: str, cache: CACHE_TYPE | None = None)
     """Yield the repository at a URL of this host. With a cache, unchanged replies cost no rate limit."""
     repository = host.name_of(url)
     assert repository is not None, "the host was found by this URL"
-    async with httpx2.AsyncClient(timeout=_TIMEOUT) as client:
+    async with httpx2.AsyncClient(timeout=_TIMEOUT, verify=_ssl_context()) as client:
         yield _FORGES[host.kind](ForgeApi(client, host, cache), repository)
 
 

@@ -1,11 +1,13 @@
 """Finds out whether a command's argument names a group. For a job's id, that loads and reads nothing."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.ui.cli.common import Output, terminal_control, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import Output, stored_fleet, terminal_control, with_fleet
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.scheduling.group import NAME, JobGroup
 from codeconvoy.workers.runtime.projection.job_search import jobs_matching
@@ -15,15 +17,19 @@ if TYPE_CHECKING:
     from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 
 
-def named_group(argument: str | None, output: Output, *, may_be_task: bool = False) -> "GroupCommands | None":
-    """Return the commands for the user's group `NAME`, or for `OWNER/NAME`; None if there is none.
+@contextmanager
+def named_group(
+    argument: str | None, output: Output, *, may_be_task: bool = False
+) -> "Iterator[GroupCommands | None]":
+    """Yield the commands for the user's group `NAME`, or for `OWNER/NAME`; None if there is none.
 
     Raises:
         BadInput: the argument `may_be_task`, and a task has that name, too.
     """
     named_owner, slash, name = (argument or "").rpartition("/")
     if not NAME.fullmatch(name) or not terminal_control().may_have_jobs:
-        return None
+        yield None
+        return
     owner = named_owner if slash else current_owner()
 
     async def exists(fleet: Fleet) -> bool:
@@ -32,11 +38,13 @@ def named_group(argument: str | None, output: Output, *, may_be_task: bool = Fal
             await _refuse_task_name(fleet.jobs(), group)
         return group is not None
 
-    if not with_fleet(exists):
-        return None
-    from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands  # slow to import
+    with stored_fleet():  # otherwise a local fleet would stop after the search, and start again
+        if with_fleet(exists):
+            from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands  # slow to import
 
-    return GroupCommands(owner, name, output)
+            yield GroupCommands(owner, name, output)
+        else:
+            yield None
 
 
 async def _refuse_task_name(jobs: Jobs, group: JobGroup) -> None:

@@ -32,9 +32,10 @@ def approve(task: TaskId = None, comment: Comment = "", output: OutputOption = O
     convoy approve 5f0c81
     ```
     """
-    if (group := named_group(task, output, may_be_task=True)) is not None:
-        group.approve(comment)
-        return
+    with named_group(task, output, may_be_task=True) as group:
+        if group is not None:
+            group.approve(comment)
+            return
     _decide(task, True, comment, output)
 
 

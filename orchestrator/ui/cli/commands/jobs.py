@@ -161,9 +161,10 @@ def cancel_job(
     """
     from codeconvoy.orchestrator.ui.cli.watching import show_to_end
 
-    if (group := named_group(job, output, may_be_task=True)) is not None:
-        group.cancel(reason, waits=not no_wait)
-        return
+    with named_group(job, output, may_be_task=True) as group:
+        if group is not None:
+            group.cancel(reason, waits=not no_wait)
+            return
 
     async def work(fleet: Fleet) -> "JobState | Stopped":
         cancelled = await terminal_control().steering(fleet).cancel(job, reason, waits=not no_wait)

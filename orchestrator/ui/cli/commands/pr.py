@@ -119,12 +119,13 @@ def fix(
             fixer.watch(interval)
         fixer.report()
 
-    if (group := named_group(pull_request, output)) is None:
-        fix_one()
-    elif watch:
-        raise BadInput("--watch", "it follows one pull request", "Give its URL, or leave out --watch")
-    else:
-        group.fix(fix_one)
+    with named_group(pull_request, output) as group:
+        if group is None:
+            fix_one()
+        elif watch:
+            raise BadInput("--watch", "it follows one pull request", "Give its URL, or leave out --watch")
+        else:
+            group.fix(fix_one)
 
 
 async def _find(fleet: Fleet, wanted: str | None, workspace: str) -> PullRequestWork:

@@ -50,9 +50,10 @@ def retry_job(
     ```
     """
     rules = rule or ()
-    if (group := named_group(job, output, may_be_task=True)) is not None:
-        group.retry(budget, rules)
-        return
+    with named_group(job, output, may_be_task=True) as group:
+        if group is not None:
+            group.retry(budget, rules)
+            return
     with terminal_control().steer_attended(lambda steering: steering.retry(job, budget, rules)) as outcome:
         continuation, needs_workers = outcome
         job_id = continuation.job_id

@@ -127,10 +127,11 @@ def status(
 def _show_group(name: str, output: Output, *, is_review: bool) -> None:
     if is_review:
         raise BadInput("--review", "it is for the result of one branch", "Read a target: convoy diff JOB")
-    if (group := named_group(name, output)) is None:
-        remedy = "`convoy jobs` lists jobs. Name another owner's group as OWNER/NAME"
-        raise BadInput("GROUP", f"there is no group {name!r}", remedy)
-    group.status()
+    with named_group(name, output) as group:
+        if group is None:
+            remedy = "`convoy jobs` lists jobs. Name another owner's group as OWNER/NAME"
+            raise BadInput("GROUP", f"there is no group {name!r}", remedy)
+        group.status()
 
 
 def _review(output: Output, *, has_jobs: bool) -> None:

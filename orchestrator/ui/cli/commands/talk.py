@@ -98,9 +98,11 @@ def _send(
         text = sys.stdin.buffer.read().decode(errors="replace")
     check_text(text)
     wanted = None if argument is None else task
-    if not is_answer and (group := named_group(wanted, output, may_be_task=True)) is not None:
-        group.tell(text, budget)
-        return
+    group_name = None if is_answer else wanted
+    with named_group(group_name, output, may_be_task=True) as group:
+        if group is not None:
+            group.tell(text, budget)
+            return
     tell = partial(Steering.tell, wanted=wanted, text=text, budget=budget, is_answer=is_answer)
     with terminal_control().steer_attended(tell) as (continuation, needs_workers):
         job_id = continuation.job_id

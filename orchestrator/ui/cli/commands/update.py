@@ -36,7 +36,8 @@ def update_result(
     convoy update 5f0c --budget 2
     ```
     """
-    if (group := named_group(job, output)) is not None:
-        group.update(budget)
-        return
+    with named_group(job, output) as group:
+        if group is not None:
+            group.update(budget)
+            return
     run_update(job, budget, output, is_verbose=is_verbose, offers_review=True)

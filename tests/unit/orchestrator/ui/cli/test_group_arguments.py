@@ -2,7 +2,7 @@
 
 import asyncio
 from contextlib import nullcontext
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
@@ -29,8 +29,13 @@ def test_the_name_of_a_group_and_of_an_own_task_is_refused(monkeypatch, argument
     monkeypatch.setenv("CONVOY_OWNER", "team")
     monkeypatch.setattr(group_names, "terminal_control", Mock())
     monkeypatch.setattr(group_names, "with_fleet", lambda work: asyncio.run(work(Mock(jobs=lambda: jobs))))
-    with pytest.raises(BadInput, match="team/types for the group") if is_refused else nullcontext():
-        assert group_names.named_group(argument, Output.TEXT, may_be_task=True)
+    reservation = MagicMock()
+    monkeypatch.setattr(group_names, "stored_fleet", lambda: reservation)
+    expected = pytest.raises(BadInput, match="team/types for the group") if is_refused else nullcontext()
+    with expected, group_names.named_group(argument, Output.TEXT, may_be_task=True) as group:
+        assert group is not None
+        reservation.__enter__.assert_called_once()
+        reservation.__exit__.assert_not_called()
 
 
 def test_the_pull_requests_of_a_group_share_the_budget_for_fixes(monkeypatch):
@@ -41,7 +46,7 @@ def test_the_pull_requests_of_a_group_share_the_budget_for_fixes(monkeypatch):
         fixer.spent = min(2, granted[-1] or 0)
 
     group = Mock(fix=lambda fix_one: [fix_one(url) for url in "abc"])
-    monkeypatch.setattr(pr, "named_group", Mock(return_value=group))
+    monkeypatch.setattr(pr, "named_group", Mock(return_value=nullcontext(group)))
     monkeypatch.setattr(pr, "stored_fleet", lambda writes: nullcontext())
     monkeypatch.setattr(pr, "with_fleet", Mock())
     monkeypatch.setattr(pr, "require_host", Mock())

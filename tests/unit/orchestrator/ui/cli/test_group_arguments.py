@@ -24,8 +24,8 @@ def test_the_name_of_a_group_and_of_an_own_task_is_refused(monkeypatch, argument
     world = JobWorld(spec(files=(), tasks=tasks, owner=task_owner))
     world.imports()
     member = GroupMember(job_id="member", target="/shop", group=GroupSpec(name="types"), owner="team")
-    answers = {"group": JobGroup([member]), "find": [], "load": [world.state]}
-    jobs = Mock(**{name: AsyncMock(return_value=answer) for name, answer in answers.items()})
+    jobs = Mock(group=AsyncMock(return_value=JobGroup([member])))
+    monkeypatch.setattr(group_names, "jobs_matching", AsyncMock(return_value=[world.state]))
     monkeypatch.setenv("CONVOY_OWNER", "team")
     monkeypatch.setattr(group_names, "terminal_control", Mock())
     monkeypatch.setattr(group_names, "with_fleet", lambda work: asyncio.run(work(Mock(jobs=lambda: jobs))))

@@ -28,6 +28,7 @@ from codeconvoy.workers.llm.wasted_calls import MovedCalls
 from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.runtime.bus.records import FactRecords
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.engine.context import EngineContext
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLimits
@@ -139,6 +140,9 @@ class MemoryFleet:
         log = RecordReader(self.bus.another().reader(), CODEC, self.topics)
         fields = self.projection(WORKSPACES)
         return StoredWorkspaces(fields, Contents(log, self.blobs), self.topics.partitions)
+
+    def facts(self, source: str) -> FactRecords:
+        return FactRecords(self.codec.encode, self.topics.jobs, source)
 
     def jobs(self) -> StoredJobs:
         return StoredJobs(self.projection(JOBS), self.topics.partitions)

@@ -111,7 +111,7 @@ def fix(
             host = require_host(work.link.repository, os.environ)
             fixer = _Fixer(work, host, usd, rounds, tuple(trust or ()), allow_ci_changes, output, is_verbose)
             if budget:
-                fixer.spent_elsewhere = sum(earlier.spent for earlier in fixers)
+                fixer.spent_elsewhere = _used_of(budget, fixers)
             fixers.append(fixer)
             if not watch:
                 fixer.fix_all()
@@ -130,6 +130,13 @@ def fix(
 
 async def _find(fleet: Fleet, wanted: str | None, workspace: str) -> PullRequestWork:
     return await read_work(fleet, workspace or await find_workspace(fleet, wanted))
+
+
+def _used_of(budget: float, fixers: Sequence["_Fixer"]) -> float:
+    """Return the dollars that are gone. A job that runs out leaves a rest, which pays for no further job."""
+    if any(fixer.has_run_out for fixer in fixers):
+        return budget
+    return sum(fixer.spent for fixer in fixers)
 
 
 def _default_budget(spec: JobSpec, *, is_watch: bool) -> float:
@@ -153,6 +160,8 @@ class _Fixer:
     spent: float = 0.0
     spent_elsewhere: float = 0.0
     """The part of `usd` that the other pull requests of a group have used."""
+    has_run_out: bool = False
+    """The latest job has ended for lack of money."""
     replied: set[str] = field(default_factory=set)
     stopped: str = ""
     """Why the command has stopped before all feedback was fixed."""
@@ -375,6 +384,7 @@ class _Fixer:
         new = (job for job in self.work.jobs if job.job_id not in known)
         own = [job for job in new if job.spec and job.spec.retry.follow_up == spec.retry.follow_up]
         self.spent += sum(job.ledger.total.usd for job in own)
+        self.has_run_out = any(job.status is JobStatus.BUDGET_EXHAUSTED for job in own)
         return own
 
     def _allowing(self, wanted: PullRequestSpec) -> PullRequestSpec:

@@ -154,8 +154,11 @@ class Ecosystem:
     """Patterns for the steps of the `prepare` that `detectors` write, each with the globs of its inputs."""
     generated: tuple[str, ...] = ()
     """Rules of a .gitignore for what the tools leave behind."""
-    output_folders: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Globs of the folders that a build tool owns, by the name of the manifest beside them."""
+    build_output: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Rules of a .gitignore for a build tool's output, by the name of the manifest beside it.
+
+    A matching file is dropped without a notice, so a rule must not cover a place where people keep scripts.
+    """
 
     # Caches
     downloads: tuple[str, ...] = ()

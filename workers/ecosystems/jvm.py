@@ -26,6 +26,11 @@ _NO_TEST = (
 )
 """Selects every class, and no method. A provider that can't select methods runs the tests, which may fail."""
 _GRADLE_SETTINGS = ("settings.gradle", "settings.gradle.kts")
+_GRADLE_OUTPUT = (
+    *(".gradle/", "build/tmp/", "build/generated/", "build/intermediates/", "build/kotlin/"),
+    *("build/classes/", "build/resources/main/", "build/resources/test/", "build/libs/*.?ar"),
+    *("build/reports/", "build/test-results/", "build/jacoco/"),
+)
 _NO_GRADLE_TEST = (
     "echo 'allprojects { tasks.withType(Test).configureEach { filter { "
     'excludeTestsMatching("*"); failOnNoMatchingTests = false } } }\' >/tmp/no-tests.gradle'
@@ -168,9 +173,9 @@ JVM = Ecosystem(
             "build-logic/",
         ),
     },
-    output_folders={
-        "pom.xml": ("target",),
-        **dict.fromkeys(("build.gradle", "build.gradle.kts", *_GRADLE_SETTINGS), ("build", ".gradle")),
+    build_output={
+        "pom.xml": ("target/",),
+        **dict.fromkeys(("build.gradle", "build.gradle.kts", *_GRADLE_SETTINGS), _GRADLE_OUTPUT),
     },
     downloads=(
         *(".m2/repository", ".m2/wrapper", ".gradle/caches/modules-*", ".gradle/wrapper"),

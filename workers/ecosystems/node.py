@@ -84,7 +84,7 @@ NODE = Ecosystem(
         r"bun install(?: --frozen-lockfile)?": (*_NODE, "bun.lock*", "bunfig.toml"),
     },
     generated=("node_modules/", ".pnpm-store/"),
-    output_folders={"binding.gyp": ("build",)},
+    build_output={"binding.gyp": ("build/",)},  # each install deletes that folder
     downloads=(
         *(".npm/_cacache", ".local/share/pnpm/store", ".cache/pnpm", ".cache/yarn", ".yarn/berry"),
         *(".bun/install/cache", ".cache/node/corepack", ".cache/node-gyp"),

@@ -160,8 +160,9 @@ PYTHON = Ecosystem(
         *("__pycache__/", ".venv/", "/venv/", "*.egg-info/", ".tox/", ".pdm-python", ".pdm-build/"),
         *(".pytest_cache/", ".mypy_cache/", ".ruff_cache/"),
     ),
-    output_folders=dict.fromkeys(
-        ("setup.py", "pyproject.toml"), ("build/lib", "build/lib.*", "build/temp.*", "build/bdist.*")
+    build_output=dict.fromkeys(
+        ("setup.py", "pyproject.toml"),
+        ("build/lib/*/", "build/lib/*.py", "build/lib.*/", "build/temp.*/", "build/bdist.*/"),
     ),
     downloads=(
         *(".cache/pip/http*", ".cache/uv/wheels-*", ".cache/uv/archive-*", ".cache/uv/simple-*"),

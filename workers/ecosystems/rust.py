@@ -119,7 +119,7 @@ RUST = Ecosystem(
     prepare_steps={
         r"cargo fetch(?: -q| --locked)*": ("Cargo.toml", "Cargo.lock", ".cargo/", "rust-toolchain*"),
     },
-    output_folders={"Cargo.toml": ("target",)},
+    build_output={"Cargo.toml": ("target/",)},
     downloads=(".cargo/registry", ".cargo/git"),
     build_tools=(BuildTool("Cargo", _cache, _is_usable, _outdated, survives_kill=True),),
     registries=("crates.io", "index.crates.io", "static.crates.io"),

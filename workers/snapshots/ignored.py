@@ -33,7 +33,7 @@ _GENERATED = f"""{_OF_TOOLS}
 """Rules that hold in every checkout. Not every repository ignores what tools and agents leave behind."""
 _OF_PEOPLE = re.compile(r"(?:^venv|(?<![^/])node_modules)(?=/)")
 """Matches the folders of `_GENERATED` in which a repository may also track files, such as fixtures."""
-_OUTPUT_FOLDERS = dict(gather(lambda ecosystem: ecosystem.output_folders.items()))
+_BUILD_OUTPUT = dict(gather(lambda ecosystem: ecosystem.build_output.items()))
 _SPECIAL = re.compile(r"([\\*?\[])")
 _LITERAL_NEGATION = re.compile(rb"(?m)^(![^*?\[\n]*?)(?<!\\)([\w.\x80-\xff])")
 """Matches a negated rule up to its first character that can be put in brackets with the same meaning."""
@@ -56,9 +56,9 @@ def _output_rules(tracked: FileTable) -> Iterator[str]:
     """Yield the rules for build output. Away from a manifest, `build` or `target` may be a source package."""
     for manifest in tracked.select(_is_manifest):
         project, name = posixpath.split(manifest)
-        for glob in _OUTPUT_FOLDERS[name]:
+        for glob in _BUILD_OUTPUT[name]:
             if not tracked.has_folder(posixpath.join(project, glob.partition("/")[0])):
-                yield f"/{posixpath.join(_escape(project), glob)}/\n"
+                yield f"/{posixpath.join(_escape(project), glob)}\n"
 
 
 def _escape(folder: str) -> str:
@@ -67,7 +67,7 @@ def _escape(folder: str) -> str:
 
 
 def _is_manifest(path: str, entry: Entry) -> bool:
-    return path.rpartition("/")[2] in _OUTPUT_FOLDERS
+    return path.rpartition("/")[2] in _BUILD_OUTPUT
 
 
 def _looks_generated(path: str, entry: Entry) -> bool:

@@ -157,7 +157,9 @@ def test_build_output_beside_a_manifest_is_not_proposed(tmp_path: Path) -> None:
     manifests = ("setup.py", "[x]/build.gradle", "api/pom.xml", "core/Cargo.toml", "own/build.gradle")
     checkout = CheckoutWorld(tmp_path, dict.fromkeys((*manifests, "own/build/release.sh"), b"")).open()
     new = ("build/release.sh", "[x]/src/build/Step.java", "x/build/a", "target/a", "own/build/sign.sh")
-    built = ("build/temp.linux/a.o", "[x]/build/A.class", "[x]/.gradle/a", "api/target/a", "core/target/a")
+    new += ("build/lib/common.sh", "[x]/build/Dockerfile", "[x]/build/scripts/release.sh")
+    built = ("build/temp.linux/a.o", "build/lib/a.py", "build/lib/shop/a.json", "core/target/a")
+    built += ("[x]/build/classes/A.class", "[x]/build/libs/a.jar", "[x]/.gradle/a", "api/target/a")
     for name in (*new, *built):
         (checkout.path / name).parent.mkdir(parents=True, exist_ok=True)
         (checkout.path / name).write_text("x")
@@ -166,7 +168,7 @@ def test_build_output_beside_a_manifest_is_not_proposed(tmp_path: Path) -> None:
 
 
 def test_a_repository_can_exempt_its_build_folder(tmp_path: Path) -> None:
-    checkout = CheckoutWorld(tmp_path, {"build.gradle": b"", ".gitignore": b"!/build/\n"}).open()
+    checkout = CheckoutWorld(tmp_path, {"binding.gyp": b"", ".gitignore": b"!/build/\n"}).open()
     (checkout.path / "build").mkdir()
     (checkout.path / "build/release.sh").write_text("x")
     assert edits(checkout).keys() == {"build/release.sh"}

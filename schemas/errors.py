@@ -25,6 +25,14 @@ class BadInput(ConvoyError):
         self.remedy = remedy
 
 
+class NeedsField(BadInput):
+    """A field of a job works only together with another one, which is not set."""
+
+    def __init__(self, field: str, reason: str, *, needed: str) -> None:
+        super().__init__(field, reason, f"Set {needed}, too")
+        self.needed = needed
+
+
 class SetupProblem(NamedTuple):
     """A mistake in a machine's setup that is reported as a warning, and stops nothing."""
 

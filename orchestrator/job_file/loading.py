@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.job_file.owner_checks import owner_problems
 from codeconvoy.orchestrator.job_file.plans import planning_problems
 from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, NeedsField
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.globs import compile_glob, compile_globs, from_directory
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
@@ -214,11 +214,11 @@ def check_reporting(check: ProjectCheck, report: str, recheck: str, directory: s
         BadInput: one lacks what it builds on, or the report is not a file in the repository.
     """
     if recheck and not report:
-        raise BadInput("recheck", "only a report names the failed tests", "Set check_report, too")
+        raise NeedsField("recheck", "only a report names the failed tests", needed="check_report")
     if not report:
         return
     if not check:
-        raise BadInput("check_report", "there is no check that could write it", "Set check, too")
+        raise NeedsField("check_report", "there is no check that could write it", needed="check")
     if report.startswith("/") or report.endswith("/"):
         reason = f"{report!r} is not a relative path of files"
         raise BadInput("check_report", reason, "Write it like junit.xml or reports/*.xml")
@@ -227,7 +227,7 @@ def check_reporting(check: ProjectCheck, report: str, recheck: str, directory: s
 
 def _check_prepare_inputs(spec: JobSpec) -> None:
     if spec.prepare_inputs and not spec.prepare:
-        raise BadInput("prepare_inputs", "there is no `prepare` that could read them", "Set prepare, too")
+        raise NeedsField("prepare_inputs", "there is no `prepare` that could read them", needed="prepare")
     # A glob that can't match would match nothing below a folder either, but would no longer look wrong.
     compile_globs([glob.rpartition("../")[2] for glob in spec.prepare_inputs], "prepare_inputs")
     compile_globs([from_directory(glob, spec.directory) for glob in spec.prepare_inputs], "prepare_inputs")

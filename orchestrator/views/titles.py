@@ -3,8 +3,9 @@
 from collections.abc import Callable
 
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.orchestrator.views.recorded_reason import reword_reason
-from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.branch.carrying import own_units
+from codeconvoy.schemas.job.life_cycle.ending import count_of_done, describe_failed_units
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import BRANCH_CHANGE
@@ -39,7 +40,19 @@ def reason_of(job: JobState, count: str | None = None) -> str:
 
     `count` replaces the count that was recorded at the job's end, which an undo or a retry outdates.
     """
-    return reword_reason(job, count, subject_of)
+    recorded_count = count_of_done(own_units(job))
+    of_units = recorded_count + describe_failed_units(job)
+    if not job.reason.startswith(of_units):  # something other than its goals has decided the job's end
+        return job.reason
+
+    def title_of(unit: Unit) -> str:
+        if not unit.authors:
+            return unit.unit_id
+        return f"“{subject_of(job.tasks[unit.authors[0]].task)}”"
+
+    shown_count = recorded_count if count is None else count
+    later_notes = job.reason.removeprefix(of_units)
+    return (shown_count + describe_failed_units(job, title_of) + later_notes).lstrip(",; ")
 
 
 def label_of(state: TaskState) -> str:

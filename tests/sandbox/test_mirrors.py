@@ -1,7 +1,9 @@
 """`prepare` downloads from the user's mirrors, and their logins stay with the worker."""
 
+import asyncio
 import contextlib
 import json
+import re
 import select
 import shutil
 import socket
@@ -15,6 +17,9 @@ import pytest
 import trustme
 
 from codeconvoy.schemas.errors import AgentError
+from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.preflight.preflight import run_preflight
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.mirrors import Mirror, WebOrigin, basic_login
 from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
@@ -149,8 +154,10 @@ def test_only_prepare_reaches_a_mirror_and_only_the_workers(project):
     with serving(host="127.0.0.2") as mirror, serving(host="127.0.0.2") as other:
         project.world.edit({".npmrc": f"registry={other.url}".encode()})
         project.use(PIP_INDEX_URL=mirror.url)
-        with pytest.raises(AgentError, match=f"{other.server_port}.*CONVOY_SANDBOX_MIRRORS"):
-            project.prepare(f"{GET} {other.url}")
+        commands = SnapshotCommands(project.preparations, CheckSetup(prepare=f"{GET} {other.url}"))
+        refused = asyncio.run(run_preflight(commands, project.tree()))
+        assert re.search(f"{other.server_port}.*CONVOY_SANDBOX_MIRRORS", refused.reason)
+        assert "CONVOY_SANDBOX_MIRRORS" in refused.remedy
         assert "Connection refused" in project.check(f"! {GET} {mirror.url}")
         assert mirror.requests == other.requests == []
 

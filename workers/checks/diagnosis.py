@@ -9,6 +9,7 @@ from codeconvoy.workers.checks.runs.causes import find_cause, shorten
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.failures import (
     EXECUTABLE_REMEDY,
+    MIRROR_REMEDY,
     NETWORK_REMEDY,
     PROGRAM_REMEDY,
     Fault,
@@ -16,7 +17,6 @@ from codeconvoy.workers.ecosystems.failures import (
 )
 
 _BY_STATUS = {126: EXECUTABLE_REMEDY, 127: PROGRAM_REMEDY}
-_MIRROR = "Check the network and the user-level mirror settings; CONVOY_SANDBOX_MIRRORS adds private hosts"
 _UNKNOWN = (
     "If it works in your shell, add what the sandbox lacks to the worker's CONVOY_SANDBOX_PATHS or "
     "CONVOY_SANDBOX_VARIABLES"
@@ -64,6 +64,6 @@ def declared_packages(paths: Iterable[str], read: Callable[[str], bytes]) -> set
 def remedy_for_prepare(command: str, output: str) -> str:
     """Return the remedy for a failed `prepare`, which differs from a check in having a network."""
     remedy = diagnose_check(command, 1, output).remedy
-    if remedy == NETWORK_REMEDY or "CONVOY_SANDBOX_MIRRORS" in output:
-        return _MIRROR
+    if remedy == NETWORK_REMEDY:
+        return MIRROR_REMEDY
     return remedy

@@ -45,6 +45,9 @@ PROGRAM_REMEDY = (
 )
 EXECUTABLE_REMEDY = "Make the file executable and commit that, or start it with its interpreter"
 PACKAGE_REMEDY = "Install it with `prepare`: files that git ignores, such as .venv, are not in a checkout"
+MIRROR_REMEDY = (
+    "Check the network and the user-level mirror settings; CONVOY_SANDBOX_MIRRORS adds private hosts"
+)
 _INSTEAD = "[services.NAME] in convoy.toml, or leave these tests out of the check"
 NETWORK_REMEDY = (
     "Checks have no network. Download what they need with `prepare` (--prepare), "

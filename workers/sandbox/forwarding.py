@@ -44,10 +44,15 @@ class Forwarding:
         self._sandbox = sandbox
         self._servers: list[asyncio.Server] = []
         self._connections: set[asyncio.Task[None]] = set()
+        self._proxy: WebProxy | None = None
         self.failures: list[str] = []
         """Why the first connections to the web were refused or failed, each with a remedy."""
         self.was_used = False
         """A program has opened a connection."""
+
+    @property
+    def has_refused_host(self) -> bool:
+        return self._proxy is not None and self._proxy.has_refused_host
 
     async def to_socket(self, path: Path) -> str:
         """Let programs reach a Unix socket of the worker. Returns its URL for them: `http://127.0.0.1:PORT`."""
@@ -88,6 +93,7 @@ class Forwarding:
         web = self._sandbox.toolchains.web
         certificates = await asyncio.to_thread(certificates_for, web, decrypts_all=downloads is not None)
         proxy = WebProxy(web, certificates, refused, self.failures, downloads, self._vendors)
+        self._proxy = proxy
         port = await self._serve(proxy.serve, self._sandbox.listen(_PROXY_PORT))
         # Programs use no proxy for the loopback, so a mirror there gets the same port inside.
         origins = (*(mirror.origin for mirror in web.mirrors), *self._vendors)

@@ -69,6 +69,8 @@ class WebProxy:
         self._failures = failures
         self._downloads = downloads
         self._vendors = vendors
+        self.has_refused_host = False
+        """A program has asked for a host that is neither public nor a mirror."""
 
     def reads_requests(self, origin: WebOrigin) -> bool:
         """Return whether the proxy is the other end of connections to a server, instead of a tunnel."""
@@ -162,6 +164,7 @@ class WebProxy:
                     origin.host, origin.port, self._refused, by_proxy=bool(proxy)
                 )
         if address is None:
+            self.has_refused_host = True
             remedy = "If it is a mirror, add its URL to CONVOY_SANDBOX_MIRRORS"
             reason = f"'{origin.address}' is not a public web server. {remedy}"
             raise _RefusalError(HTTPStatus.FORBIDDEN, reason)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, NeedsField
 
 _OPTIONS = {
     "tasks.role": "agent",
@@ -21,7 +21,6 @@ _OPTIONS = {
 """The options whose names are not those of their fields."""
 _PULL_REQUEST = re.compile(r"pull_request\.(base|remote|fork)")
 _INDEX = re.compile(r"\[\d+\]")
-_FIELD_IN_REMEDY = re.compile(r"\baccept\.\w+|(?<=^Set )\w+(?=, too$)")
 
 
 @contextmanager
@@ -32,8 +31,9 @@ def naming_options(options: object, *, has_job_file: bool) -> Iterator[None]:
     except BadInput as error:
         if (typed := _as_typed(error.field, options, has_job_file)) == error.field:
             raise
-        remedy = _FIELD_IN_REMEDY.sub(lambda match: _flag(_OPTIONS.get(match[0], match[0])), error.remedy)
-        raise BadInput(typed, error.reason, remedy) from error
+        if isinstance(error, NeedsField):
+            raise NeedsField(typed, error.reason, needed=_flag(error.needed)) from error
+        raise BadInput(typed, error.reason, error.remedy) from error
 
 
 def _as_typed(field: str, options: object, has_job_file: bool) -> str:

@@ -16,7 +16,7 @@ are paid for, end first.
 A campaign is judged by its count instead of its units: see `campaign.end`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
@@ -25,7 +25,7 @@ from codeconvoy.schemas.job.branch.publication import publication_failure, start
 from codeconvoy.schemas.job.campaign.end import campaign_outcome, expected_outcome, start_last_count
 from codeconvoy.schemas.job.reviews.stages import judge_again, judgements
 from codeconvoy.schemas.job.reviews.written_tests import kept_tests
-from codeconvoy.schemas.job.state import Stage, TaskEvent, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.state import JobState, Stage, TaskEvent, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.state_parts.delay_causes import most_frequent
 from codeconvoy.schemas.job.state_parts.features import NEVER
@@ -125,15 +125,7 @@ def _outcome(step: Step) -> tuple[JobStatus, str]:
     units = own_units(step)
     failed = [unit for unit in units if unit.stage is Stage.FAILED]
     done = len(units) - len(failed)
-    parts = [count_of_done(units)]
-    if failed:
-        started = [unit for unit in failed if not _was_skipped(step, unit)]
-        if skipped := len(failed) - len(started):
-            parts[0] += f", {skipped} skipped"
-        cause, count = most_frequent(unit.reason for unit in started or failed)
-        first = next(_name_of(step, unit) for unit in failed if unit.reason == cause)
-        others = f" and {count - 1} more" if count > 1 else ""
-        parts.append(f"{first}{others}: {cause}"[:MAX_REASON_CHARS])
+    parts = [count_of_done(units) + describe_failed_units(step)]
     tests = kept_tests(unit for unit in units if not unit.is_test)
     if tests.missing:
         parts.append(f"tests: {tests}"[:MAX_REASON_CHARS])
@@ -151,6 +143,27 @@ def count_of_done(units: Sequence[Unit]) -> str:
     return f"{len(done)} of {len(units)} {what} done"
 
 
+def describe_failed_units(
+    job: JobState | Step, title_of: Callable[[Unit], str] = lambda unit: unit.unit_id
+) -> str:
+    """Return the part of the reason that follows the count, as in `, 1 skipped; goal 2 and 1 more: CAUSE`.
+
+    `title_of` is called for a goal that has neither a path nor a name.
+    """
+    failed = [unit for unit in own_units(job) if unit.stage is Stage.FAILED]
+    if not failed:
+        return ""
+    started = [unit for unit in failed if not _was_skipped(job, unit)]
+    skipped = len(failed) - len(started)
+    skipped_note = f", {skipped} skipped" if skipped else ""
+    cause, count = most_frequent(unit.reason for unit in started or failed)
+    first = next(unit for unit in failed if unit.reason == cause)
+    name = _name_of(job, first) or title_of(first)
+    others = f" and {count - 1} more" if count > 1 else ""
+    failure = f"{name}{others}: {cause}"[:MAX_REASON_CHARS]
+    return f"{skipped_note}; {failure}"
+
+
 def _outcome_of_update(step: Step) -> tuple[JobStatus, str]:
     carried = [state for state in carried_tasks(step) if state.status is TaskStatus.DONE]
     if not carried and not describe_lacking(step):
@@ -159,12 +172,12 @@ def _outcome_of_update(step: Step) -> tuple[JobStatus, str]:
     return JobStatus.SUCCEEDED, f"{goals} carried onto {step.spec.ref}"
 
 
-def _was_skipped(step: Step, unit: Unit) -> bool:
-    return {step.tasks[task_id].status for task_id in unit.tasks} == {TaskStatus.SKIPPED}
+def _was_skipped(job: JobState | Step, unit: Unit) -> bool:
+    return {job.tasks[task_id].status for task_id in unit.tasks} == {TaskStatus.SKIPPED}
 
 
-def _name_of(step: Step, unit: Unit) -> str:
-    return unit.path or next((step.tasks[task_id].name for task_id in unit.authors), "") or unit.unit_id
+def _name_of(job: JobState | Step, unit: Unit) -> str:
+    return unit.path or next((job.tasks[task_id].name for task_id in unit.authors), "")
 
 
 def _left_changes(step: Step, unit: Unit) -> bool:

@@ -60,7 +60,7 @@ async def run_preflight(
     outcome = await run_check(commands, tree, seconds, reuse)
     if outcome.failed_prerequisite is Prerequisite.PREPARE:
         output = outcome.output
-        remedy = missing + remedy_for_prepare(setup.prepare, output)
+        remedy = missing + (outcome.remedy or remedy_for_prepare(setup.prepare, output))
         if outcome.may_be_outage:
             remedy += f". {_OUTAGE_REMEDY}"
         reason = f"{outcome.cause}\n{output}" if "\n" in output else f"prepare failed: {output}"
@@ -139,7 +139,10 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
 async def with_durations(
     checked: Checked, outcome: CommandOutcome, commands: SnapshotCommands, tree: SnapshotTree
 ) -> Checked:
-    """Return a preflight's result with both estimates. A command that has not yet used its cache has none."""
+    """Add to a preflight's result how long the check takes with caches, and from scratch.
+
+    A command that has not yet used its cache gets no estimate with caches.
+    """
     if not outcome.durations:
         return checked
     setup = commands.setup

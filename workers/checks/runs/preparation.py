@@ -19,6 +19,7 @@ from codeconvoy.workers.checks.runs.failed_installs import FailedInstalls
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.checks.runs.toolchain_builds import ToolchainBuilds
+from codeconvoy.workers.ecosystems.failures import MIRROR_REMEDY
 from codeconvoy.workers.prepared.build_caches import WarmStart
 from codeconvoy.workers.prepared.cache import PreparedCache
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
@@ -50,11 +51,15 @@ _OTHER_EDITS = "its earlier result was made on other changes"
 class PrepareFailed(AgentError):
     """A `prepare` has ended with an error."""
 
-    def __init__(self, command: str, exit_code: int, output: str, may_be_outage: bool = False) -> None:
+    def __init__(
+        self, command: str, exit_code: int, output: str, may_be_outage: bool = False, remedy: str = ""
+    ) -> None:
         self.command = command
         self.exit_code = exit_code
         self.output = output
         self.may_be_outage = may_be_outage
+        self.remedy = remedy
+        """Empty unless the worker knows the remedy without reading the output."""
         super().__init__(self.describe(repr(command)))
 
     @property
@@ -92,7 +97,7 @@ def outcome_of_prepare(error: AgentError) -> CommandOutcome:
             Prerequisite.PREPARE, error.reason, f"prepare failed: {shorten(error.reason)}"
         )
     outcome = CommandOutcome.without(Prerequisite.PREPARE, error.reason, f"prepare failed: {error.cause}")
-    return replace(outcome, may_be_outage=error.may_be_outage)
+    return replace(outcome, may_be_outage=error.may_be_outage, remedy=error.remedy)
 
 
 @dataclass(frozen=True, slots=True)
@@ -290,7 +295,8 @@ class Preparations:
             run.log.note(note)
         output = "\n".join((outcome.output, *notes))
         may_be_outage = forwarding.was_used and not outcome.timed_out
-        raise PrepareFailed(run.command, outcome.exit_code, output, may_be_outage)
+        remedy = MIRROR_REMEDY if forwarding.has_refused_host else ""
+        raise PrepareFailed(run.command, outcome.exit_code, output, may_be_outage, remedy)
 
     def _store(
         self,

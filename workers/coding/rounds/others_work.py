@@ -158,10 +158,7 @@ class OthersWork:
             path: (entry, contents[entry.blob] if entry else None)
             for path, entry in restoration.files.items()
         }
-        edits = self._with_files(
-            edits,
-            restored,
-        )
+        edits = self._with_files(edits, restored)
         marked = [path for path, _, question in restoration.undoings if question == MARKED and path in edits]
         edits = {**edits, **await asyncio.to_thread(_labelled, edits, marked, work, changes)}
         contents |= {edit.after.blob: edit.content or b"" for edit in edits.values() if edit.after}

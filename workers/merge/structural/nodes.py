@@ -261,7 +261,7 @@ def _merge_lines(texts: Sequence[bytes]) -> bytes:
 
 
 def shared_definitions(syntax: Syntax, versions: Sequence[Sequence[Item]]) -> tuple[str, ...]:
-    """Return the shared definitions' names, given the top-level items of the base, ours and theirs.
+    """Name the definitions that both sides have changed, given the top-level items of base, ours and theirs.
 
     Items with one name count as one definition, so a new overload is a change of its function.
     """

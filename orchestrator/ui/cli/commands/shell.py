@@ -21,6 +21,7 @@ from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.diagnosis import remedy_for_prepare
 from codeconvoy.workers.checks.runs.outcome import Prerequisite
+from codeconvoy.workers.checks.runs.preparation import PrepareFailed
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missing
@@ -74,7 +75,9 @@ def shell(
     try:
         raise typer.Exit(asyncio.run(_run(commands, tree, line)))
     except AgentError as error:
-        remedy = f"{remedy_for_prepare(prepare, error.reason)}. To look around: convoy shell --prepare ''"
+        known_remedy = error.remedy if isinstance(error, PrepareFailed) else ""
+        remedy = known_remedy or remedy_for_prepare(prepare, error.reason)
+        remedy += ". To look around: convoy shell --prepare ''"
         raise BadInput("prepare", error.reason, remedy) from error
 
 

@@ -12,7 +12,6 @@ from codeconvoy.orchestrator.views.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.cost import cost_line
 from codeconvoy.orchestrator.views.goals import GoalView, goals_of, progress
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.recorded_reason import is_quoted_in_reason
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, reason_of, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
 from codeconvoy.schemas.events import Strategy
@@ -67,7 +66,7 @@ def summary(
         yield from zip(("question", ""), question_lines(task.state), strict=False)
     yield from (("warning", plain(warning)) for warning in view.warnings)
     troubles = [] if campaign is not None and job.status is JobStatus.SUCCEEDED else view.troubles
-    unmentioned = [trouble for trouble in troubles if not is_quoted_in_reason(job, trouble.reason)]
+    unmentioned = [trouble for trouble in troubles if trouble.reason not in job.reason]
     for trouble in unmentioned[:TROUBLES_SHOWN]:
         yield "problem", short_line(str(trouble))
     if troubles:

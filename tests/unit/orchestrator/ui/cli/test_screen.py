@@ -8,7 +8,6 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 from rich.cells import cell_len
 from rich.console import Console
 
@@ -20,8 +19,9 @@ from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.views.goals import goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.waiting import Observations
+from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.gate_records import CheckOutcome
-from codeconvoy.schemas.job_facts import StopRequested
+from codeconvoy.schemas.job_facts import CancelRequested, StopRequested
 from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.workspace.state import GateState, RunningCheck
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
@@ -121,10 +121,18 @@ def test_a_stopped_task_asks_no_more():
 
 def test_the_summary_names_a_goal_by_its_text():
     world, (prices,) = started("Show prices")
-    world.answer(prices, result=RATES)
     cast(world, StopRequested(task_id=prices.task_id, by="ann", reason=""))
-    job = replace(world.state, reason="0 of 1 tasks done; goal 1: stopped by ann")
+    world.answer(prices, AnswerKind.VOID, reason="stopped by ann")
+    world.closes()
+    job = world.state
+    assert job.reason == "0 of 1 tasks done; goal 1: stopped by ann"
     assert dict(summary(JobView(job), 0))["reason"] == "0 of 1 ready; “Show prices”: stopped by ann"
+
+
+def test_the_summary_leaves_the_words_of_a_person_as_they_are():
+    world, _ = started("Show prices")
+    world.say(CancelRequested(requested_by="ann", reason="goal 1: too vague"))
+    assert dict(summary(JobView(world.state), 0))["reason"] == "cancelled by ann: goal 1: too vague"
 
 
 def test_the_line_of_a_goal_shows_a_loop_once():

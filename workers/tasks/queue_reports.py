@@ -22,6 +22,8 @@ from codeconvoy.workers.runtime.bus.protocol import Record
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 REPORTS_PER_DEADLINE = 3
+GIVE_BACK_SECONDS = 60
+"""How soon a wait behind other jobs is reported. A job may have far less time left than a round has."""
 HANGS_AFTER = 2
 """A task hangs if it has run for this multiple of its round's time."""
 
@@ -89,6 +91,7 @@ class QueueReports:
             left = job.records.keys() & waiting.get(job_id, {}).keys()
             if self._served and job_id not in self._served:
                 job.waited_ms += round(1000 * (now - self._looked_at)) * len(left)
+                job.due_at = min(job.due_at, job.reported_at + GIVE_BACK_SECONDS)
             # A task that has just started needs its whole time, which only a recent report leaves it.
             has_started = len(left) < len(job.records) and now - job.reported_at >= GRACE_SECONDS / 2
             if has_started or (left and now >= job.due_at):

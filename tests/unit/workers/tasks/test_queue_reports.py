@@ -87,6 +87,17 @@ def test_a_job_s_time_runs_behind_its_own_tasks_but_not_behind_those_of_others(a
     virtually(run)
 
 
+def test_a_job_with_far_less_time_than_a_round_gets_its_wait_back_in_time():
+    async def run():
+        queue = Queue(job_seconds=ROUND // 4)
+        before = a_task(EditWork(), path="other")
+        with queue.reports.running(replace(task_record(before), headers={JOB_HEADER: b"another"}), before):
+            await queue.run_for(ROUND, queue.record)
+        assert queue.job.state.ends_as is None
+
+    virtually(run)
+
+
 def test_two_workers_that_report_the_same_minute_give_a_job_one_minute():
     job = JobWorld()
     job.say(JobSubmitted(spec=spec(pipeline=EDITS_ONLY)))

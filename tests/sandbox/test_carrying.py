@@ -101,6 +101,15 @@ def test_only_the_author_at_fault_is_called(repo, jobs, coder, is_running, move,
     assert jobs.audit().clean
 
 
+@pytest.mark.parametrize(("prepare", "is_carried"), [("", True), ("true", False)])
+def test_a_stranger_without_a_check_carries_work_only_with_its_gate(repo, jobs, prepare, is_carried):
+    jobs.run("call a", prepare=prepare)
+    amend(repo)
+    job = jobs.run("write b", check="")
+    assert ("a.call" in result_of(repo, job)) is is_carried
+    assert job.has_gate is is_carried
+
+
 def test_changes_that_build_on_each_other_are_carried_in_their_order(repo, jobs):
     first = jobs.run("sign bob")
     jobs.run("sign cay")

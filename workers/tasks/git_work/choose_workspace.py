@@ -91,7 +91,7 @@ async def choose_workspace(
             continue  # another owner may have been first
         reason = why_foreign or f"no earlier job has work pending on {work.branch or ref}"
         is_stranger = not (owner or work.is_again or work.earlier_workspace)
-        if last is not None and is_stranger and (red := await why_red(access, last.name, asked)):
+        if last is not None and is_stranger and (red := await why_red(access, last.name, asked, work.branch)):
             reason = red
             last = None
         carries_from = ""

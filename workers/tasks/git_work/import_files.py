@@ -116,7 +116,7 @@ async def import_files(
         choice=reported_choice,
         has_gate=view.base.gate is not None,
         protected=linked,
-        inherited_check=shared_check(view.base, task, work),
+        inherited_check=await shared_check(access, view, task, work),
     )
     if work.follows_ref and not _is_for_plan(task):
         source = replace(source, commit=result.commit)

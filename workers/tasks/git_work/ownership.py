@@ -43,13 +43,14 @@ def with_successors(name: str, known: Sequence[WorkspaceView]) -> list[Workspace
     return list(line.values())
 
 
-async def why_red(access: WorkspaceAccess, name: str, asked: Base) -> str:
+async def why_red(access: WorkspaceAccess, name: str, asked: Base, named_branch: str = "") -> str:
     """Return why a stranger's job must not build on a workspace; empty if it may."""
     view = await access.view(name)
     branch = view.base.branch
-    may_turn_red = bool(view.base.check) and view.gate.green is None
-    if may_turn_red and not asked.check and (unfit := why_unfit(view.base, asked)):
-        return unfit  # the job could not run the check that would find red work
+    # A new workspace could not have the branch that the job names.
+    stays = named_branch == branch and (_has_passed(view) or view.gate.green is not None)
+    if view.base.check and not (asked.check or stays) and (unfit := why_unfit(view.base, asked)):
+        return unfit  # the job could not run the check, and tasks with a path land past a gate
     if access.jobs is None or not (view.base.check or view.base.prepare) or _has_passed(view):
         return ""
     last_changes: dict[str, int] = {}
@@ -69,12 +70,20 @@ async def why_red(access: WorkspaceAccess, name: str, asked: Base) -> str:
     return ""
 
 
-def shared_check(base: Base, task: Task, work: ImportWork) -> ProjectCheck:
+async def shared_check(
+    access: WorkspaceAccess, view: WorkspaceView, task: Task, work: ImportWork
+) -> ProjectCheck:
     """Return the check that a job without one takes on, since strangers may land work beside it at any time.
 
-    A gate holds every job to the workspace's check by itself.
+    A gate holds every job to the workspace's check by itself. With another preparation the check may fail
+    on good work, so such a job takes it on only if there is red work.
     """
-    if work.chooses_workspace and base.owner == "" and not (task.owner or work.check or base.gate):
+    base = view.base
+    is_shared = work.chooses_workspace and not (task.owner or base.owner or base.adopted_by)
+    if not (is_shared and base.check) or work.check or base.gate:
+        return ""
+    is_prepared_alike = (base.prepare, base.directory) == (work.prepare, task.directory)
+    if is_prepared_alike or await why_red(access, view.name, base):
         return base.check
     return ""
 

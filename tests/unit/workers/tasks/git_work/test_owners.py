@@ -220,6 +220,27 @@ def test_a_job_that_could_not_run_the_shared_check_starts_apart(repo, jobs):
     assert pending(repo, branch) == ["n1"]
 
 
+def test_such_a_job_continues_a_branch_that_it_names_but_not_with_red_work(repo, jobs):
+    checked = {"check": "test", "prepare": "install", "branch": "out"}
+    end_with_check(jobs, jobs.submit("green", **checked), passed=True)
+    assert pending(repo, jobs.run("n1", branch="out")[0]) == ["green", "n1"]
+    end_with_check(jobs, jobs.submit("more", **checked), passed=True)
+    job_id, may_answer = start_held(jobs, "n2", branch="out")
+    end_with_check(jobs, jobs.submit("red", **checked), passed=False)
+    may_answer.set()
+    assert end_with_check(jobs, job_id, passed=False).status is JobStatus.FAILED
+
+
+def test_a_result_from_before_the_upgrade_shares_its_check_too(jobs):
+    with before_the_upgrade():
+        red, may_fail = start_held(jobs, "red", check="test")
+    job_id, may_answer = start_held(jobs, "n1")
+    may_fail.set()
+    end_with_check(jobs, red, passed=False)
+    may_answer.set()
+    assert end_with_check(jobs, job_id, passed=False).status is JobStatus.FAILED
+
+
 def test_an_owner_builds_on_their_own_red_work(repo, jobs):
     end_with_check(jobs, jobs.submit("red", check="test", **ANN), passed=False)
     assert pending(repo, jobs.run("fix", **ANN)[0]) == ["fix", "red"]

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -15,8 +16,10 @@ from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.admin.operations.dead_letters import letters, retry, skip
 from codeconvoy.orchestrator.admin.operations.forget import (
+    Known,
     check_alone,
     check_still,
+    erase_caches,
     erase_redis,
     erase_states,
     look,
@@ -32,7 +35,12 @@ from codeconvoy.schemas.job_facts import JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, WorkspaceOpened
 from codeconvoy.schemas.topics import Topics, partition_of
+from codeconvoy.workers.coding.turns.activities import RedisActivities
+from codeconvoy.workers.coding.wording.first_message import Briefing
 from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.llm.safeguards.budget_scopes import day_name, group_name
+from codeconvoy.workers.llm.safeguards.budget_state import BudgetState
+from codeconvoy.workers.llm.safeguards.chain import budget_states
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.runtime.projection.contents import RedisBlobs
@@ -327,6 +335,32 @@ def test_forgetting_takes_one_workspace_and_leaves_the_others(run: Run) -> None:
             assert await fleet.workspaces().names() == ["w", "w2"]
         with pytest.raises(BadInput, match="w2"):
             await look(fleet, "unheard-of")
+
+    run(test)
+
+
+def test_a_job_with_the_key_of_a_forgotten_one_inherits_no_budget_briefing_or_snapshot(run: Run) -> None:
+    async def test(fleet: Fleet) -> None:
+        activities = RedisActivities(fleet.redis, fleet.redis_prefix)
+        budgets = budget_states(fleet.redis, fleet.redis_prefix)
+
+        async def work_in(name):
+            task = SimpleNamespace(task_id=f"task-{name}", round=1)
+            await activities.begin(task, 7)
+            await activities.first_briefing(task, Briefing(other_goals=("secret",)))
+            await RedisBlobs(fleet.redis, fleet.redis_prefix).put(name, {"blob": b"secret"})
+            for scope in (f"job-{name}", group_name("ann", name), day_name(1, "ann")):
+                await budgets.change(scope, lambda state, now: (BudgetState(), None))
+
+        async def keys():
+            return set(await fleet.redis.keys(f"*{fleet.redis_prefix}:*"))
+
+        await work_in("w2")
+        others = await keys()
+        await work_in("w")
+        known = Known("w", {"job-w"}, (), 0, (), tasks={"task-w"}, group_scopes={group_name("ann", "w")})
+        assert await erase_caches(fleet, known) == 5
+        assert await keys() == others
 
     run(test)
 

@@ -136,7 +136,7 @@ class TaskHandler(Handler):
         self._redact = redact
         self._tracing = tracing
         self._reader = reader
-        self._last = FIFOCache[str, Task](MAX_REMEMBERED)
+        self._last = FIFOCache[str, Record](MAX_REMEMBERED)
         """The last task that was answered under each record key."""
         self._delays = FIFOCache[tuple[str, int, int, str], int](MAX_DELAYS)
         """How often a round, or a try to merge, was put off for a cause, until that was reported."""
@@ -168,7 +168,7 @@ class TaskHandler(Handler):
         self._tracing.describe(task)
         try:
             with self._queue_reports.running(record, task):
-                if is_before(record, await self._workspaces.forgotten_at(task.workspace)):
+                if await self._is_forgotten(record, task):
                     return ()
                 if kind_of(task.work).is_shared:
                     await self._execute_shared(task)
@@ -182,6 +182,9 @@ class TaskHandler(Handler):
         except OUTAGE_ERRORS as away:
             await self._report_delay(task, self._redact(str(away)))
             raise
+
+    async def _is_forgotten(self, record: Record, task: Task) -> bool:
+        return is_before(record, await self._workspaces.forgotten_at(task.workspace))
 
     async def _handle(self, record: Record, task: Task) -> Sequence[Outgoing]:
         if not await is_awaited(self._workspaces, task):
@@ -202,7 +205,7 @@ class TaskHandler(Handler):
             await self._wait_until_decided(task, task.deadline_seconds)
             return ()
         if not kind.follows_close:  # a closed job's rounds are forgotten, so nobody can wait for one
-            self._last[record.key] = task
+            self._last[record.key] = record
         return (self._writer.outgoing(stored),)
 
     async def _execute_shared(self, task: Task) -> None:
@@ -263,8 +266,11 @@ class TaskHandler(Handler):
 
     async def _wait_for_previous(self, key: str) -> None:
         """Wait until the task before this one in its lane is decided, so that its change is seen."""
-        before = self._last.pop(key, None)
-        if before is not None:
+        record = self._last.pop(key, None)
+        if record is None:
+            return
+        before = self._codec.decode(record.value, Task)
+        if not await self._is_forgotten(record, before):
             await self._wait_until_decided(before, VISIBLE_SECONDS)
 
     async def _wait_until_decided(self, task: Task, seconds: float) -> None:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.schemas.dead_letters import RETRIED_TO, DeadLetter
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.encoding.codec import Record as AnyRecord
@@ -15,6 +16,7 @@ from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.dead_letter import HEADER, all_letters, skip_mark
+from codeconvoy.workers.runtime.bus.forgotten import MarkedKeys, is_before
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.bus.tracing import context_in
 
@@ -38,12 +40,28 @@ class Letter:
 
 
 async def letters(fleet: Fleet) -> Mapping[str, Letter]:
-    """Return all dead letters by id, in the order of their partitions and offsets.
+    """Return the dead letters by id, in the order of their partitions and offsets.
+
+    The tasks of forgotten workspaces are left out, since a retry would bring their jobs back.
 
     Raises:
         Unavailable: the broker can't be reached.
     """
-    return letters_in(await all_letters(fleet.bus, fleet.topics.dead_letters), fleet.codec)
+    by_id = letters_in(await all_letters(fleet.bus, fleet.topics.dead_letters), fleet.codec)
+    if not by_id:  # the topic may not exist yet
+        return by_id
+    hidden = (await reader_of(fleet).marks()).hidden
+    return {id_: letter for id_, letter in by_id.items() if not _is_forgotten_task(fleet, hidden, letter)}
+
+
+def _is_forgotten_task(fleet: Fleet, hidden: MarkedKeys, letter: Letter) -> bool:
+    try:
+        task = fleet.codec.decode(letter.value, Task)
+    except Undecodable:
+        return False
+    origin = letter.header
+    record = Record(origin.topic, origin.partition, origin.offset, letter.key, letter.value, {})
+    return is_before(record, hidden.ends_of(fleet.topics.proposals, task.workspace))
 
 
 def letters_in(records: Sequence[Record], codec: Codec) -> Mapping[str, Letter]:

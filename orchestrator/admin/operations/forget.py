@@ -25,6 +25,7 @@ from codeconvoy.schemas.job.scheduling.group import member_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.topics import Topics, check_role, file_key, partition_of
 from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.llm.safeguards.budget_scopes import group_name
 from codeconvoy.workers.runtime.bus.forgotten import Ends, ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED, archived_in
@@ -69,7 +70,7 @@ class Known:
     workspace: str
     jobs: frozenset[str]
     running: tuple[str, ...]
-    """The workspace's unfinished jobs, sorted."""
+    """The unfinished jobs that work in the workspace, or carry changes out of it, sorted."""
     proposals: int
     """The number of the workspace's records on `proposals`."""
     others: tuple[str, ...]
@@ -78,6 +79,8 @@ class Known:
     roles: frozenset[str] = frozenset()
     open_groups: tuple[str, ...] = ()
     """The unfinished groups whose budgets count the costs of these jobs, sorted."""
+    group_scopes: frozenset[str] = frozenset()
+    """The names of the budgets of all groups that these jobs are in."""
 
 
 async def look(fleet: Fleet, workspace: str) -> Known:
@@ -88,7 +91,8 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         Unavailable: the broker can't be reached.
     """
     projection = await _jobs_of(fleet)
-    own = await _jobs_in(projection, workspace)
+    users = await _jobs_using(projection, workspace)
+    own = [job for job in users if _is_in(job, workspace)]
     counts: Counter[str] = Counter()
     remembered = {job.spec.workspace for job in (*own, *await projection.recent()) if job.spec}
     log = reader_of(fleet)
@@ -106,12 +110,13 @@ async def look(fleet: Fleet, workspace: str) -> Known:
     return Known(
         workspace,
         frozenset(job.job_id for job in own),
-        tuple(sorted(job.job_id for job in own if not job.ended)),
+        tuple(sorted(job.job_id for job in users if not job.ended)),
         counts[workspace],
         tuple(sorted(remembered - {workspace})),
         frozenset(task.task_id for task in tasks),
         frozenset(task.role for task in tasks),
         await _open_groups(projection, own),
+        frozenset(group_name(job.owner, job.spec.group.name) for job in own if job.spec and job.spec.group),
     )
 
 
@@ -131,11 +136,16 @@ async def _jobs_of(fleet: Fleet) -> StoredJobs:
     return StoredJobs(StoredFields(store), fleet.topics.partitions)
 
 
-async def _jobs_in(
+async def _jobs_using(
     projection: StoredJobs, workspace: str, but: frozenset[str] = frozenset()
 ) -> list[JobState]:
+    """Return the jobs of a workspace, and the open ones that carry changes out of it."""
     jobs = await projection.load(set(await projection.find([by_workspace(workspace)])) - but)
-    return [job for job in jobs if job.spec is not None and job.spec.workspace == workspace]
+    return [job for job in jobs if _is_in(job, workspace) or not job.ended]
+
+
+def _is_in(job: JobState, workspace: str) -> bool:
+    return job.spec is not None and job.spec.workspace == workspace
 
 
 async def _open_groups(projection: StoredJobs, jobs: Sequence[JobState]) -> tuple[str, ...]:
@@ -190,7 +200,7 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
 async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:
     topics = fleet.topics
     ends = await _read_ends(fleet, known)
-    if await _is_projected(fleet) and (new := await _jobs_in(fleet.jobs(), known.workspace, but=known.jobs)):
+    if await _is_projected(fleet) and (new := await _jobs_using(fleet.jobs(), known.workspace, known.jobs)):
         reason = f"job {new[0].job_id} has begun in {known.workspace!r} meanwhile"
         raise BadInput("WORKSPACE", reason, "Nothing was erased. Try again after its end")
     keys = {
@@ -345,10 +355,37 @@ def _is_of_role(name: str, start: str) -> bool:
     return name.startswith(start)
 
 
+async def erase_caches(fleet: Fleet, known: Known) -> int:
+    """Delete the expiring keys about the workspace, and return their number.
+
+    A submission's key determines the ids of its job and tasks. So a job with the same key would inherit the
+    spent budget, and its agents the old briefings and snapshots.
+    """
+    ids = known.jobs | known.tasks
+
+    def is_own(name: str) -> bool:
+        kind, _, subject = name.partition(":")
+        if kind == "blob":
+            return subject.startswith(file_key(known.workspace, ""))
+        return subject.partition(":")[0] in ids or subject in known.group_scopes
+
+    return await _delete_keys(fleet, is_own)
+
+
 async def erase_redis(fleet: Fleet) -> int:
     """Delete all keys of the fleet in Redis, and return their number."""
+    return await _delete_keys(fleet, lambda _: True)
+
+
+async def _delete_keys(fleet: Fleet, is_chosen: Callable[[str], bool]) -> int:
+    """Delete some keys of the fleet. `is_chosen` gets each name without the prefix and without braces."""
     patterns = (f"{fleet.redis_prefix}:*", f"{{{fleet.redis_prefix}:*")  # some keys begin with a hash tag
-    keys = [key for pattern in patterns async for key in fleet.redis.scan_iter(match=pattern, count=1_000)]
+    keys = [
+        key
+        for pattern in patterns
+        async for key in fleet.redis.scan_iter(match=pattern, count=1_000)
+        if is_chosen(key.decode(errors="replace").partition(":")[2].replace("}", ""))
+    ]
     for key in keys:
         await fleet.redis.unlink(key)
     return len(keys)

@@ -29,7 +29,8 @@ class Timelines:
     def __init__(self, fleet: Fleet) -> None:
         self._log = reader_of(fleet)
         self._turn = asyncio.Lock()  # a reader has one position
-        self._jobs = LRUCache[str, _Reading](MAX_TIMELINES)
+        self._jobs = LRUCache[tuple[str, int], _Reading](MAX_TIMELINES)
+        """By id and time of submission, since the id of a forgotten job can be used again."""
 
     async def of(self, job: JobState) -> Timeline:
         """Return the timeline of a job. It lacks facts if the log is long or the broker is slow.
@@ -37,7 +38,7 @@ class Timelines:
         Raises:
             ConvoyError: reading the log has failed.
         """
-        reading = self._jobs.setdefault(job.job_id, _Reading(Timeline(job.job_id)))
+        reading = self._jobs.setdefault((job.job_id, job.submitted_at), _Reading(Timeline(job.job_id)))
         if reading.timeline.job.facts < job.facts:
             if reading.task is None or reading.task.done():
                 reading.task = asyncio.create_task(self._catch_up(reading))

@@ -45,6 +45,11 @@ def day_name(day: int, owner: str | None = None) -> str:
     return f"owner:{day}:{owner}"
 
 
+def group_name(owner: str, group: str) -> str:
+    """Return the name of a group's scope."""
+    return f"group:{group}:{owner}"
+
+
 def scopes_of(origin: Origin, day: int) -> list[Scope]:
     """Return the scopes that limit a call. The job comes first, since no waiting lifts its cap."""
     scopes = (_job_scope(origin), _group_scope(origin), *day_scopes(origin.ceilings, origin.owner, day))
@@ -72,7 +77,7 @@ def day_scopes(ceilings: Ceilings, owner: str, day: int) -> list[Scope]:
 
 def _group_scope(origin: Origin) -> Scope:
     return Scope(
-        name=f"group:{origin.group}:{origin.owner}",
+        name=group_name(origin.owner, origin.group),
         budget=Budget(usd=origin.group_usd),
         title=f"the budget of group {origin.group}",
         remedy=f"Raise it: convoy retry {origin.group} --budget DOLLARS",

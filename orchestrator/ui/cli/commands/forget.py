@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.admin.operations.forget import (
     Known,
     check_alone,
     check_still,
+    erase_caches,
     erase_log,
     erase_redis,
     erase_states,
@@ -106,6 +107,8 @@ def forget(
 
 async def _erase(fleet: Fleet, known: Known) -> dict[str, Any]:
     return {
+        # These go first, since only the states know the ids that an interrupted command needs again.
+        "keys in Redis": await erase_caches(fleet, known),
         "fields of states in Redis": await erase_states(fleet, known),
         "kept prompts and replies": await fleet.prompts().forget(known.workspace),
     }
@@ -159,9 +162,7 @@ def _remaining_lines(known: Known) -> list[str]:
         f"the logs: {known.proposals} proposals with all contents, what follows from them, and the facts "
         f"about {len(known.jobs)} jobs. They are marked as forgotten, but any Kafka client can read them"
     )
-    left.append(
-        "replies and maps in Redis that are kept so that no prompt is paid for twice, for up to an hour"
-    )
+    left.append("replies in Redis that are kept so that no prompt is paid for twice, for up to an hour")
     if known.others:
         names = ", ".join(map(plain, known.others))
         left.append(f"the log can't be erased, since other workspaces are on it: {names}")

@@ -2,34 +2,42 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import msgspec
 import pytest
 
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
-from codeconvoy.orchestrator.admin.operations import forget
+from codeconvoy.orchestrator.admin.operations import dead_letters, forget
 from codeconvoy.orchestrator.admin.operations.forget import check_still, erase_log, erase_states, look
 from codeconvoy.orchestrator.fleet import ceilings
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.hosting.processes.access import access_by_process
+from codeconvoy.orchestrator.ui.board import timelines
 from codeconvoy.orchestrator.views.history.history import events_of
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus, JobSubmitted
-from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, TaskSpec
+from codeconvoy.schemas.results import Imported
+from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.llm.safeguards.budget_scopes import day_name, day_of
-from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.llm.safeguards.budget_scopes import day_name, day_of, group_name
+from codeconvoy.workers.runtime.bus.dead_letter import dead_letter
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.snapshots.snapshots import Snapshots
+from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.samples.git_repos import git, repository, tree_of
+from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds import memory_fleet
+from tests.support.worlds.job_world import JobWorld
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
 FORMER = "former-role"
@@ -118,6 +126,7 @@ class Appending(MemoryFleet):
 @pytest.fixture
 def memory(tmp_path, monkeypatch):
     monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(timelines, "WAIT_SECONDS", WAIT_SECONDS)
     # The bus in memory stamps records by the loop's clock. This makes all of them recent.
     monkeypatch.setattr(memory_fleet, "FoldLimits", partial(FoldLimits, resend_seconds=1e10))
     return Appending(tmp_path)
@@ -127,8 +136,9 @@ def memory(tmp_path, monkeypatch):
 def test_nothing_comes_back_or_runs_again_and_name_and_key_are_free(memory, lost):
     async def run():
         snapshots = Snapshots(memory.files())
+        board = timelines.Timelines(memory.connect())
         async with memory.running():
-            await memory.submit("old")
+            await board.of(await memory.submit("old"))
         old_tree = await snapshots.read("w", 1)
         assert await memory.forget()
         assert not await memory.forget()
@@ -139,7 +149,9 @@ def test_nothing_comes_back_or_runs_again_and_name_and_key_are_free(memory, lost
             other = await memory.submit("other", key="other", workspace="other")
             assert list(await memory.jobs().summaries()) == [other.job_id]
             assert await memory.workspaces().names() == ["other"]
-            assert (await memory.submit("new")).status is JobStatus.SUCCEEDED
+            new = await memory.submit("new")
+        assert new.status is JobStatus.SUCCEEDED
+        assert (await board.of(new)).job.spec.goal == "new"
         assert memory.goals == ["old", "other", "new"]
         assert tree_of(memory.repo, "convoy/w")["a.txt"][1] == b"new\n"
         assert (await snapshots.read("w", 1)).files.changes != old_tree.files.changes
@@ -181,6 +193,69 @@ def test_a_task_that_is_still_queued_is_dropped_and_spent_money_still_counts(mem
     asyncio.run(run())
 
 
+def test_the_dead_letter_of_a_forgotten_task_is_neither_shown_nor_retried(memory):
+    async def run():
+        async with memory.running():
+            await memory.submit("old")
+            await memory.submit("other", key="other", workspace="other")
+        fleet = memory.connect()
+        log = reader_of(fleet)
+        queue = fleet.topics.tasks("writer")
+        for number, end in (await log.ends(queue)).items():
+            async for task in log.records(TopicPartition(queue, number), 0, end):
+                await memory.write(
+                    dead_letter(fleet.codec, fleet.topics.dead_letters, task, "poison", "", 5, "writer", 0)
+                )
+        await memory.forget()
+        left = list((await dead_letters.letters(fleet)).values())
+        async with memory.running():
+            await dead_letters.retry(fleet, left)
+            await memory.submit("later", key="later", workspace="later")
+        assert len(await memory.jobs().summaries()) == 2
+        assert [letter.key for letter in left] == ["other:a.txt"]
+
+    asyncio.run(run())
+
+
+def test_a_worker_does_not_wait_for_its_last_task_in_the_forgotten_workspace(memory, monkeypatch):
+    wait = AsyncMock()
+    monkeypatch.setattr(TaskHandler, "_wait_until_decided", wait)
+    monkeypatch.setattr(TaskHandler, "close", AsyncMock())
+    monkeypatch.setattr(memory, "_handler", cache(memory._handler))  # workers outlive the command
+
+    async def run():
+        async with memory.running():
+            await memory.submit("old")
+        await memory.forget()
+        git(memory.repo, "branch", "-D", "convoy/w")
+        async with memory.running():
+            assert (await memory.submit("new", key="new")).status is JobStatus.SUCCEEDED
+        wait.assert_not_awaited()
+
+    asyncio.run(run())
+
+
+def test_a_workspace_stays_while_a_job_carries_changes_out_of_it(memory):
+    world = JobWorld()
+    world.say(JobSubmitted(spec=memory.spec("new", "next"), follows_ref=True))
+    author = TaskSpec(role="writer", goal="old")
+    change = CarriedChange(workspace="w", change=1, paths=("a.txt",), job_id="old", author=author)
+    world.answer(world.one(ImportWork)[0], result=Imported(commit="c", files=("a.txt",), carried=(change,)))
+
+    async def run():
+        async with memory.running():
+            old = await memory.submit("old")
+        for fact in world.log:
+            await memory.write(Outgoing(memory.topics.jobs, fact.job_id, memory.codec.encode(fact)))
+        memory.stores.clear()
+        known = await look(memory.connect(), "w")
+        assert known.jobs == {old.job_id}
+        with pytest.raises(BadInput, match=f"job {world.state.job_id} runs"):
+            check_still(known)
+
+    asyncio.run(run())
+
+
 def test_a_running_group_does_not_get_its_money_back(memory):
     async def cancel(job_id):
         await memory.tell(job_id, CancelRequested(requested_by="ann"))
@@ -198,7 +273,9 @@ def test_a_running_group_does_not_get_its_money_back(memory):
             await memory.tell("w", CallBegun(call_id="c", task_id="", round=1, worst=Amounts(nano_usd=3)))
             with pytest.raises(BadInput, match="its budget counts"):
                 check_still(await cancel("w"))
-            check_still(await cancel("x"))
+            known = await cancel("x")
+        check_still(known)
+        assert known.group_scopes == {group_name("", "group")}
 
     asyncio.run(run())
 

@@ -100,7 +100,7 @@ def at_terminal(
 
 
 def inspect(page: Page, name: str) -> None:
-    """Check a view in light and dark, and on a phone. Its screenshots are left in build/screenshots."""
+    """Check a view in light and dark, and on a phone. A failure leaves its picture in build/screenshots."""
     if not page.evaluate("'axe' in window"):
         page.evaluate((installed_agents("axe").parent / "axe-core" / "axe.min.js").read_text())
     for look, scheme, size in (
@@ -111,10 +111,15 @@ def inspect(page: Page, name: str) -> None:
         page.emulate_media(color_scheme=scheme)
         page.set_viewport_size(size)
         page.evaluate("scrollTo(0, 0)")  # or the sticky header covers the middle of the picture
-        page.screenshot(path=SCREENSHOTS / f"{name}-{look}.png", full_page=True, caret="initial")
-        assert page.evaluate("document.documentElement.scrollWidth") <= size["width"], f"{name} is too wide"
-        found = page.evaluate("axe.run({resultTypes: ['violations'], preload: false})")["violations"]
+        is_too_wide = page.evaluate("document.documentElement.scrollWidth") > size["width"]
+        options = {"resultTypes": ["violations"], "preload": False}
+        if scheme == "dark":  # only the colours differ
+            options["runOnly"] = ["color-contrast", "link-in-text-block"]
+        found = page.evaluate("options => axe.run(options)", options)["violations"]
         serious = [one for one in found if one["impact"] in ("serious", "critical")]
+        if is_too_wide or serious:
+            page.screenshot(path=SCREENSHOTS / f"{name}-{look}.png", full_page=True, caret="initial")
+        assert not is_too_wide, f"{name} is too wide"
         assert [
             (one["id"], look, one["nodes"][0]["html"], one["nodes"][0]["failureSummary"]) for one in serious
         ] == []

@@ -21,6 +21,8 @@ from tests.support.runner.ordinary_user import UID
 
 PASSWORD = "made-up-123"
 START_SECONDS = 180.0
+_LOOPBACK = {"trust_env": False, "verify": False}
+"""Plain HTTP needs no certificates, and each request would load them."""
 PAGE_SIZE = 3
 """Small, so that each list has several pages."""
 _SETTINGS = """
@@ -58,13 +60,13 @@ class Person:
     def new_token(self, *scopes: str) -> str:
         data = {"name": secrets.token_hex(4), "scopes": scopes}
         url = f"{self.url}/api/v1/users/{self.login}/tokens"
-        made = httpx2.post(url, json=data, auth=(self.login, PASSWORD), timeout=120, trust_env=False)
+        made = httpx2.post(url, json=data, auth=(self.login, PASSWORD), timeout=120, **_LOOPBACK)
         return str(made.raise_for_status().json()["sha1"])
 
     def request(self, method: str, path: str, **data: object) -> httpx2.Response:
         url = f"{self.url}/api/v1{path}"
         headers = {"authorization": f"token {self.token}"}
-        return httpx2.request(method, url, json=data or None, headers=headers, timeout=120, trust_env=False)
+        return httpx2.request(method, url, json=data or None, headers=headers, timeout=120, **_LOOPBACK)
 
     def __call__(self, method: str, path: str, **data: object) -> Any:
         response = self.request(method, path, **data)
@@ -136,6 +138,6 @@ def gitea() -> Iterator[Person]:
 
 def _is_healthy(url: str) -> bool:
     try:
-        return httpx2.get(f"{url}/api/healthz", trust_env=False).is_success
+        return httpx2.get(f"{url}/api/healthz", **_LOOPBACK).is_success
     except httpx2.HTTPError:
         return False

@@ -332,4 +332,4 @@ def test_an_unknown_schema_stops_its_partition_until_it_is_skipped(fleet: Proces
     assert report.clean, report.as_json()
     # Who reads the whole log passes over it too.
     stranger = fleet.convoy("forget", "nobody", "--yes")
-    assert (stranger.status, "hold nothing of 'nobody'" in stranger.err) == (2, True), stranger
+    assert (stranger.status, "no workspace 'nobody'" in stranger.err) == (2, True), stranger

@@ -105,7 +105,8 @@ async def look(fleet: Fleet, workspace: str) -> Known:
     if workspace not in {*remembered, *counts}:
         # A key with a colon is that of a foreign record.
         known = ", ".join(sorted(name for name in remembered if ":" not in name)) or "none"
-        raise BadInput("WORKSPACE", f"the logs hold nothing of {workspace!r}", f"There are: {known}")
+        remedy = f"Use a result branch's name after convoy/, as `convoy status` shows it. There are: {known}"
+        raise BadInput("WORKSPACE", f"there is no workspace {workspace!r}", remedy)
     tasks = [state.task for job in own for state in job.tasks.values()]
     return Known(
         workspace,

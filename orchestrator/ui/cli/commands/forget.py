@@ -44,6 +44,9 @@ from codeconvoy.workers.sandbox.scratch import remove_tree
 DELETE_SECONDS = 60.0
 """The time limit for a local broker to set aside the partitions of deleted topics."""
 _POLL_SECONDS = 0.1
+_STATE_FIELDS = "fields of states in Redis"
+_LABELS = {_STATE_FIELDS: "entries on its jobs and files in Redis"}
+"""Plainer words for keys of the JSON output."""
 
 
 def forget(
@@ -84,10 +87,10 @@ def forget(
         check_alone(known, is_local=is_local)
         if is_local and is_up(settings.data):
             raise BadInput("--topics", f"a fleet is running in {settings.data}", "Stop it: convoy down")
-    what = f"{plain(workspace)}: {counted(len(known.jobs), 'job')}, {counted(known.proposals, 'proposal')}"
+    what = f"workspace {plain(workspace)} and its {counted(len(known.jobs), 'job')}"
     if not yes:
-        also = "and ALL topics of this fleet" if topics else "(not its log)"
-        typer.confirm(f"Erase the state of {what} {also} for good?", abort=True, err=True)
+        also = "ALL topics of this fleet will be deleted" if topics else "The records in Kafka will stay"
+        typer.confirm(f"{also}. Erase {what} for good?", abort=True, err=True)
     if topics:
         # A local fleet then consists of broker and Redis alone.
         with reserve(settings, (), print_note) if has_history(settings) else nullcontext():
@@ -95,12 +98,12 @@ def forget(
         left = [*_erase_files(settings), "branches in git, backups, and files on other machines"]
     else:
         erased = with_fleet(lambda fleet: _erase(fleet, known), may_linger=False)
-        left = _remaining_lines(known)
+        left = _remaining_lines(known, output)
     if output is Output.JSON:
         print_json({"workspace": workspace, "erased": erased, "left": left})
         return
     for name, value in erased.items():
-        stdout().print(f"erased  {value} {name}")
+        stdout().print(f"erased  {_LABELS.get(name, name)}: {value}")
     for line in left:
         stderr().print(f"left    {line}")
 
@@ -109,7 +112,7 @@ async def _erase(fleet: Fleet, known: Known) -> dict[str, Any]:
     return {
         # These go first, since only the states know the ids that an interrupted command needs again.
         "keys in Redis": await erase_caches(fleet, known),
-        "fields of states in Redis": await erase_states(fleet, known),
+        _STATE_FIELDS: await erase_states(fleet, known),
         "kept prompts and replies": await fleet.prompts().forget(known.workspace),
     }
 
@@ -155,13 +158,16 @@ def _erase_files(settings: Settings) -> Iterator[str]:
             yield f"{topics} of other prefixes, as before a migration: `convoy clean --history` erases them"
 
 
-def _remaining_lines(known: Known) -> list[str]:
+def _remaining_lines(known: Known, output: Output) -> list[str]:
     """Return a line for each thing that only --topics erases."""
     left = ["branches in git, mirrors of repositories in CONVOY_CACHE, backups and logs of processes"]
-    left.append(
-        f"the logs: {known.proposals} proposals with all contents, what follows from them, and the facts "
-        f"about {len(known.jobs)} jobs. They are marked as forgotten, but any Kafka client can read them"
-    )
+    records = f"the records of {counted(len(known.jobs), 'job')} in Kafka, with the contents of files"
+    if output is Output.JSON:  # programs may rely on the released text
+        records = (
+            f"the logs: {known.proposals} proposals with all contents, what follows from them, and the facts "
+            f"about {len(known.jobs)} jobs"
+        )
+    left.append(f"{records}. They are marked as forgotten, but any Kafka client can read them")
     left.append("replies in Redis that are kept so that no prompt is paid for twice, for up to an hour")
     if known.others:
         names = ", ".join(map(plain, known.others))

@@ -250,6 +250,8 @@ def test_a_workspace_stays_while_a_job_carries_changes_out_of_it(memory):
         memory.stores.clear()
         known = await look(memory.connect(), "w")
         assert known.jobs == {old.job_id}
+        with pytest.raises(BadInput, match=r"no workspace 'convoy/w'.*name after convoy/"):
+            await look(memory.connect(), "convoy/w")
         with pytest.raises(BadInput, match=f"job {world.state.job_id} runs"):
             check_still(known)
 

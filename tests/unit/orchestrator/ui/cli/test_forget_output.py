@@ -1,0 +1,26 @@
+"""What `convoy forget` prints for people, and for programs."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from codeconvoy.orchestrator.ui.cli.commands import forget
+from codeconvoy.orchestrator.ui.cli.common import Output
+
+
+@pytest.mark.parametrize(
+    ("output", "erased", "left"),
+    [
+        (Output.TEXT, "entries on its jobs and files in Redis: 68", "the records of 1 job in Kafka"),
+        (Output.JSON, '"fields of states in Redis":68', "the logs: 8 proposals"),
+    ],
+)
+def test_only_json_keeps_the_internal_terms(output, erased, left, monkeypatch, tmp_path, capsys):
+    known = SimpleNamespace(jobs={"job"}, proposals=8, others=(), running=(), open_groups=())
+    answers = iter([known, {"fields of states in Redis": 68}])
+    monkeypatch.setenv("CONVOY_DATA", str(tmp_path))
+    monkeypatch.setattr(forget, "with_fleet", lambda *_, **__: next(answers))
+    forget.forget("shop", yes=True, output=output)
+    printed = "".join(capsys.readouterr())
+    assert erased in printed
+    assert left in printed

@@ -10,6 +10,7 @@ from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.coding.programs.presets import Preset
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,10 +82,23 @@ def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
         return AgentError(f"{title} was not done in time", retryable=True)
     has_ended = progress.has_ended if preset.events is not None else ended.exit_code == 0
     if not has_ended:
+        if path := _missing_argument(preset, ended.errors):
+            reason = f"the sandbox has no {path!r}. Add it to the worker's CONVOY_SANDBOX_PATHS\n{reason}"
         return AgentError(
             f"{title} ended with exit status {ended.exit_code}: {reason or 'no reason'}", retryable=True
         )
     return None
+
+
+def _missing_argument(preset: Preset, errors: str) -> str:
+    """Return the absolute path among a program's arguments that it could not open; empty if there is none."""
+    if (sighting := find_symptom(Fault.CANNOT_START, errors)) is None:
+        return ""
+    for path in preset.argv:
+        # A script that has started puts its own path first in a line.
+        if path.startswith("/") and (f" {path}: " in sighting.line or f"'{path}'" in sighting.line):
+            return path
+    return ""
 
 
 def _both_ends(errors: str) -> str:

@@ -1,0 +1,25 @@
+"""The error of an agent whose script is not in the sandbox."""
+
+import subprocess
+import sys
+
+import pytest
+
+from codeconvoy.workers.coding.programs.presets import preset_of
+from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.turns.failures import failure_of
+from codeconvoy.workers.coding.turns.turn import Ended
+
+
+@pytest.mark.parametrize("program", ["sh", "bash", sys.executable], ids=["sh", "bash", "python"])
+def test_only_a_missing_script_gets_the_remedy(program, tmp_path):
+    script = tmp_path / "agent"
+    argv = [program, str(script)]
+
+    def failure():
+        ran = subprocess.run(argv, capture_output=True, text=True, check=False)
+        return str(failure_of(preset_of("", argv, "options"), Ended(Progress(), ran.returncode, ran.stderr)))
+
+    assert f"no '{script}'. Add it to the worker's CONVOY_SANDBOX_PATHS" in failure()
+    script.write_text("unknown_command\n")
+    assert "CONVOY_SANDBOX_PATHS" not in failure()

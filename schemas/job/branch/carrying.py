@@ -165,10 +165,10 @@ def own_units(job: JobState | Step) -> list[Unit]:
     return [unit for unit in job.units.values() if not is_carried(job, unit)]
 
 
-def carried_tasks(step: Step) -> list[TaskState]:
+def carried_tasks(job: JobState | Step) -> list[TaskState]:
     """Return the last task of each goal that the job has tried to carry to its present workspace."""
-    states = (step.tasks[unit.authors[-1]] for unit in step.units.values() if is_carried(step, unit))
-    return [state for state in states if state.task.workspace == step.spec.workspace]
+    states = (job.tasks[unit.authors[-1]] for unit in job.units.values() if is_carried(job, unit))
+    return [state for state in states if job.spec and state.task.workspace == job.spec.workspace]
 
 
 def lacking_goals(job: JobState | Step) -> list[CarriedChange]:

@@ -165,11 +165,20 @@ def describe_failed_units(
 
 
 def _outcome_of_update(step: Step) -> tuple[JobStatus, str]:
-    carried = [state for state in carried_tasks(step) if state.status is TaskStatus.DONE]
+    carried = count_carried(step)
     if not carried and not describe_lacking(step):
         return JobStatus.SUCCEEDED, f"up to date with {step.spec.ref}"
-    goals = "1 goal" if len(carried) == 1 else f"{len(carried)} goals"
-    return JobStatus.SUCCEEDED, f"{goals} carried onto {step.spec.ref}"
+    return JobStatus.SUCCEEDED, describe_carried(carried, step.spec.ref)
+
+
+def count_carried(job: JobState | Step) -> int:
+    return len([state for state in carried_tasks(job) if state.status is TaskStatus.DONE])
+
+
+def describe_carried(count: int, ref: str) -> str:
+    """Return the words with which the recorded reason of an update begins."""
+    goals = "1 goal" if count == 1 else f"{count} goals"
+    return f"{goals} carried onto {ref}"
 
 
 def _was_skipped(job: JobState | Step, unit: Unit) -> bool:

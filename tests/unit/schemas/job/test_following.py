@@ -1,7 +1,9 @@
 """A job follows its ref: the order of carried changes, and what happens if something comes in between."""
 
 import pytest
+from msgspec.structs import replace
 
+from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
@@ -89,3 +91,14 @@ def test_commits_that_come_during_a_check_are_taken_in_but_not_for_ever(world):
             world.one(CheckWork)[0], result=Checked(executed=True, passed=True, exit_code=0, detail="")
         )
     world.ends(JobStatus.SUCCEEDED, "1 of 1")
+
+
+def test_an_update_keeps_its_recorded_reason_and_is_not_shown_as_applied():
+    world = JobWorld()
+    job = spec(files=(), pipeline=EDITS_ONLY, retry=replace(spec().retry, is_update=True))
+    world.say(JobSubmitted(spec=job, follows_ref=True))
+    answer_import(world, change("first", 1, "a"))
+    world.answer(waiting(world)["first"], result=Worked(), changed=["a"])
+    answer_import(world)
+    world.ends(JobStatus.SUCCEEDED, "1 goal carried onto HEAD")
+    assert reason_of(world.state) == "1 goal updated on the result branch to fit HEAD"

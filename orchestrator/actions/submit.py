@@ -135,7 +135,10 @@ async def submit(
     accepted = await request(fleet, key, lambda: write_submission(fleet, spec, key), seconds, reader)
     if accepted is None and not await _is_known(fleet, job_id):
         reason = f"no answer within {seconds:.0f} s"
-        remedy = f"Check that `convoy orchestrator` runs. It will take the job: convoy watch {job_id}"
+        remedy = (
+            "The job is stored and may still start, so don't submit it again. "
+            f"Once `convoy up` or `convoy orchestrator` runs: convoy watch {job_id}"
+        )
         raise Unavailable("orchestrator", reason, remedy)
     return job_id
 

@@ -146,6 +146,11 @@ class GoalView:
         return self.state.value
 
     @property
+    def is_paused(self) -> bool:
+        """Whether only a pause of its job keeps its agent from working."""
+        return self.state is GoalState.WORKING and any(task.pause and not task.wait for task in self.authors)
+
+    @property
     def is_unfinished(self) -> bool:
         """Whether the goal waits for the user to continue it, or to drop it."""
         return self.result is ResultState.STOPPED and not self.state.is_done

@@ -139,6 +139,13 @@ class BranchInbox:
         return ""
 
     @property
+    def holding_branches(self) -> list[str]:
+        """The branches with work to apply, or else the result branch. Each named workspace has its own."""
+        names = dict.fromkeys(goal.workspace for goal in self._to_apply)
+        branches = [self.workspaces[name].view.base.branch for name in names if name in self.workspaces]
+        return branches or [self.result_branch]
+
+    @property
     def pull_request(self) -> PullRequestLink | None:
         published = self._workspace.view.published if self._workspace else None
         link = published.pull_request if published else None

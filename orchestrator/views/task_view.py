@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.views.waiting import (
     wait_of,
 )
 from codeconvoy.schemas.job.cost import has_ledger
-from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.results import Checked, Reviewed, Tested, Worked
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.coding.turns.activities import Activity
@@ -62,6 +62,14 @@ class TaskView:
         if self.activity:
             return self.activity.waiting
         return ""
+
+    @property
+    def pause(self) -> str:
+        """Why its job is paused, if the task is an agent's and shows no sign of work; else empty."""
+        state = self.state
+        if state.status is not TaskStatus.DISPATCHED or state.task.role in SERVICE_ROLES or self.activity:
+            return ""
+        return self.job.pause_reason(self.observed.now or self.job.updated_at)
 
     @property
     def trouble(self) -> str:

@@ -100,6 +100,6 @@ def test_output_larger_than_a_record_is_whole_and_without_secrets(convoy):
 def test_a_job_reports_each_run_of_prepare_with_its_reason(convoy):
     commands = ("--prepare", "mkdir deps; cp a.txt deps", "--check", "cmp a.txt deps/a.txt")
     done = convoy("run", "--agent", "script", *commands, "RUN echo 1 > new.py", "RUN echo 2 > a.txt").good()
-    first, *later = re.findall("prepare runs: (.*)", done.out + done.err)
+    first, *later = re.findall("running `prepare`: (.*)", done.out + done.err)
     assert "no result" in first
     assert any(re.fullmatch("it depends on .*'web/a.txt'.*, which changed", reason) for reason in later)

@@ -129,7 +129,7 @@ def _show_group(name: str, output: Output, *, is_review: bool) -> None:
         raise BadInput("--review", "it is for the result of one branch", "Read a target: convoy diff JOB")
     with named_group(name, output) as group:
         if group is None:
-            remedy = "`convoy jobs` lists jobs. Name another owner's group as OWNER/NAME"
+            remedy = "For a job, use `convoy watch JOB`. Name another owner's group as OWNER/NAME"
             raise BadInput("GROUP", f"there is no group {name!r}", remedy)
         group.status()
 
@@ -150,10 +150,10 @@ def _print_results(inboxes: Sequence[BranchInbox]) -> None:
         no_jobs = "none of yours is recent; `convoy jobs` lists others" if inboxes else "none"
         _print_row("jobs", no_jobs)
         return
-    others = list(other_lines([inbox for inbox in inboxes if inbox is not main], console.width))
+    others = list(other_lines(inboxes, main, console.width))
     height = console.height - len(others) - _OTHER_LINES if console.is_terminal else sys.maxsize
     if not main.is_current and main.is_local:
-        console.print("No job has worked for your current branch. The latest result:")
+        console.print(f"You have no job for this branch. The latest result is in {plain(main.repository)}:")
     lines = inbox_lines(main, now_ms(), console.width, height, can_review=has_live_view())
     for line in printable([*lines, *others], console):
         console.print(line)

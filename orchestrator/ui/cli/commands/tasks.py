@@ -94,7 +94,7 @@ def tasks(
 def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
     state = view.state
     task = view.state.task
-    why = plain(view.waiting or view.trouble).partition("\n")[0]
+    why = plain(view.waiting or view.pause or view.trouble).partition("\n")[0]
     return (
         task.goal_id[:id_length],
         task.role,

@@ -77,7 +77,7 @@ def _table(goals: Sequence[GoalView], width: int, chosen: str, is_live: bool) ->
         return []
     titles = [one_line(goal.title) for goal in goals]
     roles = [one_line(goal.role) for goal in goals]
-    phrases = [one_line(goal.phrase) for goal in goals]
+    phrases = ["paused" if goal.is_paused else one_line(goal.phrase) for goal in goals]
     costs = [cents(usd) if (usd := goal.usd) else "" for goal in goals]
     has_roles = width >= _WIDTH_FOR_ROLES and len(set(roles)) > 1
     role_width = min(_MAX_ROLE_WIDTH, max(map(cell_len, roles))) if has_roles else 0

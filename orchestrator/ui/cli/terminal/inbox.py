@@ -19,10 +19,10 @@ _LEAST_GOAL_LINES = 6
 
 
 def title_line(inbox: BranchInbox, width: int) -> Text:
-    """Return the user's branch, the count of its goals, and the branch that holds the result."""
+    """Return the user's branch, the count of its goals, and the branches that hold the result."""
     parts = [Text(one_line(inbox.branch), "bold"), Text(inbox.progress or "no goals")]
-    if inbox.result_branch:
-        parts.append(Text(one_line(inbox.result_branch), "dim"))
+    if branches := ", ".join(inbox.holding_branches):
+        parts.append(Text(one_line(branches), "dim"))
     line = Text(" · ").join(parts)
     line.truncate(width, overflow="ellipsis")
     return line
@@ -57,6 +57,8 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
             clock(view.elapsed_seconds(now)),
         )
         yield "job", " · ".join(filter(None, parts))
+        if reason := view.job.pause_reason(now):
+            yield "paused", one_line(reason)
     if inbox.problem:
         yield "problem", one_line(inbox.problem)
     if inbox.is_idle:
@@ -84,9 +86,10 @@ def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Itera
         yield "drop", f"convoy undo {stopped[0].drop_id[:SHORT_ID]}, to give up {stopped[0].dropped_part}"
 
 
-def other_lines(inboxes: Sequence[BranchInbox], width: int) -> Iterator[Text]:
-    """Yield one line for each of the other results that wait for something."""
-    pending = sorted((inbox for inbox in inboxes if inbox.is_pending), key=lambda inbox: not inbox.is_own)
+def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, width: int) -> Iterator[Text]:
+    """Yield one line for each result besides `main` that waits for something."""
+    pending = [inbox for inbox in inboxes if inbox.is_pending and inbox is not main]
+    pending.sort(key=lambda inbox: not inbox.is_own)
     has_many_repositories = len({inbox.repository for inbox in inboxes}) > 1
     for inbox in pending[:OTHERS_SHOWN]:
         repository = f"{inbox.repository.rstrip('/').rpartition('/')[2]}:" if has_many_repositories else ""

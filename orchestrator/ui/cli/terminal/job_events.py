@@ -109,6 +109,8 @@ def _is_being_proposed(before: JobView, goal: GoalView) -> bool:
 
 def _milestone(goal: GoalView) -> str:
     """Return a text that changes if a goal's line is worth printing again. Empty: it is not worth a line."""
+    if goal.is_paused:  # the job's notice has the reason
+        return ""
     if goal.state is GoalState.WAITING:
         wait = goal.authors[0].wait if goal.authors else None
         if wait and wait.cause in (WaitCause.NEEDS, WaitCause.MONEY):
@@ -191,8 +193,8 @@ def _prepare_runs(before: JobState | None, after: JobState) -> Iterator[str]:
     known = before.prepare_runs[-1].number if before and before.prepare_runs else 0
     for run in (run for run in after.prepare_runs if run.number > known):
         state = None if run.is_gate else after.tasks.get(run.task_id)
-        what = _name_of(state) if state else "result"
-        yield f"{what}: prepare runs: {short_line(run.reason)}"
+        what = _name_of(state) if state else "check of the result"
+        yield f"{what}: running `prepare`: {short_line(run.reason)}"
 
 
 def _name_of(state: TaskState) -> str:

@@ -19,7 +19,7 @@ def test_each_run_is_shown_once_and_is_no_trouble():
         return list(notices(JobView(before), JobView(world.state)))
 
     for number in range(KEPT_RUNS + 2):
-        assert report(f"lock {number}") == [f"agent Add httpx: prepare runs: lock {number}"]
+        assert report(f"lock {number}") == [f"agent Add httpx: running `prepare`: lock {number}"]
         assert report(f"lock {number}") == []
     assert (len(world.state.prepare_runs), world.state.tasks[task_id].troubles) == (KEPT_RUNS, ())
 
@@ -31,4 +31,5 @@ def test_each_run_of_the_gate_counts_and_is_not_shown_as_an_agents():
     same = {"task_id": world.queue[-1].task_id, "round": 1, "agent_id": "a", "reason": "fresh"}
     for started_at in (1, 2, 2):
         world.say(TaskDelayed(**same, is_preparing=True, is_gate=True, started_at=started_at))
-    assert list(notices(JobView(before), JobView(world.state))) == ["result: prepare runs: fresh"] * 2
+    lines = list(notices(JobView(before), JobView(world.state)))
+    assert lines == ["check of the result: running `prepare`: fresh"] * 2

@@ -23,8 +23,6 @@ from tests.support.servers.ports import CLOSED
 from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
 
-pytestmark = pytest.mark.jdk
-
 AGENT = """#!/bin/sh
 exec sh -c "$(sed -n 's/^RUN //p' | head -1)"
 """

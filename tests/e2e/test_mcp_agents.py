@@ -14,7 +14,7 @@ from tests.support.pages import ROOT
 from tests.support.processes.handed_work import DEFAULTS, script_roles
 from tests.support.processes.own_fleet import WAIT_SECONDS, own_fleet
 
-pytestmark = [pytest.mark.agents, pytest.mark.jdk]
+pytestmark = pytest.mark.agents
 
 LOOPBACK_ONLY = ("bwrap", "--dev-bind", "/", "/", "--unshare-net", "--")
 

@@ -16,7 +16,7 @@ from tests.support.processes.tmux import terminal
 from tests.support.samples.git_repos import git, tree_of
 from tests.support.waits import WAIT_SECONDS
 
-pytestmark = [pytest.mark.agents, pytest.mark.jdk, pytest.mark.tmux]
+pytestmark = [pytest.mark.agents, pytest.mark.tmux]
 
 KEY = "sk-of-the-local-server"
 MODEL = "claude-sonnet-4-5"

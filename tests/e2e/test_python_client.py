@@ -3,13 +3,9 @@
 import subprocess
 import sys
 
-import pytest
-
 from tests.support.pages import blocks
 from tests.support.processes.handed_work import DEFAULTS, script_roles
 from tests.support.processes.own_fleet import WAIT_SECONDS, own_fleet
-
-pytestmark = pytest.mark.jdk
 
 
 def test_the_ten_lines_of_the_manual(tmp_path):

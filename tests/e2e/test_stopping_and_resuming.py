@@ -14,8 +14,6 @@ from tests.support.samples.git_repos import git
 from tests.support.servers.maven_mirror import maven_mirror
 from tests.support.servers.services import jar_cache
 
-pytestmark = pytest.mark.jdk
-
 AGENT = """#!/bin/sh
 # An agent that finds its draft finishes it. Any other runs its goal.
 if [ -e draft.txt ]; then exec mv draft.txt two.txt; fi

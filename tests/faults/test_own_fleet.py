@@ -3,11 +3,7 @@
 import os
 import signal
 
-import pytest
-
 from tests.support.processes.own_fleet import own_fleet
-
-pytestmark = pytest.mark.jdk
 
 
 def test_agents_work_on_while_redis_and_a_broker_that_can_not_come_back_at_first_are_restarted(tmp_path):

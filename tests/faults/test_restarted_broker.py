@@ -13,8 +13,6 @@ from tests.support.processes.fault_world import own_kafka, own_services
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.group_members import Listener, Member
 
-pytestmark = pytest.mark.jdk
-
 TOPICS = Topics("restarted", 1)
 AT = TopicPartition(TOPICS.events, 0)
 

@@ -8,7 +8,7 @@ import pytest
 from tests.support.processes.cluster import SLOTS, WAIT_SECONDS, Cluster, cluster
 from tests.support.processes.fleets import PARTITIONS, until
 
-pytestmark = [pytest.mark.agents, pytest.mark.jdk]
+pytestmark = pytest.mark.agents
 
 STEPS = 10_000
 """No agent ends before the model lets it."""

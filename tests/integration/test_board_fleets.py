@@ -21,8 +21,6 @@ from tests.support.processes.fleets import ProcessFleet, until
 from tests.support.samples.git_repos import repository, tree_of
 from tests.support.servers.services import jar_cache
 
-pytestmark = pytest.mark.jdk
-
 SECONDS = WAIT_MS / 1000
 WRITER = (
     '[roles.writer]\nkind = "edit"\nprovider = "agent"\noptions = { argv = ["sh", "-c", "echo x >> new"] }\n'

@@ -204,7 +204,6 @@ def test_a_redis_that_was_left_over_is_ended_by_the_next_fleet(tmp_path: Path) -
     chosen.stop()
 
 
-@pytest.mark.jdk  # the bundled Java can't write a class archive
 def test_a_kafka_that_was_left_over_is_ended_before_the_next_has_its_data(tmp_path: Path) -> None:
     jars = tmp_path / "jars"
     data = tmp_path / "kafka"

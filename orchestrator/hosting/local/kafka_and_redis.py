@@ -7,7 +7,6 @@ reason) and `stop()`. `service_choice.py` picks among them.
 import json
 import logging
 import os
-import shutil
 import socket
 import subprocess
 import sys
@@ -15,7 +14,6 @@ import threading
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from hashlib import sha256
 from pathlib import Path
 from types import MappingProxyType
 
@@ -23,6 +21,7 @@ import redis
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient
 
+from codeconvoy.orchestrator.hosting.local.class_archive import ClassArchive
 from codeconvoy.orchestrator.hosting.local.daemons import (
     READY_SECONDS,
     Daemon,
@@ -206,8 +205,7 @@ class LocalKafka:
         self._jars = jars
         self._classpath = f"{jars.resolve()}/*"
         self._options = data / "java.options"
-        self._archive = data / "classes.jsa"
-        self._written = self._archive
+        self._archive = ClassArchive(self._java, _JVM, jars, data)
         log4j = f"-Dlog4j2.configurationFile={data / 'log4j2.properties'}"
         runtime = [self._java.program, *_JVM, f"@{self._options}", "-cp", self._classpath]
         argv = [*runtime, log4j, "kafka.Kafka", str(self._server)]
@@ -231,10 +229,8 @@ class LocalKafka:
             properties.format(port=self.port, controller=self._controller, data=_escaped(self.data))
         )
         (self.data / "log4j2.properties").write_text(_LOG4J)
-        # Java ignores an archive of another build or class path, as after the cache was moved.
-        made_for = os.fsencode(self._java.build + self._classpath)
-        self._archive = self._jars / f"classes-{sha256(made_for).hexdigest()[:12]}.jsa"
-        self._options.write_text(self._archive_option())
+        options = self._archive.options_to_read() or self._archive.options_to_write()
+        self._options.write_text("".join(f'"{option}"\n' for option in options))
         if not (self.data / "logs" / "meta.properties").exists():
             self._format()
         self._is_ready = False
@@ -265,24 +261,11 @@ class LocalKafka:
         if not self._server.exists():  # its directory was removed, and the next broker may create it again
             self.kill()
         # The archive of a broker that never became ready would lack most classes.
-        elif self._daemon.stop(_STOP_SECONDS) and self._is_ready and self._written.exists():
-            # A name of our own, then one rename: a broker that is just starting reads it whole.
-            partial = self._archive.with_name(f".{uuid.uuid4().hex}")
-            shutil.move(self._written, partial)
-            partial.replace(self._archive)
+        elif self._daemon.stop(_STOP_SECONDS) and self._is_ready:
+            self._archive.keep()
 
     def kill(self) -> None:
         self._daemon.kill()
-
-    def _archive_option(self) -> str:
-        """Java's option for the archive of a broker's classes, with which it starts in half of the CPU time.
-        The first broker writes it when it ends."""
-        if self._archive.exists():
-            return f'"-XX:SharedArchiveFile={self._archive}"\n'
-        can_write = self._java.can_archive_classes and os.access(self._jars, os.W_OK)
-        if can_write:
-            return f'"-XX:ArchiveClassesAtExit={self._written}"\n'
-        return ""
 
     def _format(self) -> None:
         """Format the data directory. Kafka's tool is slow to start, so its result is cached with the jars."""
@@ -299,11 +282,10 @@ class LocalKafka:
                 _write_whole(cached, (logs / _BOOTSTRAP).read_bytes())
 
     def _run_storage_tool(self) -> None:
-        archive = [f"-XX:SharedArchiveFile={self._archive}"] if self._archive.exists() else []
         tool = [
             self._java.program,
             *_JVM,
-            *archive,
+            *self._archive.options_to_read(),
             "-cp",
             self._classpath,
             "kafka.tools.StorageTool",

@@ -44,7 +44,6 @@ JOB = {
     "accept": {"reviewers": ["codex"]},
     "check": "sleep 2; python3 -m compileall -q .",
     "budget": {"usd": 20},
-    "workspace": "launch",
 }
 
 

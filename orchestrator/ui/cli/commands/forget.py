@@ -98,7 +98,7 @@ def forget(
         left = [*_erase_files(settings), "branches in git, backups, and files on other machines"]
     else:
         erased = with_fleet(lambda fleet: _erase(fleet, known), may_linger=False)
-        left = _remaining_lines(known, output)
+        left = _remaining_lines(known)
     if output is Output.JSON:
         print_json({"workspace": workspace, "erased": erased, "left": left})
         return
@@ -158,15 +158,10 @@ def _erase_files(settings: Settings) -> Iterator[str]:
             yield f"{topics} of other prefixes, as before a migration: `convoy clean --history` erases them"
 
 
-def _remaining_lines(known: Known, output: Output) -> list[str]:
+def _remaining_lines(known: Known) -> list[str]:
     """Return a line for each thing that only --topics erases."""
     left = ["branches in git, mirrors of repositories in CONVOY_CACHE, backups and logs of processes"]
     records = f"the records of {counted(len(known.jobs), 'job')} in Kafka, with the contents of files"
-    if output is Output.JSON:  # programs may rely on the released text
-        records = (
-            f"the logs: {known.proposals} proposals with all contents, what follows from them, and the facts "
-            f"about {len(known.jobs)} jobs"
-        )
     left.append(f"{records}. They are marked as forgotten, but any Kafka client can read them")
     left.append("replies in Redis that are kept so that no prompt is paid for twice, for up to an hour")
     if known.others:

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.ui.cli.common import Output
     ("output", "erased", "left"),
     [
         (Output.TEXT, "entries on its jobs and files in Redis: 68", "the records of 1 job in Kafka"),
-        (Output.JSON, '"fields of states in Redis":68', "the logs: 8 proposals"),
+        (Output.JSON, '"fields of states in Redis":68', "the records of 1 job in Kafka"),
     ],
 )
 def test_only_json_keeps_the_internal_terms(output, erased, left, monkeypatch, tmp_path, capsys):

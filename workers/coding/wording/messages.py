@@ -188,7 +188,7 @@ def background_message(commands: Sequence[str]) -> str:
     named = listed([" ".join(command.split())[:100] for command in commands])
     return (
         f"These commands still run in the background: {named}. They will be stopped after your next final "
-        "message, and you will get no notification. If you need the result of one, wait for it now with a "
+        "message, and you will not get their results. If you need the result of one, wait for it now with a "
         "command in the foreground, and finish the task. Otherwise repeat your final message, and correct "
         "it if it says that they still run."
     )

@@ -127,7 +127,7 @@ def play(kafka, redis_url, prefix, tmp_path):
             kafka=kafka, kafka_options=options, redis=redis_url, prefix=prefix, partitions=2, data=tmp_path
         )
         async with connect(settings, {}) as fleet:
-            await fleet.prepare([fleet.topics.jobs])
+            await fleet.prepare([fleet.topics.jobs, fleet.topics.dead_letters])
             await scenario(Company(fleet))
 
     return lambda scenario: run(connected(scenario))

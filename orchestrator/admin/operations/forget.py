@@ -81,6 +81,8 @@ class Known:
     """The unfinished groups whose budgets count the costs of these jobs, sorted."""
     group_scopes: frozenset[str] = frozenset()
     """The names of the budgets of all groups that these jobs are in."""
+    origins: tuple[str, ...] = ()
+    """The other workspaces that these jobs have carried goals from, unless they are forgotten; sorted."""
 
 
 async def look(fleet: Fleet, workspace: str) -> Known:
@@ -108,16 +110,18 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         remedy = f"Use a result branch's name after convoy/, as `convoy status` shows it. There are: {known}"
         raise BadInput("WORKSPACE", f"there is no workspace {workspace!r}", remedy)
     tasks = [state.task for job in own for state in job.tasks.values()]
+    others = remembered - {workspace}
     return Known(
         workspace,
         frozenset(job.job_id for job in own),
         tuple(sorted(job.job_id for job in users if not job.ended)),
         counts[workspace],
-        tuple(sorted(remembered - {workspace})),
+        tuple(sorted(others)),
         frozenset(task.task_id for task in tasks),
         frozenset(task.role for task in tasks),
         await _open_groups(projection, own),
         frozenset(group_name(job.owner, job.spec.group.name) for job in own if job.spec and job.spec.group),
+        tuple(sorted(others & {task.carried.workspace for task in tasks if task.carried})),
     )
 
 

@@ -164,6 +164,8 @@ def _remaining_lines(known: Known) -> list[str]:
     records = f"the records of {counted(len(known.jobs), 'job')} in Kafka, with the contents of files"
     left.append(f"{records}. They are marked as forgotten, but any Kafka client can read them")
     left.append("replies in Redis that are kept so that no prompt is paid for twice, for up to an hour")
+    for origin in map(plain, known.origins):
+        left.append(f"earlier versions of its goals, which may show as pending again: convoy forget {origin}")
     if known.others:
         names = ", ".join(map(plain, known.others))
         left.append(f"the log can't be erased, since other workspaces are on it: {names}")

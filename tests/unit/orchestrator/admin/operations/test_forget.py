@@ -250,6 +250,7 @@ def test_a_workspace_stays_while_a_job_carries_changes_out_of_it(memory):
         memory.stores.clear()
         known = await look(memory.connect(), "w")
         assert known.jobs == {old.job_id}
+        assert (await look(memory.connect(), "next")).origins == ("w",)
         with pytest.raises(BadInput, match=r"no workspace 'convoy/w'.*name after convoy/"):
             await look(memory.connect(), "convoy/w")
         with pytest.raises(BadInput, match=f"job {world.state.job_id} runs"):

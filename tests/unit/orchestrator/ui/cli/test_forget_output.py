@@ -1,9 +1,8 @@
 """What `convoy forget` prints for people, and for programs."""
 
-from types import SimpleNamespace
-
 import pytest
 
+from codeconvoy.orchestrator.admin.operations.forget import Known
 from codeconvoy.orchestrator.ui.cli.commands import forget
 from codeconvoy.orchestrator.ui.cli.common import Output
 
@@ -16,7 +15,7 @@ from codeconvoy.orchestrator.ui.cli.common import Output
     ],
 )
 def test_only_json_keeps_the_internal_terms(output, erased, left, monkeypatch, tmp_path, capsys):
-    known = SimpleNamespace(jobs={"job"}, proposals=8, others=(), running=(), open_groups=())
+    known = Known("shop", {"job"}, running=(), proposals=8, others=("old",), origins=("old",))
     answers = iter([known, {"fields of states in Redis": 68}])
     monkeypatch.setenv("CONVOY_DATA", str(tmp_path))
     monkeypatch.setattr(forget, "with_fleet", lambda *_, **__: next(answers))
@@ -24,3 +23,4 @@ def test_only_json_keeps_the_internal_terms(output, erased, left, monkeypatch, t
     printed = "".join(capsys.readouterr())
     assert erased in printed
     assert left in printed
+    assert "convoy forget old" in " ".join(printed.split())

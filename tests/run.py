@@ -40,8 +40,9 @@ SUITES = ("unit", "e2e", "integration", "faults", "contract", "sandbox", "simula
 """The order in which suites start. The last ones are short and never wait, so no core is idle at the end."""
 SUITES_AT_ONCE = 3
 """Most fleets wait for much of their time, so it takes more tests than cores to keep the cores busy."""
-WORKERS = ("--numprocesses", str(max(2, (os.cpu_count() or 1) // 3)), "--dist", "loadfile")
-"""The processes of one suite. A file stays in one process, so that its fixtures are made once."""
+_USUAL_WORKERS = max(2, (os.cpu_count() or 1) // 3)
+WORKERS = dict.fromkeys(SUITES, _USUAL_WORKERS) | {"integration": _USUAL_WORKERS * 3 // 2}
+"""The processes of each suite. Without more of them, `integration` would end long after the others."""
 PROGRESS_SECONDS = 30
 SILENT_SECONDS = 1_800
 """A suite without a new result for so long hangs outside of a test: pytest ends a test after half of it."""
@@ -59,6 +60,7 @@ class Suites:
     directory: Path
     options: Sequence[str]
     environment: Mapping[str, str]
+    workers: Mapping[str, int] = field(default_factory=dict)
     statuses: dict[str, int] = field(default_factory=dict)
     """The exit status of each suite that has ended."""
     hung: set[str] = field(default_factory=set)
@@ -70,10 +72,13 @@ class Suites:
             return
         log = self.directory / f"{suite}.log"
         results = f"--results={self.directory / suite}"
+        options = list(self.options)
+        if suite in self.workers:  # a file stays in one process, so that its fixtures are made once
+            options = [f"--numprocesses={self.workers[suite]}", "--dist=loadfile", *options]
         with log.open("wb") as output:
             # In its own session, pytest gets one SIGINT from here, whichever signal ends the run.
             process = subprocess.Popen(
-                [sys.executable, "-m", "pytest", f"tests/{suite}", results, *self.options],
+                [sys.executable, "-m", "pytest", f"tests/{suite}", results, *options],
                 env=self.environment,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
@@ -220,7 +225,7 @@ def main(selection: str, *options: str) -> int:
         if selection != "quick":
             print("Starting Kafka and Redis. The first run downloads Kafka.", flush=True)
             environment |= stack.enter_context(shared_services(Path(name)))
-        suites = Suites(Path(name), ("-m", SELECTIONS[selection], *WORKERS, *options), environment)
+        suites = Suites(Path(name), ("-m", SELECTIONS[selection], *options), environment, WORKERS)
         run_suites(suites, begun)
         results = suites.results()
     print(*summary(results, selection, time.monotonic() - begun), sep="\n")

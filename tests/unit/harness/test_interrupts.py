@@ -28,7 +28,7 @@ def services(data):
 run.shared_services = services
 run.SUITES = ("unit", "sandbox")
 run.SUITES_AT_ONCE = 1
-run.WORKERS = ()
+run.WORKERS = {}
 run.main("test")
 """
 EXPLORE = """

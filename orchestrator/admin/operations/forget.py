@@ -107,7 +107,7 @@ async def look(fleet: Fleet, workspace: str) -> Known:
     if workspace not in {*remembered, *counts}:
         # A key with a colon is that of a foreign record.
         known = ", ".join(sorted(name for name in remembered if ":" not in name)) or "none"
-        remedy = f"Use a result branch's name after convoy/, as `convoy status` shows it. There are: {known}"
+        remedy = f"It is usually the result branch's name after convoy/. There are: {known}"
         raise BadInput("WORKSPACE", f"there is no workspace {workspace!r}", remedy)
     tasks = [state.task for job in own for state in job.tasks.values()]
     others = remembered - {workspace}
@@ -207,7 +207,7 @@ async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:
     ends = await _read_ends(fleet, known)
     if await _is_projected(fleet) and (new := await _jobs_using(fleet.jobs(), known.workspace, known.jobs)):
         reason = f"job {new[0].job_id} has begun in {known.workspace!r} meanwhile"
-        raise BadInput("WORKSPACE", reason, "Nothing was erased. Try again after its end")
+        raise BadInput("WORKSPACE", reason, "It is not forgotten. Try again after the job's end")
     keys = {
         topics.results: sorted(known.tasks),
         topics.jobs: sorted(known.jobs),

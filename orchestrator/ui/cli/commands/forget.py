@@ -170,5 +170,5 @@ def _remaining_lines(known: Known) -> list[str]:
         names = ", ".join(map(plain, known.others))
         left.append(f"the log can't be erased, since other workspaces are on it: {names}")
     else:
-        left.append("no other workspace is on the log: `convoy forget --topics` erases it")
+        left.append("no other workspace is on the log: run this again with --topics to erase it")
     return left

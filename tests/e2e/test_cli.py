@@ -258,11 +258,11 @@ def test_a_conflict_waits_for_a_person_who_resolves_it(fleet: ProcessFleet, tmp_
         strategies=["human"],
         pipeline={"generate": ["isort", "unused-imports"], "review": [], "test": []},
     )
-    with ExitStack() as nothing_lands:
+    with ExitStack() as no_edit_shows:
         with fleet["isort"].paused(), fleet["unused-imports"].paused():
             job_id = fleet.submit(job)
             fleet.wait_job(job_id, lambda job: job.imported is not None, "the repository is imported")
-            nothing_lands.enter_context(fleet["detector"].paused())
+            no_edit_shows.enter_context(fleet["projector"].paused())
         until(lambda: edits_of_a(fleet) == 2, "both have edited the file as it was")
     fleet.wait_job(job_id, lambda job: any(map(awaits_resolution, job.tasks.values())), "a person is asked")
     [conflict] = fleet.convoy("conflicts", "list", "-o", "json").good().json()

@@ -43,7 +43,7 @@ def clean(tmp_path, monkeypatch):
         def with_fleet(work, **how):
             if jobs is None:
                 raise Unavailable("Kafka", "the disk is full", "Make room")
-            return jobs
+            return jobs, len(jobs)
 
         monkeypatch.setattr(command, "with_fleet", with_fleet)
         command.clean(**options)

@@ -4,15 +4,9 @@ from collections.abc import Callable
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.schemas.job.branch.carrying import own_units
-from codeconvoy.schemas.job.life_cycle.ending import (
-    count_carried,
-    count_of_done,
-    describe_carried,
-    describe_failed_units,
-)
+from codeconvoy.schemas.job.life_cycle.ending import count_carried, count_of_done, describe_failed_units
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import BRANCH_CHANGE
 from codeconvoy.schemas.results import Overlap, PullRequestLink
@@ -46,24 +40,24 @@ def reason_of(job: JobState, count: str | None = None) -> str:
 
     `count` replaces the count that was recorded at the job's end, which an undo or a retry outdates.
     """
-    if job.spec is not None and job.spec.retry.is_update and job.status is JobStatus.SUCCEEDED:
-        # The recorded words sound as if the user's branch had changed.
-        carried = count_carried(job)
-        shown = f"{counted(carried, 'goal')} updated on the result branch to fit {job.spec.ref}"
-        return job.reason.replace(describe_carried(carried, job.spec.ref), shown, 1)
-    recorded_count = count_of_done(own_units(job))
-    of_units = recorded_count + describe_failed_units(job)
-    if not job.reason.startswith(of_units):  # something other than its goals has decided the job's end
+    if job.closing.remarks is None:
         return job.reason
+    return "; ".join((_account_of_goals(job, count), *job.closing.remarks)).lstrip(",; ")
+
+
+def _account_of_goals(job: JobState, count: str | None) -> str:
+    if job.spec is not None and job.spec.retry.is_update:
+        # The recorded words sound as if the user's branch had changed.
+        return f"{counted(count_carried(job), 'goal')} updated on the result branch to fit {job.spec.ref}"
 
     def title_of(unit: Unit) -> str:
         if not unit.authors:
             return unit.unit_id
         return f"“{subject_of(job.tasks[unit.authors[0]].task)}”"
 
-    shown_count = recorded_count if count is None else count
-    later_notes = job.reason.removeprefix(of_units)
-    return (shown_count + describe_failed_units(job, title_of) + later_notes).lstrip(",; ")
+    if count is None:
+        count = count_of_done(own_units(job))
+    return count + describe_failed_units(job, title_of)
 
 
 def label_of(state: TaskState) -> str:

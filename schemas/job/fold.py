@@ -116,6 +116,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
         if payload.status.ended:
             submitted_at = job.submitted_at or fact.timestamp
             step.change(status=payload.status, reason=payload.reason, submitted_at=submitted_at)
+            step.change(closing=job.closing.updated(remarks=None))  # they belong to the replaced reason
     elif job.spec is not None:
         _on_fact(step, payload, fact.timestamp)
         _run_passes(step)

@@ -49,7 +49,7 @@ def end_if_over(step: Step) -> None:
             ask_to_close(step)
     elif not start_check(step):
         if job.ends_as is None:
-            step.ends(*_outcome(step))
+            _decide_outcome(step)
         if not (start_publication(step) or start_last_count(step)):
             _finish(step)
 
@@ -117,23 +117,34 @@ def on_close_answered(step: Step, fact: CloseAnswered) -> None:
 # The outcome --------------------------------------------------------------------------------------
 
 
-def _outcome(step: Step) -> tuple[JobStatus, str]:
+def _decide_outcome(step: Step) -> None:
     if step.spec.until:
-        return expected_outcome(step)
-    if step.spec.retry.is_update:
-        return _outcome_of_update(step)
+        step.ends(*expected_outcome(step))
+    elif step.spec.retry.is_update:
+        _end_update(step)
+    else:
+        _end_by_units(step)
+
+
+def _end_by_units(step: Step) -> None:
     units = own_units(step)
-    failed = [unit for unit in units if unit.stage is Stage.FAILED]
-    done = len(units) - len(failed)
-    parts = [count_of_done(units) + describe_failed_units(step)]
+    remarks = []
     tests = kept_tests(unit for unit in units if not unit.is_test)
     if tests.missing:
-        parts.append(f"tests: {tests}"[:MAX_REASON_CHARS])
+        remarks.append(f"tests: {tests}"[:MAX_REASON_CHARS])
+    account = count_of_done(units) + describe_failed_units(step)
+    step.ends(_status_of_units(step, units), "; ".join((account, *remarks)))
+    step.change(closing=step.job.closing.updated(remarks=tuple(remarks)))
+
+
+def _status_of_units(step: Step, units: Sequence[Unit]) -> JobStatus:
+    failed = [unit for unit in units if unit.stage is Stage.FAILED]
     if not failed:
-        return JobStatus.SUCCEEDED, "; ".join(parts)
+        return JobStatus.SUCCEEDED
     has_question = any(state.question for state in step.tasks.values())
-    some = done > 0 or has_question or any(_left_changes(step, unit) for unit in failed)
-    return (JobStatus.PARTIAL if some else JobStatus.FAILED), "; ".join(parts)
+    if len(failed) < len(units) or has_question or any(_left_changes(step, unit) for unit in failed):
+        return JobStatus.PARTIAL
+    return JobStatus.FAILED
 
 
 def count_of_done(units: Sequence[Unit]) -> str:
@@ -164,21 +175,18 @@ def describe_failed_units(
     return f"{skipped_note}; {failure}"
 
 
-def _outcome_of_update(step: Step) -> tuple[JobStatus, str]:
+def _end_update(step: Step) -> None:
     carried = count_carried(step)
-    if not carried and not describe_lacking(step):
-        return JobStatus.SUCCEEDED, f"up to date with {step.spec.ref}"
-    return JobStatus.SUCCEEDED, describe_carried(carried, step.spec.ref)
+    if carried or describe_lacking(step):
+        goals = "1 goal" if carried == 1 else f"{carried} goals"
+        step.ends(JobStatus.SUCCEEDED, f"{goals} carried onto {step.spec.ref}")
+        step.change(closing=step.job.closing.updated(remarks=()))
+    else:
+        step.ends(JobStatus.SUCCEEDED, f"up to date with {step.spec.ref}")
 
 
 def count_carried(job: JobState | Step) -> int:
     return len([state for state in carried_tasks(job) if state.status is TaskStatus.DONE])
-
-
-def describe_carried(count: int, ref: str) -> str:
-    """Return the words with which the recorded reason of an update begins."""
-    goals = "1 goal" if count == 1 else f"{count} goals"
-    return f"{goals} carried onto {ref}"
 
 
 def _was_skipped(job: JobState | Step, unit: Unit) -> bool:
@@ -208,10 +216,12 @@ def _finish(step: Step) -> None:
     if failure := publication_failure(step):
         status = JobStatus.FAILED
         reason = f"{reason}; {failure}".removeprefix("; ")[: 2 * MAX_END_CHARS]
+        _add_remark(step, failure[:MAX_END_CHARS])
     status, reason = campaign_outcome(step, status, reason)
     if job.switches.follows_ref and (lacking := describe_lacking(step)):
         status = JobStatus.PARTIAL if status is JobStatus.SUCCEEDED else status
         reason = f"{reason}; {lacking}"
+        _add_remark(step, lacking)
     branch = published.branch[:MAX_END_CHARS] if published else ""
     commit = published.job_commit[:MAX_END_CHARS] if published else ""
     finished = JobFinished(
@@ -222,3 +232,9 @@ def _finish(step: Step) -> None:
     )
     step.change(status=status, ends_as=status, reason=reason)
     step.commands.append(Say(finished))
+
+
+def _add_remark(step: Step, remark: str) -> None:
+    closing = step.job.closing
+    if closing.remarks is not None:
+        step.change(closing=closing.updated(remarks=(*closing.remarks, remark)))

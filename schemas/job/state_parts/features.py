@@ -175,6 +175,8 @@ class Closing(Part, frozen=True, kw_only=True):
     """The time when the latest attempt is repeated. `NEVER`: no attempt waits for its answer."""
     is_done: bool = False
     """Nothing of the job lands any more."""
+    remarks: tuple[str, ...] | None = None
+    """The parts of the job's reason that follow its account of the goals. None: it gives no such account."""
 
 
 # Parts of a task ----------------------------------------------------------------------------------

@@ -88,7 +88,7 @@ def tasks(
         names += ("last trouble",)
     print_table(names, [_row(task, length) for task in listed], cut="about")
     for line in () if view.job.ended else gate_lines(view.job, view.observed.gate, now_ms()):
-        stdout().print(f"gate: {line}")
+        stdout().print(f"result: {line}")
 
 
 def _row(view: TaskView, id_length: int) -> tuple[str, ...]:

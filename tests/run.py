@@ -41,8 +41,9 @@ SUITES = ("unit", "e2e", "integration", "faults", "contract", "sandbox", "simula
 SUITES_AT_ONCE = 3
 """Most fleets wait for much of their time, so it takes more tests than cores to keep the cores busy."""
 _USUAL_WORKERS = max(2, (os.cpu_count() or 1) // 3)
-WORKERS = dict.fromkeys(SUITES, _USUAL_WORKERS) | {"integration": _USUAL_WORKERS * 3 // 2}
-"""The processes of each suite. Without more of them, `integration` would end long after the others."""
+_LONGEST = ("unit", "integration")
+WORKERS = dict.fromkeys(SUITES, _USUAL_WORKERS) | dict.fromkeys(_LONGEST, _USUAL_WORKERS * 3 // 2)
+"""The processes of each suite. Without more of them, the longest would end long after the others."""
 PROGRESS_SECONDS = 30
 SILENT_SECONDS = 1_800
 """A suite without a new result for so long hangs outside of a test: pytest ends a test after half of it."""

@@ -25,7 +25,7 @@ from tests.support.servers.services import kafka_for_tests, redis_for_tests
 
 PICTURE = ROOT / "docs" / "pictures" / "metrics.png"
 PANELS = tomllib.loads((ROOT / "deploy" / "grafana" / "panels.toml").read_text())
-QUERY = PANELS["the fleet"]["Tasks that wait or run"]
+QUERY = PANELS["the fleet"]["Tasks that wait or run"].replace('{role=~"$role"}', "")  # a filter of Grafana
 GOALS_BY_JOB = {"orders": 10, "prices": 8, "invoices": 6}
 SCRAPE_SECONDS = 4
 PAUSE_SECONDS = 25

@@ -7,6 +7,7 @@ from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.life_cycle.ending import count_carried, count_of_done, describe_failed_units
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import BRANCH_CHANGE
 from codeconvoy.schemas.results import Overlap, PullRequestLink
@@ -42,6 +43,8 @@ def reason_of(job: JobState, count: str | None = None) -> str:
     """
     if job.closing.remarks is None:
         return job.reason
+    if job.spec is not None and job.spec.retry.is_update and job.status is not JobStatus.SUCCEEDED:
+        return job.reason  # its goals may not have reached the result branch
     return "; ".join((_account_of_goals(job, count), *job.closing.remarks)).lstrip(",; ")
 
 

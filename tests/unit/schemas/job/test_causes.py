@@ -2,6 +2,7 @@
 
 import pytest
 
+from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.job.state_parts.delay_causes import (
     MAX_TROUBLES,
     Trouble,
@@ -218,6 +219,7 @@ def test_a_tester_who_writes_nothing_is_named() -> None:
     world.writes(world.one(EditWork))
     world.answer(world.one(TestWork)[0], result=Worked())
     world.ends(JobStatus.SUCCEEDED, "1 of 1 files done; tests: 0 of 1 kept: tester wrote none")
+    assert reason_of(world.state, count="") == "tests: 0 of 1 kept: tester wrote none"
 
 
 def test_a_run_that_can_not_be_done_drops_the_tests_and_not_the_file() -> None:

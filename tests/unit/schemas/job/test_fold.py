@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
+from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy, Tried
 from codeconvoy.schemas.job.fold import fold
@@ -12,7 +13,14 @@ from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job.step import MAX_OVERTAKEN
 from codeconvoy.schemas.job.timing.waits import due_facts
-from codeconvoy.schemas.job_facts import DeadlinePassed, JobFact, JobStatus, JobSubmitted, TaskDispatched
+from codeconvoy.schemas.job_facts import (
+    DeadlinePassed,
+    JobFact,
+    JobFinished,
+    JobStatus,
+    JobSubmitted,
+    TaskDispatched,
+)
 from codeconvoy.schemas.job_spec import HumanSpec, Pipeline, StrategyOverride, TaskKind, TaskSpec
 from codeconvoy.schemas.proposals import Judged, MergeTry, Unmerged, Void
 from codeconvoy.schemas.results import Worked
@@ -492,6 +500,15 @@ def test_a_job_that_can_not_be_published_says_why() -> None:
     world.void(world.one(PublishWork)[0], "busy", is_retryable=True)
     world.void(world.one(PublishWork)[0], "the branch is checked out")
     world.ended(JobStatus.FAILED, "1 of 1 files done; not published: the branch is checked out")
+    assert reason_of(world.state, count="") == "not published: the branch is checked out"
+
+
+def test_an_end_from_the_log_is_shown_instead_of_the_outcome_that_was_expected() -> None:
+    world = editing()
+    world.writes(world.one(EditWork))
+    world.closes()
+    world.say(JobFinished(status=JobStatus.FAILED, reason="given up"))
+    assert reason_of(world.state) == "given up"
 
 
 def test_a_job_without_files_or_without_a_repository_fails() -> None:

@@ -10,7 +10,7 @@ from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job_facts import CommandSubmitted, GoalAdded, JobStatus, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Checked, Imported, Worked, WorkspaceChoice
-from codeconvoy.schemas.tasks import CarryWork, CheckWork, EditWork, ImportWork
+from codeconvoy.schemas.tasks import CarryWork, CheckWork, EditWork, ImportWork, PublishWork
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
@@ -60,6 +60,7 @@ def test_the_later_changes_of_a_failed_goal_are_left_out_and_the_goal_is_named(w
     assert [lacking.change for lacking in lacking_goals(world.state)] == [1]
     world.answer(waiting(world)["own"], result=Worked())
     world.ends(JobStatus.PARTIAL, "not carried onto HEAD: first")
+    assert reason_of(world.state, count="1 ready").startswith("1 ready; not carried onto HEAD: first")
 
 
 def test_a_cancelled_job_names_the_goals_that_it_has_not_begun_to_carry(world):
@@ -67,6 +68,7 @@ def test_a_cancelled_job_names_the_goals_that_it_has_not_begun_to_carry(world):
     world.cancel()
     world.answer_voids()
     world.ends(JobStatus.CANCELLED, "first “first”, second “second”")
+    assert reason_of(world.state) == world.state.reason
 
 
 def test_a_job_leaves_its_workspace_only_when_nothing_works_there(world):
@@ -93,12 +95,26 @@ def test_commits_that_come_during_a_check_are_taken_in_but_not_for_ever(world):
     world.ends(JobStatus.SUCCEEDED, "1 of 1")
 
 
-def test_an_update_keeps_its_recorded_reason_and_is_not_shown_as_applied():
+def update_with_one_goal_carried():
     world = JobWorld()
     job = spec(files=(), pipeline=EDITS_ONLY, retry=replace(spec().retry, is_update=True))
     world.say(JobSubmitted(spec=job, follows_ref=True))
     answer_import(world, change("first", 1, "a"))
     world.answer(waiting(world)["first"], result=Worked(), changed=["a"])
     answer_import(world)
+    return world
+
+
+def test_an_update_keeps_its_recorded_reason_and_is_not_shown_as_applied():
+    world = update_with_one_goal_carried()
     world.ends(JobStatus.SUCCEEDED, "1 goal carried onto HEAD")
     assert reason_of(world.state) == "1 goal updated on the result branch to fit HEAD"
+
+
+def test_an_update_that_is_not_published_does_not_claim_to_be_on_the_result_branch():
+    world = update_with_one_goal_carried()
+    world.closes()
+    assert reason_of(world.state) == "1 goal carried onto HEAD"
+    world.void(world.one(PublishWork)[0], "no disk")
+    world.ended(JobStatus.FAILED)
+    assert reason_of(world.state) == "1 goal carried onto HEAD; not published: no disk"

@@ -6,11 +6,18 @@ from dataclasses import dataclass, field
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 
 
+class NoActivities:
+    """Stands in for Redis when the gate asks what agents are doing, which it does if a check is slow."""
+
+    async def mget(self, keys):
+        return [None] * len(keys)
+
+
 @dataclass(frozen=True, kw_only=True)
 class OfflineFleet(Fleet):
     store_of: Callable
     workspaces_on: Callable
-    redis: None = None
+    redis: NoActivities = field(default_factory=NoActivities)
     redis_prefix: str = ""
     roles: dict = field(default_factory=dict)
     credentials: dict = field(default_factory=dict)

@@ -45,10 +45,10 @@ def reason_of(job: JobState, count: str | None = None) -> str:
         return job.reason
     if job.spec is not None and job.spec.retry.is_update and job.status is not JobStatus.SUCCEEDED:
         return job.reason  # its goals may not have reached the result branch
-    return "; ".join((_account_of_goals(job, count), *job.closing.remarks)).lstrip(",; ")
+    return "; ".join((_summary_of_goals(job, count), *job.closing.remarks)).lstrip(",; ")
 
 
-def _account_of_goals(job: JobState, count: str | None) -> str:
+def _summary_of_goals(job: JobState, count: str | None) -> str:
     if job.spec is not None and job.spec.retry.is_update:
         # The recorded words sound as if the user's branch had changed.
         return f"{counted(count_carried(job), 'goal')} updated on the result branch to fit {job.spec.ref}"

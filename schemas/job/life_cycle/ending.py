@@ -132,8 +132,8 @@ def _end_by_units(step: Step) -> None:
     tests = kept_tests(unit for unit in units if not unit.is_test)
     if tests.missing:
         remarks.append(f"tests: {tests}"[:MAX_REASON_CHARS])
-    account = count_of_done(units) + describe_failed_units(step)
-    step.ends(_status_of_units(step, units), "; ".join((account, *remarks)))
+    summary = count_of_done(units) + describe_failed_units(step)
+    step.ends(_status_of_units(step, units), "; ".join((summary, *remarks)))
     step.change(closing=step.job.closing.updated(remarks=tuple(remarks)))
 
 

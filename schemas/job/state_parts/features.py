@@ -176,7 +176,7 @@ class Closing(Part, frozen=True, kw_only=True):
     is_done: bool = False
     """Nothing of the job lands any more."""
     remarks: tuple[str, ...] | None = None
-    """The parts of the job's reason that follow its account of the goals. None: it gives no such account."""
+    """The parts of the job's reason that follow the summary of its goals. None if it has no summary."""
 
 
 # Parts of a task ----------------------------------------------------------------------------------

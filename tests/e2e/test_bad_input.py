@@ -28,6 +28,7 @@ from tests.support.processes.fleets import PARTITIONS, ProcessFleet, unique_pref
 from tests.support.samples.git_repos import commit, repository
 from tests.support.samples.workspaces import proposed, record
 from tests.support.servers.ports import CLOSED
+from tests.support.waits import WAIT_SECONDS
 
 ROLE = "pyupgrade"
 GOOD = "class A(object):\n    pass\n"
@@ -204,7 +205,7 @@ def produce(fleet: ProcessFleet, *records: tuple[str, bytes]) -> None:
             partition=0,
             on_delivery=lambda error, _: failed.append(error) if error else None,
         )
-    assert producer.flush(30) == 0
+    assert producer.flush(WAIT_SECONDS) == 0
     assert failed == []
 
 

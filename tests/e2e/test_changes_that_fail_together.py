@@ -52,10 +52,10 @@ def test_changes_that_are_red_together(kafka, redis_url, prefix, tmp_path):
                 return [state.task for state in found.tasks.values() if state.status is status]
             return []
 
-        until(lambda: len(tasks(TaskStatus.QUEUED)) == len(NAMES), fleet.logs, 120)
+        until(lambda: len(tasks(TaskStatus.QUEUED)) == len(NAMES), fleet.logs)
         assert not git(repo, "branch", "--list", "result")
         fleet.start("runner")
-        until(lambda: fleet.job(job_id).ended, fleet.logs, 120)
+        until(lambda: fleet.job(job_id).ended, fleet.logs)
         assert fleet.job(job_id).status is JobStatus.PARTIAL
 
         files = texts_of(repo, "result")

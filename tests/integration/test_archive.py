@@ -31,6 +31,7 @@ from codeconvoy.workers.runtime.engine import archive
 from codeconvoy.workers.runtime.projection import archive_reader
 from codeconvoy.workers.runtime.store.partition_state import RedisStore
 from tests.support.samples.git_repos import git, repository
+from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.memory_fleet import MemoryFleet
 
@@ -272,7 +273,7 @@ def test_a_command_says_that_it_waits_for_old_jobs(fleet, old, runner, monkeypat
     notes = asyncio.Queue()
 
     async def after_the_note(*arguments):
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(WAIT_SECONDS):
             assert "Reading old jobs" in await notes.get()
         async for record in read_range(*arguments):
             yield record

@@ -11,6 +11,7 @@ from tests.support.models.llm_server import CUT, Asked, ModelServer, Step, chunk
 from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
 from tests.support.samples.git_repos import repository, tree_of
 from tests.support.servers.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS
 
 CONTENT = "one = 1\n"
 LINE = "# improved"
@@ -18,8 +19,6 @@ FILES = 4
 """That a worker does at once."""
 THINKING_SECONDS = 0.3
 """Of a model, in which another request may come."""
-MOST_SECONDS = 120
-"""For a job; by default it would have hours."""
 
 
 class OneAtATime:
@@ -124,7 +123,7 @@ def run(fleet: ProcessFleet, directory: Path, role: str) -> tuple[Mapping[str, A
         "goal": f"improve it ({directory.name})",
         "tasks": [{"role": role, "path": path} for path in paths],
         "pipeline": {"generate": [], "review": [], "test": []},
-        "deadline_seconds": MOST_SECONDS,
+        "deadline_seconds": int(WAIT_SECONDS),  # by default it would have hours
     }
     ended = fleet.run_job(job)
     tree = tree_of(repo, ended["branch"] or "HEAD")

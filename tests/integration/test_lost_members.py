@@ -11,6 +11,7 @@ from confluent_kafka.admin import AdminClient
 
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from tests.support.processes.fleets import until
+from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.group_members import Listener
 
 MEMBER = """
@@ -49,7 +50,8 @@ async def main(kafka, name):
 
 asyncio.run(main(*sys.argv[1:]))
 """
-SECONDS = 60
+CLOSE_SECONDS = 30
+"""Less than the 45 s for which a closing client would look for its offsets."""
 
 
 def test_a_member_that_lost_its_partitions_before_it_had_them_can_be_closed(kafka: str, prefix: str) -> None:
@@ -66,7 +68,7 @@ def test_a_member_that_lost_its_partitions_before_it_had_them_can_be_closed(kafk
             member.send_signal(signal.SIGSTOP)
             until(is_empty, "the group has given it up")
             member.send_signal(signal.SIGCONT)
-            out, _ = member.communicate("go on\n", SECONDS)
+            out, _ = member.communicate("go on\n", WAIT_SECONDS)
             assert out == "too late\nclosed\n"
         finally:
             member.kill()
@@ -91,7 +93,7 @@ def test_a_member_can_be_closed_before_it_knows_of_its_partitions(
         member = bus.consumer(prefix, [prefix], listener, "member")
         await member.poll(1, 0.0)
         until(has_partitions, "its group has given it partitions")
-        async with asyncio.timeout(SECONDS / 2):
+        async with asyncio.timeout(CLOSE_SECONDS):
             await member.close()
         assert listener.told == []
         await bus.close()

@@ -135,7 +135,7 @@ def test_sigint_ends_a_long_grace_period(running: Running, tmp_path: Path) -> No
     until(lambda: len(gates.begun("scribe")) == len(PATHS), "all files are in the scribe's hands")
     worker.signal(signal.SIGTERM)
     until(lambda: f"for {len(PATHS)} running tasks" in worker.log(), worker.log)
-    assert worker.terminate(during=lambda: worker.signal(signal.SIGINT), seconds=60) == 0
+    assert worker.terminate(during=lambda: worker.signal(signal.SIGINT)) == 0
     assert f"handing over {len(PATHS)} tasks" in worker.log()
     gates.release("scribe")
     fleet.start("scribe")

@@ -12,6 +12,7 @@ from codeconvoy.workers.llm.providers.dialect import Dialect
 from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
 from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
+from tests.support.waits import WAIT_SECONDS
 
 T = TypeVar("T")
 KEY = "secret"
@@ -27,7 +28,7 @@ class Make:
     stream: bool = True
 
     def __call__(
-        self, url: str, key: str = KEY, idle_seconds: float = 20.0, **options: str
+        self, url: str, key: str = KEY, idle_seconds: float = WAIT_SECONDS, **options: str
     ) -> AdaptingProvider:
         states: LocalAtomicMap[Dialect] = LocalAtomicMap(time.monotonic)
         chosen = options if self.stream else {"stream": "false", **options}

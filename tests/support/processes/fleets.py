@@ -205,7 +205,7 @@ class Member:
     def health(self) -> tuple[int, dict[str, Any]]:
         """Status and body of /healthz; status 0 where nobody answers."""
         try:
-            with urllib.request.urlopen(f"{self.address()}/healthz", timeout=5) as answer:
+            with urllib.request.urlopen(f"{self.address()}/healthz", timeout=WAIT_SECONDS) as answer:
                 return answer.status, json.load(answer)
         except urllib.error.HTTPError as error:
             return error.code, json.load(error)

@@ -20,8 +20,9 @@ import psutil
 
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.processes.fleets import LOG_TAIL, Done, until
-from tests.support.servers.kubernetes import ROOT, SECONDS
+from tests.support.servers.kubernetes import ROOT
 from tests.support.servers.ports import reserve_port
+from tests.support.waits import WAIT_SECONDS
 
 _SYSTEM = ("/usr", "/bin", "/sbin", "/lib", "/lib64", "/sys")
 _HOME = "/home/convoy"
@@ -119,7 +120,7 @@ class Pod:
         """Return the status and the body of a request to its port; status 0 if nobody answers."""
         request = urllib.request.Request(f"http://127.0.0.1:{self.port}{path}", headers=headers)
         try:
-            with urllib.request.urlopen(request, timeout=10) as answer:
+            with urllib.request.urlopen(request, timeout=WAIT_SECONDS) as answer:
                 return answer.status, answer.read().decode()
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode()
@@ -135,7 +136,7 @@ class Pod:
                 assert self._process.poll() is None, self.log()
                 return self.get(probe["path"], Host=f"192.0.2.7:{self._ports[probe['port']]}")[0] == 200
 
-            until(succeeds, self.log, SECONDS)
+            until(succeeds, self.log, WAIT_SECONDS)
 
     def convoy(self, *arguments, given=""):
         """Run a command beside the container's process, as `kubectl exec` does."""
@@ -146,7 +147,7 @@ class Pod:
             input=given,
             capture_output=True,
             text=True,
-            timeout=SECONDS,
+            timeout=WAIT_SECONDS,
             check=False,
         )
         return Done(done.returncode, done.stdout, done.stderr)

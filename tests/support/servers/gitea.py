@@ -18,6 +18,7 @@ import httpx2
 from tests.support.pages import ROOT
 from tests.support.processes.fleets import until
 from tests.support.runner.ordinary_user import UID
+from tests.support.waits import WAIT_SECONDS
 
 PASSWORD = "made-up-123"
 START_SECONDS = 180.0
@@ -60,13 +61,15 @@ class Person:
     def new_token(self, *scopes: str) -> str:
         data = {"name": secrets.token_hex(4), "scopes": scopes}
         url = f"{self.url}/api/v1/users/{self.login}/tokens"
-        made = httpx2.post(url, json=data, auth=(self.login, PASSWORD), timeout=120, **_LOOPBACK)
+        made = httpx2.post(url, json=data, auth=(self.login, PASSWORD), timeout=WAIT_SECONDS, **_LOOPBACK)
         return str(made.raise_for_status().json()["sha1"])
 
     def request(self, method: str, path: str, **data: object) -> httpx2.Response:
         url = f"{self.url}/api/v1{path}"
         headers = {"authorization": f"token {self.token}"}
-        return httpx2.request(method, url, json=data or None, headers=headers, timeout=120, **_LOOPBACK)
+        return httpx2.request(
+            method, url, json=data or None, headers=headers, timeout=WAIT_SECONDS, **_LOOPBACK
+        )
 
     def __call__(self, method: str, path: str, **data: object) -> Any:
         response = self.request(method, path, **data)

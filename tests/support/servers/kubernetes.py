@@ -17,10 +17,10 @@ import yaml
 from codeconvoy.orchestrator.hosting.local.daemons import Daemon
 from tests.support.processes.fleets import until
 from tests.support.servers.ports import reserve_port
+from tests.support.waits import WAIT_SECONDS
 
 ROOT = Path(__file__).parents[3]
 CHART = ROOT / "deploy" / "helm" / "codeconvoy"
-SECONDS = 180.0
 TOKEN = "made-up"
 REQUIRED = {
     "image": {"repository": "registry.invalid/codeconvoy"},
@@ -43,7 +43,7 @@ def _run(name, arguments, kubeconfig, given=""):
     environment = {"KUBECONFIG": str(kubeconfig), "HOME": str(kubeconfig.parent)}
     argv = [program(name), *map(str, arguments)]
     return subprocess.run(
-        argv, input=given, env=environment, capture_output=True, text=True, timeout=SECONDS, check=False
+        argv, input=given, env=environment, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False
     )
 
 
@@ -101,9 +101,7 @@ class Cluster:
         labels = {"pod-security.kubernetes.io/enforce": level}
         self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
         # Until then pods would be refused for another reason.
-        until(
-            lambda: self._answers("-n", name, "get", "serviceaccount/default"), "it has an account", SECONDS
-        )
+        until(lambda: self._answers("-n", name, "get", "serviceaccount/default"), "it has an account")
 
     def create_secret(self, namespace, name, data):
         metadata = {"name": name, "namespace": namespace}
@@ -121,7 +119,7 @@ class Cluster:
         }
         header = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
         self.apply({**header, "metadata": {"name": f"{plural}.{group}"}, "spec": spec})
-        until(lambda: self._answers("get", f"{plural}.{group}"), f"{kind} is served", SECONDS)
+        until(lambda: self._answers("get", f"{plural}.{group}"), f"{kind} is served")
 
     def is_ready(self):
         return self._answers("get", "--raw", "/readyz")
@@ -184,7 +182,7 @@ def kubernetes(directory) -> Iterator[Cluster]:
             argv = [program(name), *(f"--{flag}={value}" for flag, value in flags.items())]
             daemon = Daemon(name, argv, directory / f"{name}.log")
             running.callback(daemon.kill)
-            daemon.start((lambda: _listens(client)) if name == "etcd" else cluster.is_ready, SECONDS)
+            daemon.start((lambda: _listens(client)) if name == "etcd" else cluster.is_ready, WAIT_SECONDS)
         yield cluster
 
 

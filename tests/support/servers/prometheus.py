@@ -15,6 +15,7 @@ import yaml
 
 from codeconvoy.orchestrator.hosting.local.daemons import free_ports
 from tests.support.processes.fleets import until
+from tests.support.waits import WAIT_SECONDS
 
 ROOT = Path(__file__).parents[3]
 RULES = ROOT / "deploy" / "prometheus-alerts.yml"
@@ -30,7 +31,9 @@ def program(name: str) -> str:
 def promtool(*arguments: str, given: str = "") -> None:
     """Run promtool, which must have nothing to complain of."""
     argv = [program("promtool"), *arguments]
-    done = subprocess.run(argv, input=given, capture_output=True, text=True, check=False, timeout=60)
+    done = subprocess.run(
+        argv, input=given, capture_output=True, text=True, check=False, timeout=WAIT_SECONDS
+    )
     assert done.returncode == 0, done.stdout + done.stderr
 
 
@@ -50,7 +53,7 @@ class Prometheus:
     def ask(self, path: str, **parameters: object) -> Any:
         """The data of an answer of its HTTP API."""
         query = urllib.parse.urlencode(parameters)
-        with urllib.request.urlopen(f"{self.url}/api/v1/{path}?{query}", timeout=10) as answer:
+        with urllib.request.urlopen(f"{self.url}/api/v1/{path}?{query}", timeout=WAIT_SECONDS) as answer:
             return json.load(answer)["data"]
 
     def values(self, query: str) -> dict[str, float]:
@@ -92,4 +95,4 @@ def prometheus(directory: Path, targets: Sequence[str], seconds: int = 1) -> Ite
         yield running
     finally:
         process.terminate()
-        process.wait(30)
+        process.wait(WAIT_SECONDS)

@@ -10,6 +10,7 @@ import pytest
 from codeconvoy.schemas.encoding.codec import FILES
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.asyncapi import FILE, document, text
+from tests.support.waits import WAIT_SECONDS
 
 VALIDATE = """
 const Ajv = require("ajv")
@@ -18,7 +19,6 @@ const validate = new Ajv({strict: false, meta: false, validateSchema: false, log
 const documents = JSON.parse(require("fs").readFileSync(0))
 console.log(JSON.stringify(documents.map(each => validate(each) ? "" : validate.errors[0].message)))
 """
-SECONDS = 120
 
 
 def test_the_file_is_what_the_tables_give() -> None:
@@ -35,7 +35,7 @@ def test_it_is_valid() -> None:
         cwd=installed_agents("asyncapi").parent,
         capture_output=True,
         text=True,
-        timeout=SECONDS,
+        timeout=WAIT_SECONDS,
         check=True,
     )
     errors = json.loads(done.stdout)

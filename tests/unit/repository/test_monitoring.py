@@ -157,23 +157,23 @@ def test_every_alert_has_a_runbook() -> None:
 @pytest.mark.prometheus
 def test_each_alert_fires_for_its_fault_and_is_silent_without_one(tmp_path: Path) -> None:
     assert set(FAULTS) == set(alerts())
-    cases = [case(name, "healthy", {}, fires=False) for name in FAULTS]
-    cases += [case(name, "faulty", fault, fires=True) for name, fault in FAULTS.items()]
-    cases.append(case("ConvoyComponentMissing", "hanging", HANGING, fires=True))
-    cases.append(case("ConvoyMixedVersions", "an old release", OLD_RELEASE, fires=True))
+    cases = [case("healthy", {}, firing=[])]
+    cases += [case(name, fault, firing=[name]) for name, fault in FAULTS.items()]
+    cases.append(case("a hanging component", HANGING, firing=["ConvoyComponentMissing"]))
+    cases.append(case("an old release", OLD_RELEASE, firing=["ConvoyMixedVersions"]))
     file = tmp_path / "alerts.yml"
     file.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "tests": cases}))
     promtool("test", "rules", str(file))
 
 
-def case(alert: str, kind: str, fault: Mapping[str, str], *, fires: bool) -> dict[str, object]:
-    """A test for promtool: whether an alert fires, 45 minutes after its fault has begun."""
-    # promtool compares whole alerts; of these only their number matters.
-    query = f'count(ALERTS{{alertname="{alert}",alertstate="firing"}})'
-    samples = [{"labels": "{}", "value": 1}] if fires else []
+def case(title: str, fault: Mapping[str, str], *, firing: list[str]) -> dict[str, object]:
+    """A test for promtool: 45 minutes after a fault has begun, these alerts fire, and no other."""
+    # promtool compares whole alerts; of these only their names and numbers matter.
+    query = 'count by (alertname) (ALERTS{alertstate="firing"})'
+    samples = [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in firing]
     series = [{"series": name, "values": values} for name, values in {**HEALTHY, **fault}.items()]
     return {
-        "name": f"{alert}: {kind}",
+        "name": title,
         "interval": "1m",
         "input_series": series,
         "promql_expr_test": [{"expr": query, "eval_time": "45m", "exp_samples": samples}],

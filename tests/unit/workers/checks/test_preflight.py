@@ -12,6 +12,7 @@ from codeconvoy.workers.checks.diagnosis import diagnose_check
 from codeconvoy.workers.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.samples.git_repos import repository
+from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.sandbox
 
@@ -23,7 +24,7 @@ FILES = {
 }
 
 
-def preflight(tmp_path, check, prepare="", directory="", seconds=60, report=""):
+def preflight(tmp_path, check, prepare="", directory="", seconds=WAIT_SECONDS, report=""):
     repo = repository(tmp_path / "repo", FILES)
     (repo / ".env").write_text("SHOP_KEY=made-up\n")
     settings = load_settings(cache=tmp_path / "cache")

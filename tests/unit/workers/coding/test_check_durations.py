@@ -17,6 +17,7 @@ from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, JobChecks
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.agents.agent_rounds import Agent
+from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.checkout_world import CheckoutWorld, collect
 
 LIMIT = 600
@@ -163,7 +164,7 @@ def test_a_round_does_not_miss_its_deadline_while_it_waits_for_a_core(turn, monk
     edits = collect(turn.checkout).edits
 
     async def wait_behind_another_check():
-        async with asyncio.timeout(60), turn.preparations.cores.reserve(nullcontext()):
+        async with asyncio.timeout(WAIT_SECONDS), turn.preparations.cores.reserve(nullcontext()):
             ends = asyncio.get_running_loop().time() + 100
             check = AgentCheck(commands, LIMIT, is_gated=True, round_ends=ends)
             return await check.failure(turn.checkout.tree, edits)
@@ -186,7 +187,7 @@ def test_the_output_names_the_wait_for_a_core(turn, monkeypatch):
     async def first_output():
         printed = asyncio.Queue()
         commands = SnapshotCommands(turn.preparations, log=CommandLog(printed.put_nowait))
-        async with asyncio.timeout(60), turn.preparations.cores.reserve(nullcontext()):
+        async with asyncio.timeout(WAIT_SECONDS), turn.preparations.cores.reserve(nullcontext()):
             waiting = asyncio.create_task(commands.run("true", turn.checkout.tree, LIMIT))
             output = await printed.get()
             waiting.cancel()
@@ -217,7 +218,7 @@ def test_the_running_command_is_shown_by_its_name(turn):
         commands = SnapshotCommands(turn.preparations, CheckSetup(check={"lint": "true", "api": "sleep 999"}))
         check = replace(turn.check("", {}), commands=commands, show=show)
         running = asyncio.create_task(check.failure(turn.checkout.tree, edits))
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(WAIT_SECONDS):
             while await shown.get() != ("api",):
                 pass
         check.job.durations["api"] = 30  # as if another agent's run had just ended

@@ -14,6 +14,7 @@ from codeconvoy.workers.roles import start_check
 from codeconvoy.workers.roles.start_check import ModelCheck, check_models
 from tests.support.models.models_endpoint import KEY, endpoint
 from tests.support.servers.ports import CLOSED_PORT
+from tests.support.waits import WAIT_SECONDS
 
 PROVIDERS = ("openai", "anthropic")
 KEYS = dict.fromkeys(PROVIDERS, KEY)
@@ -25,7 +26,7 @@ def role(provider: str, url: str, model: str = "known", name: str = "r", **optio
 
 
 def check(
-    *roles: Role, keys: Credentials = KEYS, seconds: float = 20.0
+    *roles: Role, keys: Credentials = KEYS, seconds: float = WAIT_SECONDS
 ) -> Mapping[str, tuple[ModelCheck, ...]]:
     return asyncio.run(check_models(roles, keys, seconds))
 

@@ -5,6 +5,7 @@ import os
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 
 from codeconvoy.workers.checks.runs.cores import Cores
+from tests.support.waits import WAIT_SECONDS
 
 
 def test_a_third_check_waits_until_one_of_two_cores_is_free(tmp_path, monkeypatch):
@@ -22,7 +23,7 @@ def test_a_third_check_waits_until_one_of_two_cores_is_free(tmp_path, monkeypatc
             events.append("third runs")
 
     async def work():
-        async with asyncio.timeout(60), Cores(tmp_path).reserve(nullcontext()):
+        async with asyncio.timeout(WAIT_SECONDS), Cores(tmp_path).reserve(nullcontext()):
             async with AsyncExitStack() as second:
                 await second.enter_async_context(Cores(tmp_path).reserve(nullcontext()))
                 late = asyncio.create_task(third())
@@ -39,7 +40,11 @@ def test_a_check_with_a_deadline_stops_waiting_for_a_core(tmp_path, monkeypatch)
 
     async def work():
         cores = Cores(tmp_path)
-        async with asyncio.timeout(60), cores.reserve(nullcontext()), cores.reserve(nullcontext(), 0.1):
+        async with (
+            asyncio.timeout(WAIT_SECONDS),
+            cores.reserve(nullcontext()),
+            cores.reserve(nullcontext(), 0.1),
+        ):
             return "has run"
 
     assert asyncio.run(work()) == "has run"

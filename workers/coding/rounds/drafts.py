@@ -11,6 +11,7 @@ import msgspec
 import pygit2
 
 from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import AgentSession, LeftOut, ProposalRecord, Proposed, StoredResult
@@ -33,7 +34,9 @@ from codeconvoy.workers.tasks.task_handler import STORE_SECONDS
 MAX_DRAFT_BYTES = 100_000_000
 """The maximum size of all files' contents in a draft."""
 CANCELLED_SECONDS = 10.0
-"""The time for storing the draft of a cancelled task."""
+"""The seconds for which the draft of a cancelled task waits for a service that is unavailable."""
+UNFINISHED_SECONDS = 45.0
+"""The seconds for storing the draft of a round without a result. Nothing else holds its last edits."""
 
 logger = logging.getLogger(__name__)
 
@@ -107,24 +110,41 @@ async def storing_draft(
 ) -> AsyncIterator[None]:
     """Call `store` however the block ends. If storing fails, the block's result or error still counts."""
     clock = asyncio.get_running_loop().time
+    has_result = False
     was_cancelled = False
     try:
         yield
+        has_result = True
     except asyncio.CancelledError:
         was_cancelled = True
         raise
     finally:
         # The result itself must be back before the deadline: its handler stores it however long that takes.
-        seconds = CANCELLED_SECONDS if was_cancelled else max((ends - clock()) / 2, CANCELLED_SECONDS)
-        await run_to_end(_store_within(store, task_id, seconds), CANCELLED_SECONDS)
+        patience = CANCELLED_SECONDS if was_cancelled else max((ends - clock()) / 2, CANCELLED_SECONDS)
+        seconds = patience if has_result else max(patience, UNFINISHED_SECONDS)
+        await run_to_end(_store_within(store, task_id, seconds, patience), UNFINISHED_SECONDS)
 
 
-async def _store_within(store: Callable[[], Awaitable[None]], task_id: str, seconds: float) -> None:
+async def _store_within(
+    store: Callable[[], Awaitable[None]], task_id: str, seconds: float, outage_seconds: float
+) -> None:
+    """Store a draft within `seconds`, or within `outage_seconds` once a service has been unavailable."""
+    clock = asyncio.get_running_loop().time
+    began = clock()
+    limit = asyncio.timeout(seconds)
+
+    async def attempt() -> None:
+        try:
+            await store()
+        except Unavailable:
+            limit.reschedule(began + outage_seconds)
+            raise
+
     try:
-        async with asyncio.timeout(seconds):
-            await retry_while_unavailable(store, STORE_SECONDS, f"storing the draft of task {task_id}")
+        async with limit:
+            await retry_while_unavailable(attempt, STORE_SECONDS, f"storing the draft of task {task_id}")
     except TimeoutError:
-        logger.warning("the draft of task %s could not be stored within %.0f s", task_id, seconds)
+        logger.warning("the draft of task %s could not be stored within %.0f s", task_id, clock() - began)
     except Exception:
         logger.exception("the draft of task %s could not be stored", task_id)
 

@@ -23,6 +23,7 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.projection.draft_parts import join_draft
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from tests.support.agents import contexts
+from tests.support.models.scripted_provider import clock, virtually
 from tests.support.samples.workspaces import edit
 
 CODEC = Codec.create()
@@ -120,14 +121,57 @@ def test_a_draft_holds_no_secret_and_no_half_character(tmp_path: Path) -> None:
     assert payload.summary == "Done ? with [secret]"
 
 
-def test_a_result_counts_though_its_draft_can_t_be_stored(tmp_path: Path) -> None:
+@pytest.mark.parametrize("agent_seconds", [95, 1_000], ids=["fails before the deadline", "is cancelled"])
+def test_a_busy_machine_does_not_lose_the_draft_of_a_round_at_its_deadline(agent_seconds):
+    stored = []
+
+    async def store_slowly():
+        await asyncio.sleep(30)
+        stored.append("draft")
+
+    async def go():
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(100), drafts.storing_draft(store_slowly, "t", clock() + 100):
+                await asyncio.sleep(agent_seconds)
+                raise AgentError("out of luck")
+        assert stored == ["draft"]
+
+    virtually(go)
+
+
+def test_a_slow_draft_does_not_make_a_result_miss_its_deadline():
+    async def go():
+        ends = clock() + 20
+        async with drafts.storing_draft(asyncio.Event().wait, "t", ends):
+            pass
+        assert clock() < ends
+
+    virtually(go)
+
+
+def test_a_cancelled_round_waits_only_briefly_for_a_broker_that_is_down():
+    results = Results(failures=1_000_000)
+
+    async def go():
+        began = clock()
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0), drafts.storing_draft(lambda: results.write([]), "t", began + 900):
+                await asyncio.Event().wait()
+        assert clock() - began == pytest.approx(drafts.CANCELLED_SECONDS)
+
+    virtually(go)
+
+
+def test_a_result_counts_though_its_draft_can_t_be_stored(tmp_path, monkeypatch):
+    monkeypatch.setattr(drafts, "CANCELLED_SECONDS", 0.1)
     results = Results(failures=1_000_000)
     proposed = made()
     assert run(done(tmp_path, results, proposed), seconds=0) == proposed
     assert not results.stored
 
 
-def test_an_error_counts_though_its_draft_can_t_be_stored(tmp_path: Path) -> None:
+def test_an_error_counts_though_its_draft_can_t_be_stored(tmp_path, monkeypatch):
+    monkeypatch.setattr(drafts, "CANCELLED_SECONDS", 0.1)
     work = done(tmp_path, Results(failures=1_000_000), made())
     work.error = AgentError("out of luck")
     with pytest.raises(AgentError, match="out of luck"):

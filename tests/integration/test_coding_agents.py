@@ -59,6 +59,7 @@ options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'
 kind = "edit"
 provider = "agent"
 options.preset = "claude-code"
+options.base_url = "SERVER"
 options.argv = ['sh', '-c', 'while read -r line; do echo "$line" >> told.txt; done']
 options.stuck_seconds = 2
 
@@ -66,6 +67,7 @@ options.stuck_seconds = 2
 kind = "edit"
 provider = "agent"
 options.preset = "codex"
+options.base_url = "SERVER/v1"
 options.argv = ['sh', '-c', 'cat >> told.txt; echo "{\"thread_id\": \"s\"}"; sleep 1000']
 options.stuck_seconds = 2
 """
@@ -103,7 +105,7 @@ def shared(
     agents = installed_agents()
     directory = tmp_path_factory.mktemp("agents")
     with ModelServer(model=editor, key=KEY) as server:
-        roles = ROLES + REAL.format(agents=agents, url=server.url)
+        roles = ROLES.replace("SERVER", server.url) + REAL.format(agents=agents, url=server.url)
         keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
         with ProcessFleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as started:
             started.launch_shared(*CORE, "sed", "prompted", "afresh", *SILENT)
@@ -216,20 +218,22 @@ BAD = {
 
 
 def test_what_an_agent_has_made_is_kept_however_it_ends(place: Place) -> None:
-    tasks = [
-        sed(f"echo {name} > kept-{name}.txt; {command}", writes=["kept-*", "huge.bin"])
+    tasks = {
+        name: sed(f"echo {name} > kept-{name}.txt; {command}", writes=["kept-*", "huge.bin"])
         for name, (command, _) in BAD.items()
-    ]
+    }
     fleet = place.fleet
     silent = fleet.submit(place.job(*({"role": role, "goal": role} for role in SILENT), max_rounds=1))
-    wanted = place.job(*tasks, sed("true # idle"), max_rounds=1, task_deadline_seconds=40)
-    job = fleet.ended(fleet.submit(wanted))
+    # On a busy machine, the other tasks would miss this deadline too.
+    slow = fleet.submit(place.job(tasks.pop("slow"), max_rounds=1, task_deadline_seconds=40))
+    job = fleet.ended(fleet.submit(place.job(*tasks.values(), sed("true # idle"), max_rounds=1)))
+    jobs = dict.fromkeys(tasks, job) | {"slow": fleet.ended(slow)}
     assert "changed nothing" in state_of(job, "idle")[2]
-    states = {name: state_of(job, f"kept-{name}") for name in BAD}
+    states = {name: state_of(jobs[name], f"kept-{name}") for name in BAD}
     for name, (task_id, how, found) in states.items():
         assert how is TaskStatus.FAILED, found
         assert BAD[name][1] in found, found
-        draft = fleet.ask(partial(read_draft, state=job.tasks[task_id]))[0]
+        draft = fleet.ask(partial(read_draft, state=jobs[name].tasks[task_id]))[0]
         assert f"kept-{name}.txt" in [edit.path for edit in draft.edits]
     assert "left out: kept-token: " in fleet.convoy("task", "rescue", states["failed"][0]).good().out
     job = fleet.ended(silent)

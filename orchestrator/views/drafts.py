@@ -135,7 +135,7 @@ async def read_draft(fleet: Fleet, state: TaskState) -> tuple[Proposed, Sequence
     if state.status in (TaskStatus.FAILED, TaskStatus.CANCELLED):
         # Such a task ends before its agent has stopped, and has stored its draft.
         activities = RedisActivities(fleet.redis, fleet.redis_prefix)
-        await activities.wait_until_ended([task.task_id], STOP_SECONDS)
+        await activities.wait_until_ended([task.task_id])
     stored = await latest_draft(fleet.records(), task)
     draft = stored.proposal.payload if stored is not None else None
     if stored is None or not isinstance(draft, Proposed):

@@ -35,8 +35,10 @@ MAX_DRAFT_BYTES = 100_000_000
 """The maximum size of all files' contents in a draft."""
 CANCELLED_SECONDS = 10.0
 """The seconds for which the draft of a cancelled task waits for a service that is unavailable."""
+FINISHED_SECONDS = 10.0
+"""The fewest seconds for storing the draft of a round with a result."""
 UNFINISHED_SECONDS = 45.0
-"""The seconds for storing the draft of a round without a result. Nothing else holds its last edits."""
+"""The fewest seconds for storing the draft of a round without a result. Nothing else holds its last edits."""
 
 logger = logging.getLogger(__name__)
 
@@ -110,38 +112,36 @@ async def storing_draft(
 ) -> AsyncIterator[None]:
     """Call `store` however the block ends. If storing fails, the block's result or error still counts."""
     clock = asyncio.get_running_loop().time
-    has_result = False
-    was_cancelled = False
+    work = asyncio.current_task()
+    assert work is not None, "a round runs in a task"
+    least_seconds = UNFINISHED_SECONDS
     try:
         yield
-        has_result = True
-    except asyncio.CancelledError:
-        was_cancelled = True
-        raise
+        least_seconds = FINISHED_SECONDS
     finally:
         # The result itself must be back before the deadline: its handler stores it however long that takes.
-        patience = CANCELLED_SECONDS if was_cancelled else max((ends - clock()) / 2, CANCELLED_SECONDS)
-        seconds = patience if has_result else max(patience, UNFINISHED_SECONDS)
-        await run_to_end(_store_within(store, task_id, seconds, patience), UNFINISHED_SECONDS)
+        spare_seconds = 0.0 if work.cancelling() else (ends - clock()) / 2
+        storing = _store_within(store, task_id, max(spare_seconds, least_seconds), work)
+        await run_to_end(storing, UNFINISHED_SECONDS)
 
 
 async def _store_within(
-    store: Callable[[], Awaitable[None]], task_id: str, seconds: float, outage_seconds: float
+    store: Callable[[], Awaitable[None]], task_id: str, seconds: float, work: asyncio.Task[object]
 ) -> None:
-    """Store a draft within `seconds`, or within `outage_seconds` once a service has been unavailable."""
+    """Store the draft of `work`. Once that is cancelled, an outage must not keep its worker from stopping."""
     clock = asyncio.get_running_loop().time
     began = clock()
-    limit = asyncio.timeout(seconds)
 
     async def attempt() -> None:
         try:
             await store()
-        except Unavailable:
-            limit.reschedule(began + outage_seconds)
+        except Unavailable as outage:
+            if work.cancelling() and clock() - began >= CANCELLED_SECONDS:
+                raise TimeoutError from outage
             raise
 
     try:
-        async with limit:
+        async with asyncio.timeout(seconds):
             await retry_while_unavailable(attempt, STORE_SECONDS, f"storing the draft of task {task_id}")
     except TimeoutError:
         logger.warning("the draft of task %s could not be stored within %.0f s", task_id, clock() - began)

@@ -124,8 +124,10 @@ def test_a_draft_holds_no_secret_and_no_half_character(tmp_path: Path) -> None:
 @pytest.mark.parametrize("agent_seconds", [95, 1_000], ids=["fails before the deadline", "is cancelled"])
 def test_a_busy_machine_does_not_lose_the_draft_of_a_round_at_its_deadline(agent_seconds):
     stored = []
+    briefly_down = Results(failures=1)
 
     async def store_slowly():
+        await briefly_down.write([])
         await asyncio.sleep(30)
         stored.append("draft")
 
@@ -149,21 +151,22 @@ def test_a_slow_draft_does_not_make_a_result_miss_its_deadline():
     virtually(go)
 
 
-def test_a_cancelled_round_waits_only_briefly_for_a_broker_that_is_down():
+@pytest.mark.parametrize("agent_seconds", [0, 1_000], ids=["while it stores", "while its agent works"])
+def test_a_cancelled_round_waits_only_briefly_for_a_broker_that_is_down(agent_seconds):
     results = Results(failures=1_000_000)
 
     async def go():
         began = clock()
         with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0), drafts.storing_draft(lambda: results.write([]), "t", began + 900):
-                await asyncio.Event().wait()
-        assert clock() - began == pytest.approx(drafts.CANCELLED_SECONDS)
+            async with asyncio.timeout(1), drafts.storing_draft(lambda: results.write([]), "t", began + 900):
+                await asyncio.sleep(agent_seconds)
+        assert drafts.CANCELLED_SECONDS <= clock() - began < 15
 
     virtually(go)
 
 
 def test_a_result_counts_though_its_draft_can_t_be_stored(tmp_path, monkeypatch):
-    monkeypatch.setattr(drafts, "CANCELLED_SECONDS", 0.1)
+    monkeypatch.setattr(drafts, "FINISHED_SECONDS", 0.1)
     results = Results(failures=1_000_000)
     proposed = made()
     assert run(done(tmp_path, results, proposed), seconds=0) == proposed
@@ -171,7 +174,7 @@ def test_a_result_counts_though_its_draft_can_t_be_stored(tmp_path, monkeypatch)
 
 
 def test_an_error_counts_though_its_draft_can_t_be_stored(tmp_path, monkeypatch):
-    monkeypatch.setattr(drafts, "CANCELLED_SECONDS", 0.1)
+    monkeypatch.setattr(drafts, "UNFINISHED_SECONDS", 0.1)
     work = done(tmp_path, Results(failures=1_000_000), made())
     work.error = AgentError("out of luck")
     with pytest.raises(AgentError, match="out of luck"):

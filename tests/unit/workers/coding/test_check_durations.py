@@ -164,7 +164,8 @@ def test_a_round_does_not_miss_its_deadline_while_it_waits_for_a_core(turn, monk
     edits = collect(turn.checkout).edits
 
     async def wait_behind_another_check():
-        async with asyncio.timeout(WAIT_SECONDS), turn.preparations.cores.reserve(nullcontext()):
+        # This limit must be shorter than the round, or a wait past its deadline would pass.
+        async with asyncio.timeout(60), turn.preparations.cores.reserve(nullcontext()):
             ends = asyncio.get_running_loop().time() + 100
             check = AgentCheck(commands, LIMIT, is_gated=True, round_ends=ends)
             return await check.failure(turn.checkout.tree, edits)

@@ -22,7 +22,7 @@ from codeconvoy.workers.runtime.projection.task_records import latest_draft
 from codeconvoy.workers.tasks.held_proposals import HeldProposals, change_of_file
 
 STOP_SECONDS = 25.0
-"""The longest wait for an agent to stop. If its worker was killed, the wait takes this long."""
+"""The seconds that a job's diff or a take-over waits for an agent to stop, even if its worker was killed."""
 REFRESH_SECONDS = 12.0
 """The wait for the draft of a running agent. Its worker looks at it at least every ten seconds."""
 

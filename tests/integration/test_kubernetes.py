@@ -14,7 +14,6 @@ from tests.support.samples.git_repos import repository, tree_of
 from tests.support.servers.kubernetes import CHART, REQUIRED, kubernetes
 from tests.support.servers.private_git_server import READER, WRITER, serve_privately
 from tests.support.servers.services import delete_topics
-from tests.support.waits import WAIT_SECONDS
 
 pytestmark = [pytest.mark.agents, pytest.mark.kubernetes]
 
@@ -55,7 +54,7 @@ def wait_pods(cluster, release, names, is_new=lambda pod: True):
             return pods
         return None
 
-    return until(look, lambda: cluster.kubectl("get", "events", "--all-namespaces"), WAIT_SECONDS)
+    return until(look, lambda: cluster.kubectl("get", "events", "--all-namespaces"))
 
 
 def install(cluster, release, *values):
@@ -108,7 +107,7 @@ def test_only_pods_with_sandboxes_need_more_than_baseline(cluster):
         return None
 
     wait_pods(cluster, "strict", {*CORE, "board"} - SANDBOXED)
-    refused = until(refusals, "the pods with sandboxes are refused", WAIT_SECONDS)
+    refused = until(refusals, "the pods with sandboxes are refused")
     assert all('violates PodSecurity "baseline' in refused[name] for name in SANDBOXED), refused
 
 

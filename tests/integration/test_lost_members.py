@@ -51,7 +51,7 @@ async def main(kafka, name):
 asyncio.run(main(*sys.argv[1:]))
 """
 CLOSE_SECONDS = 30
-"""Less than the 45 s for which a closing client would look for its offsets."""
+"""The time limit for closing a member. A client that waits for its offsets takes 45 s."""
 
 
 def test_a_member_that_lost_its_partitions_before_it_had_them_can_be_closed(kafka: str, prefix: str) -> None:

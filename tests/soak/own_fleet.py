@@ -22,7 +22,7 @@ STOP_SECONDS = 240
 FULL_SECONDS = 30
 SLEEP_SECONDS = 9 * 3_600
 SHORT_DEADLINES = {"task_deadline_seconds": 200, "deadline_seconds": 235}
-"""Of the job that is stopped: each is shorter than the stop, and longer than a slow recovery from it."""
+"""The stopped job's deadlines. Each is shorter than the stop, and longer than a slow recovery from it."""
 DISK_MEGABYTES = 400
 DISK_FULL = "disk full"
 STOPPED = "fleet stopped"

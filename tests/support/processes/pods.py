@@ -136,7 +136,7 @@ class Pod:
                 assert self._process.poll() is None, self.log()
                 return self.get(probe["path"], Host=f"192.0.2.7:{self._ports[probe['port']]}")[0] == 200
 
-            until(succeeds, self.log, WAIT_SECONDS)
+            until(succeeds, self.log)
 
     def convoy(self, *arguments, given=""):
         """Run a command beside the container's process, as `kubectl exec` does."""

@@ -36,9 +36,9 @@ MAX_DRAFT_BYTES = 100_000_000
 CANCELLED_SECONDS = 10.0
 """The seconds for which the draft of a cancelled task waits for a service that is unavailable."""
 FINISHED_SECONDS = 10.0
-"""The fewest seconds for storing the draft of a round with a result."""
+"""The minimum time limit for storing a draft if its round has a result."""
 UNFINISHED_SECONDS = 45.0
-"""The fewest seconds for storing the draft of a round without a result. Nothing else holds its last edits."""
+"""The minimum time limit for storing a draft if its round has no result. Only the draft has the edits."""
 
 logger = logging.getLogger(__name__)
 
@@ -112,23 +112,23 @@ async def storing_draft(
 ) -> AsyncIterator[None]:
     """Call `store` however the block ends. If storing fails, the block's result or error still counts."""
     clock = asyncio.get_running_loop().time
-    work = asyncio.current_task()
-    assert work is not None, "a round runs in a task"
+    caller = asyncio.current_task()
+    assert caller is not None, "a round runs in a task"
     least_seconds = UNFINISHED_SECONDS
     try:
         yield
         least_seconds = FINISHED_SECONDS
     finally:
         # The result itself must be back before the deadline: its handler stores it however long that takes.
-        spare_seconds = 0.0 if work.cancelling() else (ends - clock()) / 2
-        storing = _store_within(store, task_id, max(spare_seconds, least_seconds), work)
+        spare_seconds = 0.0 if caller.cancelling() else (ends - clock()) / 2
+        storing = _store_within(store, task_id, max(spare_seconds, least_seconds), caller)
         await run_to_end(storing, UNFINISHED_SECONDS)
 
 
 async def _store_within(
-    store: Callable[[], Awaitable[None]], task_id: str, seconds: float, work: asyncio.Task[object]
+    store: Callable[[], Awaitable[None]], task_id: str, seconds: float, caller: asyncio.Task[object]
 ) -> None:
-    """Store the draft of `work`. Once that is cancelled, an outage must not keep its worker from stopping."""
+    """Store a draft within `seconds`. If `caller` is cancelled, stop retrying sooner: its worker may exit."""
     clock = asyncio.get_running_loop().time
     began = clock()
 
@@ -136,7 +136,7 @@ async def _store_within(
         try:
             await store()
         except Unavailable as outage:
-            if work.cancelling() and clock() - began >= CANCELLED_SECONDS:
+            if caller.cancelling() and clock() - began >= CANCELLED_SECONDS:
                 raise TimeoutError from outage
             raise
 

@@ -18,7 +18,6 @@ from urllib.parse import urlsplit
 import pytest
 
 from codeconvoy.orchestrator.fleet.client_records import write
-from codeconvoy.orchestrator.hosting.local.daemons import free_ports
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import StoredResult
@@ -31,6 +30,7 @@ from tests.support.models.llm_shapes import Said
 from tests.support.processes.fleets import ProcessFleet, unique_prefix, until
 from tests.support.samples.git_repos import repository
 from tests.support.samples.workspaces import proposed, record
+from tests.support.servers.ports import reserve_port
 from tests.support.servers.prometheus import Prometheus, alerts, prometheus, promtool
 from tests.support.servers.services import erase_prefix
 from tests.support.waits import WAIT_SECONDS
@@ -151,7 +151,7 @@ def watched(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFact
     repo = repository(directory / "repo", dict.fromkeys(("a.py", "b.py", "c.py", "d.py"), CONTENT))
     models = Models()
     network = Network()
-    [port] = free_ports(1)
+    port = reserve_port()
     there = urlsplit(redis_server)
     assert there.port is not None
     slow_redis = forward(port, there.port, lambda: network.delay)

@@ -15,11 +15,12 @@ from redis import Redis
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
 from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis, unavailable
-from codeconvoy.orchestrator.hosting.local.daemons import Daemon, free_ports
+from codeconvoy.orchestrator.hosting.local.daemons import Daemon
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import redis_answers
 from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from tests.support.processes.fleets import until
+from tests.support.servers.ports import reserve_port
 from tests.support.waits import WAIT_SECONDS
 
 
@@ -28,10 +29,10 @@ def redis_with(directory: Path, options: Sequence[str]) -> Iterator[str]:
     """The URL of a Redis that was started with these options."""
     binary = shutil.which("redis-server") or embedded_redis_binary()
     assert binary, "install redis-server"
-    port, cluster_port = free_ports(2)
+    port = reserve_port()
     place = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(directory), "--save", ""]
     if "--cluster-enabled" in options:  # it would take the port that is higher by 10,000, free or not
-        place += ["--cluster-port", str(cluster_port)]
+        place += ["--cluster-port", str(reserve_port())]
     daemon = Daemon("Redis", (binary, *place, *options), directory / "redis.log")
     url = f"redis://127.0.0.1:{port}/0"
     daemon.start(lambda: redis_answers(url))

@@ -1,6 +1,7 @@
 """The services that `convoy up` and the tests start: they answer, keep what they should, and stop."""
 
 import asyncio
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -30,7 +31,7 @@ from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.protocol import Committed, Outgoing, TopicPartition
 from tests.contract.bus_world import read_all
 from tests.support.processes.fleets import until
-from tests.support.servers.ports import CLOSED
+from tests.support.servers.ports import CLOSED, bound_ports
 from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.group_members import Listener, joined, values
@@ -110,6 +111,9 @@ def test_a_real_broker_is_started_and_survives_a_kill(tmp_path: Path) -> None:
             admin = BrokerAdmin(settings, 1.0)
             chosen.service.kill()
             assert not kafka_answers(settings)
+            properties = (chosen.service.data / "server.properties").read_text()
+            ports = set(map(int, re.findall(r"127\.0\.0\.1:(\d+)", properties)))
+            assert len(ports & bound_ports()) == 2  # the broker's and the controller's
             with pytest.raises(Unavailable):
                 admin.members(["g"])
             chosen.service.start()

@@ -9,8 +9,9 @@ from signal import SIGCONT, SIGSTOP
 
 import psutil
 
-from codeconvoy.orchestrator.hosting.local.daemons import Daemon, free_ports
+from codeconvoy.orchestrator.hosting.local.daemons import Daemon
 from tests.soak.schedule import Cut
+from tests.support.servers.ports import reserve_port
 
 
 class Network:
@@ -19,7 +20,7 @@ class Network:
     def __init__(self, name: str, directory: Path) -> None:
         self._name = name
         self._log = directory / f"network-{name}.log"
-        [self.port] = free_ports(1)
+        self.port = reserve_port()
         self._proxy: Daemon | None = None
 
     def connect(self, target: int) -> None:

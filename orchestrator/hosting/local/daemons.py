@@ -9,7 +9,6 @@ import logging
 import os
 import re
 import signal
-import socket
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -26,7 +25,6 @@ from codeconvoy.schemas.errors import Unavailable
 READY_SECONDS = 60.0
 STOP_SECONDS = 15.0
 _POLL_SECONDS = 0.05
-_CONNECT_SECONDS = 5.0
 _LOG_TAIL_BYTES = 2_000
 _CAUSE_BYTES = 64_000
 _CAUSE_CHARS = 300
@@ -39,32 +37,6 @@ _CAUSES = (
 )
 """Lines in the logs of Java and Redis that explain an end, the best first."""
 logger = logging.getLogger(__name__)
-
-
-def free_ports(count: int) -> list[int]:
-    """Reserve ports on 127.0.0.1 for servers that set SO_REUSEADDR.
-
-    For a minute, Linux does not assign them as ephemeral ports. A JVM takes many seconds to bind its port.
-
-    Raises:
-        Unavailable: no connection can be made on 127.0.0.1.
-    """
-    try:
-        return [_reserve_port() for _ in range(count)]
-    except OSError as error:
-        reason = f"no port can be reserved: {error.strerror or error}"
-        remedy = "Check that the loopback interface is up, and that no firewall blocks it"
-        raise Unavailable("127.0.0.1", reason, remedy) from error
-
-
-def _reserve_port() -> int:
-    """Leave a connection in TIME_WAIT on a new port. Unlike a bound socket, that needs no owner."""
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        port: int = server.getsockname()[1]
-        server.settimeout(_CONNECT_SECONDS)
-        with socket.create_connection(("127.0.0.1", port), _CONNECT_SECONDS):
-            server.accept()[0].close()  # the side that closes first is the one that waits
-    return port
 
 
 class _Note(msgspec.Struct, frozen=True):

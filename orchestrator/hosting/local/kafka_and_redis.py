@@ -22,13 +22,8 @@ from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient
 
 from codeconvoy.orchestrator.hosting.local.class_archive import ClassArchive
-from codeconvoy.orchestrator.hosting.local.daemons import (
-    READY_SECONDS,
-    Daemon,
-    describe_exit,
-    end_left_over,
-    free_ports,
-)
+from codeconvoy.orchestrator.hosting.local.daemons import READY_SECONDS, Daemon, describe_exit, end_left_over
+from codeconvoy.orchestrator.hosting.local.ports import ReservedPort
 from codeconvoy.orchestrator.hosting.local.server_programs import (
     JAVA_AT_LEAST,
     JAVA_SECONDS,
@@ -199,7 +194,9 @@ class LocalKafka:
         self._client = dict(client)
         self._is_plain = not (properties or format_options)
         self._format_options = tuple(format_options) or ("-t", _new_id())
-        self.port, self._controller = free_ports(2)
+        self._broker_port = ReservedPort()
+        self._controller_port = ReservedPort()
+        self.port = self._broker_port.number
         self.bootstrap = f"127.0.0.1:{self.port}"
         self._server = data / "server.properties"
         self._jars = jars
@@ -226,7 +223,9 @@ class LocalKafka:
         more = "".join(f"{name}={value}\n" for name, value in self._properties.items())
         properties = _SERVER + more
         self._server.write_text(
-            properties.format(port=self.port, controller=self._controller, data=_escaped(self.data))
+            properties.format(
+                port=self.port, controller=self._controller_port.number, data=_escaped(self.data)
+            )
         )
         (self.data / "log4j2.properties").write_text(_LOG4J)
         options = self._archive.options_to_read() or self._archive.options_to_write()
@@ -361,9 +360,9 @@ class LocalRedis:
     def __init__(self, binary: str, data: Path, kind: str = "local") -> None:
         self.kind = kind
         self.data = data
-        [port] = free_ports(1)
-        self.url = f"redis://127.0.0.1:{port}/0"
-        place = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(data)]
+        self._port = ReservedPort()
+        self.url = f"redis://127.0.0.1:{self._port.number}/0"
+        place = ["--port", str(self._port.number), "--bind", "127.0.0.1", "--dir", str(data)]
         argv = [binary, *place, "--save", "", "--appendonly", "no"]
         self._daemon = Daemon("Redis", argv, data / _REDIS_LOG)
 

@@ -11,12 +11,13 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
-from codeconvoy.orchestrator.hosting.local.daemons import describe_exit, free_ports
+from codeconvoy.orchestrator.hosting.local.daemons import describe_exit
+from codeconvoy.orchestrator.hosting.local.ports import ReservedPort
 from codeconvoy.orchestrator.hosting.processes.probe import Probe, probe
 from codeconvoy.workers.backoff import pause_after, sleep_unless
 
@@ -160,7 +161,9 @@ class Supervisor:
     async def _keep(self, child: Child, environment: Mapping[str, str]) -> None:
         while not child.draining.is_set():
             began = time.monotonic()
-            status = await self._run_once(child, environment)
+            with closing(ReservedPort()) as port:
+                child.port = port.number
+                status = await self._run_once(child, environment)
             if child.draining.is_set():
                 break
             was_stable = time.monotonic() - began >= self._times.stable
@@ -178,7 +181,6 @@ class Supervisor:
     async def _run_once(self, child: Child, environment: Mapping[str, str]) -> int:
         service = child.service
         service.log.parent.mkdir(parents=True, exist_ok=True)
-        [child.port] = free_ports(1)
         with service.log.open("ab") as log:
             directory = service.directory if service.directory and service.directory.is_dir() else None
             # A session of its own: Ctrl-C is for the supervisor, which then drains in order. Its standard

@@ -19,6 +19,7 @@ from functools import cached_property
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
+from codeconvoy.orchestrator.hosting.local.ports import ReservedPort
 from tests.support.models.llm_shapes import Said, encoded, error_event, events, failed_event, whole
 
 _PATHS = {"/v1/responses": "responses", "/v1/chat/completions": "chat", "/v1/messages": "messages"}
@@ -172,12 +173,13 @@ class ModelServer:
         self._over = threading.Event()
         self._lock = threading.Lock()
         self._open: set[socket.socket] = set()
-        self._server = self._bound(0)
+        self._port = ReservedPort()
+        self._server = self._bound()
 
     @property
     def url(self) -> str:
         """Without the version: Anthropic's base URL; OpenAI's has `/v1` more."""
-        return f"http://127.0.0.1:{self._server.server_address[1]}"
+        return f"http://127.0.0.1:{self._port.number}"
 
     def __enter__(self) -> "ModelServer":
         self._serve()
@@ -187,6 +189,7 @@ class ModelServer:
         self._over.set()
         self._server.shutdown()
         self._server.server_close()
+        self._port.close()
 
     @contextmanager
     def refusing(self) -> Iterator[None]:
@@ -200,14 +203,15 @@ class ModelServer:
         try:
             yield
         finally:
-            self._server = self._bound(self._server.server_address[1])
+            self._server = self._bound()
             self._serve()
 
     def handler(self) -> type["Handler"]:
         return Handler
 
-    def _bound(self, port: int) -> ThreadingHTTPServer:
-        return _Server(("127.0.0.1", port), type("Handler", (self.handler(),), {"owner": self}))
+    def _bound(self) -> ThreadingHTTPServer:
+        handler = type("Handler", (self.handler(),), {"owner": self})
+        return _Server(("127.0.0.1", self._port.number), handler)
 
     def _serve(self) -> None:
         threading.Thread(

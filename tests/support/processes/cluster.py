@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from codeconvoy.orchestrator.hosting.local.daemons import Daemon, free_ports
+from codeconvoy.orchestrator.hosting.local.daemons import Daemon
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.coding.wording.messages import INTERRUPTED
 from tests.support.agents.coding_agents import installed_agents
@@ -27,6 +27,7 @@ from tests.support.models.llm_shapes import Said
 from tests.support.processes.agent_jobs import KEY
 from tests.support.processes.fleets import CORE, Member, ProcessFleet, unique_prefix, until
 from tests.support.samples.git_repos import repository, tree_of
+from tests.support.servers.ports import reserve_port
 from tests.support.servers.redis_pair import RedisPair, redis_pair
 
 SLOTS = 2
@@ -162,7 +163,7 @@ class Cluster:
 def _git_remote(directory: Path) -> Iterator[str]:
     """Serve a repository that takes pushes, and yield its URL."""
     repository(directory / "project", {"README.md": b"A project.\n"}, bare=True)
-    [port] = free_ports(1)
+    port = reserve_port()
     options = ("--listen=127.0.0.1", f"--port={port}", "--export-all", "--enable=receive-pack")
     argv = ["git", "daemon", "--reuseaddr", *options, f"--base-path={directory}"]
     daemon = Daemon("git", argv, directory / "git.log")

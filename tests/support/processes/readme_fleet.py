@@ -13,11 +13,11 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from codeconvoy.orchestrator.hosting.local.daemons import free_ports
 from tests.support.models.llm_server import ModelServer
 from tests.support.pages import blocks
 from tests.support.processes.fleets import unique_prefix, until
 from tests.support.samples.git_repos import repository
+from tests.support.servers.ports import reserve_port
 from tests.support.servers.services import delete_topics, erase_prefix
 from tests.support.waits import WAIT_SECONDS
 
@@ -88,7 +88,7 @@ def readme_fleet(directory, kafka, redis_url, work):
     commands = readme_block("sh", "convoy worker")
     prefix = unique_prefix()
     printed_ports = re.findall(r"--metrics-port (\d+)", commands)
-    ports = dict(zip(printed_ports, map(str, free_ports(len(printed_ports))), strict=True))
+    ports = {printed: str(reserve_port()) for printed in printed_ports}
     agent = directory / "agent" / "script"
     roles = directory / "roles.toml"
     log = directory / "fleet.log"

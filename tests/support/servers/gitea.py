@@ -4,7 +4,6 @@ import os
 import secrets
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -18,6 +17,7 @@ import httpx2
 from tests.support.pages import ROOT
 from tests.support.processes.fleets import until
 from tests.support.runner.ordinary_user import UID
+from tests.support.servers.ports import reserve_port
 from tests.support.waits import WAIT_SECONDS
 
 PASSWORD = "made-up-123"
@@ -93,14 +93,9 @@ def gitea() -> Iterator[Person]:
     """Run a Gitea, and yield its administrator."""
     program = shutil.which("gitea") or shutil.which("gitea", path=ROOT / "build" / "tools")
     assert program, "gitea is not installed: run `make programs`"
-    with (
-        TemporaryDirectory(prefix="convoy-gitea-", ignore_cleanup_errors=True) as name,
-        socket.socket() as held,
-    ):
-        held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        held.bind(("127.0.0.1", 0))  # reserves the port, and lets Gitea listen on it
+    with TemporaryDirectory(prefix="convoy-gitea-", ignore_cleanup_errors=True) as name:
         home = Path(name)
-        port = held.getsockname()[1]
+        port = reserve_port()
         (home / "app.ini").write_text(_SETTINGS.format(port=port, page_size=PAGE_SIZE))
         argv = [
             "env",

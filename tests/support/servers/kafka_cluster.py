@@ -10,10 +10,10 @@ from uuid import uuid4
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
-from codeconvoy.orchestrator.hosting.local.daemons import free_ports
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka
 from tests.support.processes.fleets import until
+from tests.support.servers.ports import reserve_port
 from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
 
@@ -55,7 +55,7 @@ class KafkaCluster:
 @contextmanager
 def kafka_cluster(directory: Path, properties: Mapping[str, str]) -> Iterator[KafkaCluster]:
     """Start a cluster. `properties` are more of each broker's."""
-    controllers = dict(enumerate(free_ports(BROKERS), start=1))
+    controllers = {node: reserve_port() for node in range(1, BROKERS + 1)}
     voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in controllers.items())
     jars = kafka_jars(jar_cache())
     cluster = uuid4().hex[:22]

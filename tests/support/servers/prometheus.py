@@ -13,8 +13,8 @@ from typing import Any
 
 import yaml
 
-from codeconvoy.orchestrator.hosting.local.daemons import free_ports
 from tests.support.processes.fleets import until
+from tests.support.servers.ports import reserve_port
 from tests.support.waits import WAIT_SECONDS
 
 ROOT = Path(__file__).parents[3]
@@ -75,7 +75,7 @@ def prometheus(directory: Path, targets: Sequence[str], seconds: int = 1) -> Ite
         "scrape_configs": [{"job_name": "codeconvoy", "static_configs": [{"targets": list(targets)}]}],
     }
     (directory / "prometheus.yml").write_text(yaml.safe_dump(config))
-    [port] = free_ports(1)
+    port = reserve_port()
     options = ("--config.file=prometheus.yml", f"--web.listen-address=127.0.0.1:{port}")
     # Debian's keeps its data in /var/lib otherwise, where an earlier run's series are still fresh.
     argv = [program("prometheus"), *options, "--storage.tsdb.path=data"]

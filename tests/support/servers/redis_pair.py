@@ -11,11 +11,11 @@ from urllib.parse import urlsplit
 
 from redis import Redis
 
-from codeconvoy.orchestrator.hosting.local.daemons import free_ports
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import redis_answers
 from tests.soak.proxy import forward
 from tests.support.processes.fault_world import own_redis
 from tests.support.processes.fleets import until
+from tests.support.servers.ports import reserve_port
 
 HOST = "127.0.0.1"
 
@@ -44,7 +44,8 @@ class RedisPair:
 def redis_pair(directory: Path) -> Iterator[RedisPair]:
     """Start both servers, and serve their address on a thread."""
     with own_redis(directory / "first") as first, own_redis(directory / "second") as second:
-        [port], ports = free_ports(1), [urlsplit(one.url).port or 0 for one in (first, second)]
+        port = reserve_port()
+        ports = [urlsplit(one.url).port or 0 for one in (first, second)]
         pair = RedisPair(f"redis://{HOST}:{port}/0", *ports)
         with Redis(HOST, pair.primary) as primary, Redis(HOST, pair.replica) as replica:
             for server in (primary, replica):

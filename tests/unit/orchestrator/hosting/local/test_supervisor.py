@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.hosting.local.supervisor import (
     SupervisorTimes,
 )
 from codeconvoy.orchestrator.hosting.processes.probe import Figures
+from tests.support.servers.ports import bound_ports
 from tests.support.waits import WAIT_SECONDS
 
 QUICK = SupervisorTimes(shortest=0.02, longest=0.1, stable=60.0, drain=20.0, loop=3)
@@ -204,3 +205,10 @@ def test_an_added_service_can_be_removed_alone(tmp_path: Path) -> None:
         await running
 
     asyncio.run(run())
+
+
+def test_the_port_of_a_process_that_is_slow_to_bind_it_is_held_until_it_ends(tmp_path):
+    supervisor = Supervisor([service(tmp_path, "a", "import signal; signal.pause()")], os.environ)
+    slow = child(supervisor, "a")
+    supervise(supervisor, lambda: slow.state is State.STARTING and slow.port in bound_ports())
+    assert slow.port not in bound_ports()

@@ -213,7 +213,7 @@ def _start(engine: ContainerEngine, plan: ContainerPlan, base: str, note: Callab
 
 
 def _free_ports() -> list[int]:
-    """Return ports that are free now. They are not held, since only Linux would let the engine bind them."""
+    """Return ports that are free now. They are not held, since the engine may be unable to share them."""
     with ExitStack() as stack:
         listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(BOARDS)]
         return [listener.getsockname()[1] for listener in listeners]

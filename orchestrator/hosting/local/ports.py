@@ -1,6 +1,7 @@
 """Reserves a loopback port for a server that another process runs."""
 
 import socket
+import sys
 import weakref
 
 from codeconvoy.schemas.errors import Unavailable
@@ -33,6 +34,8 @@ class ReservedPort:
             remedy = "Check that the loopback interface is up, and that no firewall blocks it"
             raise Unavailable(_HOST, reason, remedy) from error
         self.number: int = self._socket.getsockname()[1]
+        if sys.platform != "linux":  # elsewhere, the socket would keep the server out too
+            self.close()
 
     def close(self) -> None:
         self._socket.close()

@@ -37,6 +37,12 @@ def test_a_port_is_held_until_it_is_closed_or_dropped():
     assert not numbers & bound_ports()
 
 
+def test_on_macos_the_port_is_left_to_its_server(monkeypatch):
+    monkeypatch.setattr("sys.platform", "darwin")
+    port = ReservedPort()
+    assert port.number not in bound_ports()
+
+
 def test_a_redis_that_is_down_keeps_its_port(tmp_path):
     redis = LocalRedis("redis-server", tmp_path)
     assert urlsplit(redis.url).port in bound_ports()

@@ -7,6 +7,7 @@ from redis.asyncio import Connection, Redis, SSLConnection, UnixDomainSocketConn
 from redis.asyncio.connection import AbstractConnection
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
+from redis.driver_info import DriverInfo
 from redis.exceptions import NoPermissionError, RedisError
 from redis.maint_notifications import MaintNotificationsConfig
 
@@ -70,6 +71,9 @@ def open_redis(url: str) -> Redis:
             retry=Retry(NoBackoff(), 0),
             socket_connect_timeout=CONNECT_SECONDS,
             socket_timeout=REDIS_SECONDS,
+            # Without it, each new connection reads redis-py's version from the disk. That blocks the event
+            # loop, so on a busy machine a burst of connections would time out.
+            driver_info=DriverInfo(),
             # With them, redis-py 8.1 does not check whether a pooled connection was closed:
             # long after a restart of Redis each stale connection would fail one command.
             maint_notifications_config=MaintNotificationsConfig(enabled=False),

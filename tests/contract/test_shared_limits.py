@@ -54,22 +54,21 @@ def test_no_change_of_a_cell_is_lost_in_a_race(redis_url: str, prefix: str) -> N
 
 
 def test_one_probe_of_the_whole_fleet_is_let_through(redis_url: str, prefix: str) -> None:
-    limits = BreakerLimits(threshold=3, open_seconds=0.3)
+    limits = BreakerLimits(threshold=3, open_seconds=30)
+
+    def fail_at(now):
+        return lambda state, _: after_call(state, now, limits, failed=True, began=now)
+
+    def admit_at(now):
+        return lambda state, _: admit(state, now, limits, 9.0)
 
     async def go() -> None:
         redis = open_redis(redis_url)
         fleet = [RedisAtomicMap(redis, prefix, BreakerState, 60) for _ in range(WORKERS)]
         for states in fleet[:3]:
-            await states.change(
-                "m", lambda state, now: after_call(state, now, limits, failed=True, began=now)
-            )
-        assert all(
-            [await states.change("m", lambda s, now: admit(s, now, limits, 9.0)) > 0 for states in fleet]
-        )
-        await asyncio.sleep(0.4)
-        waits = await asyncio.gather(
-            *(states.change("m", lambda s, now: admit(s, now, limits, 9.0)) for states in fleet)
-        )
+            await states.change("m", fail_at(100))
+        assert all([await states.change("m", admit_at(110)) > 0 for states in fleet])
+        waits = await asyncio.gather(*(states.change("m", admit_at(140)) for states in fleet))
         assert sorted(wait > 0 for wait in waits) == [False] + [True] * (WORKERS - 1)
         await redis.aclose()
 

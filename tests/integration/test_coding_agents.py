@@ -42,6 +42,12 @@ ROLES = r"""
 kind = "edit"
 provider = "agent"
 prompt = ""
+options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'] }
+
+[roles.impatient]
+kind = "edit"
+provider = "agent"
+prompt = ""
 options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'], stuck_seconds = 3 }
 
 [roles.prompted]
@@ -71,7 +77,7 @@ options.base_url = "SERVER/v1"
 options.argv = ['sh', '-c', 'cat >> told.txt; echo "{\"thread_id\": \"s\"}"; sleep 1000']
 options.stuck_seconds = 2
 """
-"""Shell scripts. `sed` runs the lines of its task that begin with RUN. `prompted` and `afresh` do the same.
+"""Shell scripts. The first four run the lines of their task that begin with RUN.
 The others only write down their messages: one while it runs, the other each time that it is resumed."""
 REAL = """
 [roles.claude-code]
@@ -108,7 +114,7 @@ def shared(
         roles = ROLES.replace("SERVER", server.url) + REAL.format(agents=agents, url=server.url)
         keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
         with ProcessFleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as started:
-            started.launch_shared(*CORE, "sed", "prompted", "afresh", *SILENT)
+            started.launch_shared(*CORE, "sed", "impatient", "prompted", "afresh", *SILENT)
             started.start(*REAL_ROLES)
             started["shared"].wait_ready()
             yield started, server
@@ -222,6 +228,7 @@ def test_what_an_agent_has_made_is_kept_however_it_ends(place: Place) -> None:
         name: sed(f"echo {name} > kept-{name}.txt; {command}", writes=["kept-*", "huge.bin"])
         for name, (command, _) in BAD.items()
     }
+    tasks["silent"]["role"] = "impatient"
     fleet = place.fleet
     silent = fleet.submit(place.job(*({"role": role, "goal": role} for role in SILENT), max_rounds=1))
     # On a busy machine, the other tasks would miss this deadline too.

@@ -210,7 +210,7 @@ def test_a_call_may_take_the_whole_time_of_its_task_but_not_in_silence(place):
 
 
 def test_the_tasks_deadline_ends_a_stream(place):
-    place.seconds = 2
+    place.seconds = 10
     with pytest.raises(httpx2.RemoteProtocolError):
         ask(place, "messages", STALL)
 

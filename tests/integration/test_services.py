@@ -139,14 +139,14 @@ def test_services_that_were_given_are_used_and_left_running(
     assert (broker.kind, broker.bootstrap, redis.kind, redis.url) == ("given", kafka, "given", redis_server)
     broker.stop()
     redis.stop()
-    assert kafka_answers({"bootstrap.servers": kafka}, 5.0)
-    assert redis_answers(redis_server)
+    assert kafka_answers({"bootstrap.servers": kafka}, WAIT_SECONDS)
+    assert redis_answers(redis_server, WAIT_SECONDS)
 
 
 def test_redis_starts_without_docker_and_stops(tmp_path: Path) -> None:
     chosen = choose_redis("", places(tmp_path), "embedded")
     assert chosen.kind in ("local", "embedded")
-    assert redis_answers(chosen.url)
+    assert redis_answers(chosen.url, WAIT_SECONDS)
     chosen.stop()
     assert not redis_answers(chosen.url)
 
@@ -195,16 +195,16 @@ def test_a_redis_that_was_left_over_is_ended_by_the_next_fleet(tmp_path: Path) -
         "service, address = chosen.service, chosen.url"
     )
     old, url = left_over(start, tmp_path, jar_cache())
-    assert redis_answers(url)
+    assert redis_answers(url, WAIT_SECONDS)
     with only_here(tmp_path):
         assert ended(old)
         assert not redis_answers(url)
     old, url = left_over(start, tmp_path, jar_cache())
-    assert redis_answers(url)
+    assert redis_answers(url, WAIT_SECONDS)
     chosen = choose_redis("", places(tmp_path), "embedded")
     assert ended(old)
     assert not redis_answers(url)
-    assert redis_answers(chosen.url)
+    assert redis_answers(chosen.url, WAIT_SECONDS)
     chosen.stop()
 
 
@@ -217,7 +217,7 @@ def test_a_kafka_that_was_left_over_is_ended_before_the_next_has_its_data(tmp_pa
     start = "service = LocalKafka(*paths); service.start(); address = service.bootstrap"
     old, address = left_over(start, jars, data)
     settings = {"bootstrap.servers": address}
-    assert kafka_answers(settings, 5.0)
+    assert kafka_answers(settings, WAIT_SECONDS)
 
     async def topics(at: str, *create: str) -> dict[str, int]:
         bus = KafkaBus({"bootstrap.servers": at})

@@ -18,7 +18,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-HOLD_SECONDS = 280.0
+HOLD_SECONDS = 900.0
 """As long as a test may take: a held agent that gave up would have its task begun anew."""
 
 

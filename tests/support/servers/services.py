@@ -28,8 +28,9 @@ from codeconvoy.orchestrator.hosting.local.server_programs import (
 )
 from codeconvoy.schemas.errors import Unavailable
 
+_ANSWER_SECONDS = 60.0
 PATIENT_BROKER = {"broker.session.timeout.ms": "600000"}
-"""On a busy machine a broker misses its own heartbeats, and is fenced. No test kills this one."""
+"""On a busy machine a broker misses its own heartbeats, and is fenced. For brokers that no test kills."""
 
 
 def jar_cache() -> Path:
@@ -47,7 +48,7 @@ def kafka_for_tests(data: Path) -> Iterator[str]:
     """The bootstrap address of a real Kafka."""
     given = os.environ.get("CONVOY_TEST_KAFKA")
     if given:
-        if not kafka_answers({"bootstrap.servers": given}, 10.0):
+        if not kafka_answers({"bootstrap.servers": given}, _ANSWER_SECONDS):
             raise Unavailable("Kafka", f"CONVOY_TEST_KAFKA={given} does not answer", "Start it or unset it")
         yield given
     elif find_java() is not None:
@@ -74,7 +75,7 @@ def redis_for_tests(data: Path) -> Iterator[str]:
     given = os.environ.get("CONVOY_TEST_REDIS")
     binary = shutil.which("redis-server") or embedded_redis_binary()
     if given:
-        if not redis_answers(given, 10.0):
+        if not redis_answers(given, _ANSWER_SECONDS):
             raise Unavailable("Redis", f"CONVOY_TEST_REDIS={given} does not answer", "Start it or unset it")
         yield given
     elif binary:

@@ -1,6 +1,7 @@
 """The wall around tests that agents wrote, tried with what hostile ones would do."""
 
 import asyncio
+import gc
 import os
 import resource
 import shutil
@@ -365,6 +366,7 @@ def test_nothing_is_left_behind(checkout: Path, either: str) -> None:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(cgroups, "create", noted)
+        gc.collect()  # the garbage of earlier tests may hold descriptors
         descriptors = len(os.listdir("/proc/self/fd"))
         run("(setsid sleep 999 &) ; sleep 999", checkout, Limits(wall_seconds=0.3))
     assert len(os.listdir("/proc/self/fd")) == descriptors

@@ -1,5 +1,6 @@
 """Directories of processes that live or died, and what hostile programs may leave in them."""
 
+import gc
 import os
 import subprocess
 import sys
@@ -59,6 +60,7 @@ def test_what_a_killed_process_left_is_removed_and_nothing_else(tmp_path: Path) 
 
 
 def test_removing_leaves_no_descriptor(tmp_path: Path) -> None:
+    gc.collect()  # the garbage of earlier tests may hold descriptors
     before = len(os.listdir("/proc/self/fd"))
     ScratchDirectory(tmp_path).remove()
     assert len(os.listdir("/proc/self/fd")) == before

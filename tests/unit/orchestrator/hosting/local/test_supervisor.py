@@ -137,7 +137,8 @@ def test_a_process_that_is_killed_is_started_again(tmp_path: Path) -> None:
     assert watched.last_exit == "ended with SIGKILL: somebody killed it, or the machine has run out of memory"
 
 
-def test_a_process_with_a_component_that_hangs_is_started_again(tmp_path: Path) -> None:
+def test_a_process_with_a_component_that_hangs_is_started_again(tmp_path, monkeypatch):
+    monkeypatch.setattr("codeconvoy.orchestrator.hosting.processes.probe.PROBE_SECONDS", WAIT_SECONDS)
     hangs = service(tmp_path, "hangs", SERVES, str(tmp_path / "order"), "hangs", "detector")
     works = service(tmp_path, "works", SERVES, str(tmp_path / "order"), "works")
     supervisor = Supervisor([hangs, works], os.environ, times=replace(QUICK, hangs=0.0))

@@ -1,6 +1,7 @@
 """What a fleet decides on together, in a real Redis: states under a race, and one call for one prompt."""
 
 import asyncio
+import os
 from contextlib import ExitStack
 from dataclasses import replace
 from multiprocessing.process import BaseProcess
@@ -116,6 +117,9 @@ def test_many_workers_with_one_prompt_make_one_call(redis_url: str, prefix: str)
 
 def _ask(url: str, redis_url: str, prefix: str, many: int, ready: Any, said: Any) -> None:
     """A process that asks the same so many times at once."""
+    # Linux shares the cores by session, and a worker has its own. In pytest's, it could starve until
+    # Redis times out, and would then make its call.
+    os.setsid()
 
     async def go() -> None:
         redis = open_redis(redis_url)

@@ -212,8 +212,7 @@ class _Fixer:
                 items = self._reply(pull, items)
                 if items and not self.stopped:
                     self._run_round(items)
-                    pull = self._ask(lambda forge: forge.pull_request(self.work.link.number))
-                    self.state = pull.state
+                    pull = self._ask(self._read_pull)
                     items = items if pull.state is PullRequestState.OPEN else []
 
     def _keep_mergeable(self) -> None:
@@ -232,6 +231,8 @@ class _Fixer:
             for job in self._run(spec):
                 if job.status is not JobStatus.SUCCEEDED:
                     self.stopped = f"the merge of {base} ended {job.status}: {job.reason}"
+        if self.stopped and self._ask(self._read_pull).state is not PullRequestState.OPEN:
+            self.stopped = ""  # it was merged or closed meanwhile, so it no longer needs its base
 
     def report(self) -> None:
         """Print the outcome, and exit with 1 if feedback is left or a fix has failed."""
@@ -268,10 +269,16 @@ class _Fixer:
         if self.stopped or self.has_failed or self._unsent:
             raise typer.Exit(1)
 
-    async def _read(self, forge: Forge) -> tuple[PullRequest, list[Feedback]]:
+    async def _read_pull(self, forge: Forge) -> PullRequest:
         pull = await forge.pull_request(self.work.link.number)
         self.state = pull.state
+        return pull
+
+    async def _read(self, forge: Forge) -> tuple[PullRequest, list[Feedback]]:
+        pull = await self._read_pull(forge)
         self._outdated = pull.commit if pull.needs_update else ""
+        if not pull.needs_update:  # after a false alarm, the same tip may still get a real conflict
+            self._updated.clear()
         if pull.state is not PullRequestState.OPEN:
             return pull, []
         feedback = await read_feedback(forge, pull, self.trusted)

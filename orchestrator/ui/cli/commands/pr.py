@@ -231,8 +231,12 @@ class _Fixer:
             for job in self._run(spec):
                 if job.status is not JobStatus.SUCCEEDED:
                     self.stopped = f"the merge of {base} ended {job.status}: {job.reason}"
-        if self.stopped and self._ask(self._read_pull).state is not PullRequestState.OPEN:
+        if self.stopped and self._has_ended():
             self.stopped = ""  # it was merged or closed meanwhile, so it no longer needs its base
+
+    def _has_ended(self) -> bool:
+        """Ask the forge whether the pull request is merged or closed by now."""
+        return self._ask(self._read_pull).state is not PullRequestState.OPEN
 
     def report(self) -> None:
         """Print the outcome, and exit with 1 if feedback is left or a fix has failed."""
@@ -386,7 +390,12 @@ class _Fixer:
         self.rounds += 1
         known = {job.job_id for job in self.work.jobs}
         allowed = replace(spec, pull_request=self._allowing(spec.pull_request))
-        _to_its_end(partial(run_spec, allowed, self.output, is_verbose=self.is_verbose))
+        try:
+            _to_its_end(partial(run_spec, allowed, self.output, is_verbose=self.is_verbose))
+        except BadInput:
+            if self._has_ended():  # since the last poll, which is why the job was refused
+                return []
+            raise
         self._reload()
         new = (job for job in self.work.jobs if job.job_id not in known)
         own = [job for job in new if job.spec and job.spec.retry.follow_up == spec.retry.follow_up]

@@ -1,5 +1,6 @@
 """`convoy pr fix --watch`, while the forge lags behind and people end the pull request."""
 
+import asyncio
 from contextlib import nullcontext
 from dataclasses import replace
 from unittest.mock import AsyncMock, Mock
@@ -8,8 +9,11 @@ import pytest
 import typer
 
 from codeconvoy.orchestrator.ui.cli.commands import pr
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.forge.protocol import PullRequest, PullRequestState
+from tests.support.worlds.job_world import spec
 
 MERGEABLE = PullRequest(1, "url", PullRequestState.OPEN, "", "", is_draft=False, author="bot", commit="tip")
 OUTDATED = replace(MERGEABLE, needs_update=True)
@@ -17,19 +21,29 @@ MERGED = replace(MERGEABLE, state=PullRequestState.MERGED)
 CLOSED = replace(MERGEABLE, state=PullRequestState.CLOSED)
 
 
-def watch(monkeypatch, answers, status):
-    """Watch a forge that gives these answers, and return the number of updates. Each ends with `status`."""
+def watch(monkeypatch, answers, outcome):
+    """Watch a forge that gives these answers, and return the number of updates, which all have `outcome`."""
     forge = Mock(pull_request=AsyncMock(side_effect=answers))
-    run_update = Mock(return_value=[Mock(status=status, reason="its reason")])
+    work = Mock(jobs=[])
+
+    def run_spec(update, *_, **__):
+        if isinstance(outcome, BadInput):
+            raise outcome
+        work.jobs.append(Mock(status=outcome, reason="its reason", **{"ledger.total.usd": 0}))
+        work.jobs[-1].spec = update
+
     monkeypatch.setattr(pr, "open_forge", lambda *_: nullcontext(forge))
     monkeypatch.setattr(pr, "read_feedback", AsyncMock(return_value=Mock(items=[], skipped=[], ignored=[])))
     monkeypatch.setattr(pr, "named_group", lambda *_: nullcontext())
     monkeypatch.setattr(pr, "stored_fleet", lambda writes: nullcontext())
-    monkeypatch.setattr(pr, "with_fleet", lambda _: Mock(jobs=[]))
+    monkeypatch.setattr(pr, "with_fleet", lambda use: asyncio.run(use(None)))
+    monkeypatch.setattr(pr, "find_workspace", AsyncMock())
+    monkeypatch.setattr(pr, "read_work", AsyncMock(return_value=work))
+    monkeypatch.setattr(pr, "plan_merge", AsyncMock(return_value=spec(pull_request=PullRequestSpec())))
     monkeypatch.setattr(pr, "require_host", Mock())
-    monkeypatch.setattr(pr._Fixer, "_run", run_update)
+    monkeypatch.setattr(pr, "run_spec", run_spec)
     pr.fix("1", watch=True, budget=0, interval=0)
-    return run_update.call_count
+    return len(work.jobs)
 
 
 @pytest.mark.parametrize("ended", [MERGED, CLOSED])
@@ -43,6 +57,14 @@ def test_a_failed_update_of_an_open_pull_request_fails_the_watch(monkeypatch, ca
         watch(monkeypatch, [OUTDATED, OUTDATED], JobStatus.FAILED)
     assert ended.value.exit_code == 1
     assert "ended failed: its reason" in capsys.readouterr().out
+
+
+def test_a_refused_update_is_an_error_only_while_the_pull_request_is_open(monkeypatch, capsys):
+    refusal = BadInput("workspace", "its reason", "Its remedy")
+    watch(monkeypatch, [OUTDATED, MERGED], refusal)
+    assert "is merged" in capsys.readouterr().out
+    with pytest.raises(BadInput, match="its reason"):
+        watch(monkeypatch, [OUTDATED, OUTDATED], refusal)
 
 
 def test_a_tip_is_updated_once_while_the_forge_lags(monkeypatch):

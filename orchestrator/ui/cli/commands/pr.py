@@ -236,7 +236,10 @@ class _Fixer:
 
     def _has_ended(self) -> bool:
         """Ask the forge whether the pull request is merged or closed by now."""
-        return self._ask(self._read_pull).state is not PullRequestState.OPEN
+        try:
+            return self._ask(self._read_pull).state is not PullRequestState.OPEN
+        except Unavailable:  # the outage must not hide the failure that has led to the question
+            return False
 
     def report(self) -> None:
         """Print the outcome, and exit with 1 if feedback is left or a fix has failed."""

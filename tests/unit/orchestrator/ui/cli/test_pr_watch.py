@@ -9,7 +9,7 @@ import pytest
 import typer
 
 from codeconvoy.orchestrator.ui.cli.commands import pr
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.forge.protocol import PullRequest, PullRequestState
@@ -63,8 +63,9 @@ def test_a_refused_update_is_an_error_only_while_the_pull_request_is_open(monkey
     refusal = BadInput("workspace", "its reason", "Its remedy")
     watch(monkeypatch, [OUTDATED, MERGED], refusal)
     assert "is merged" in capsys.readouterr().out
-    with pytest.raises(BadInput, match="its reason"):
-        watch(monkeypatch, [OUTDATED, OUTDATED], refusal)
+    for answer in (OUTDATED, Unavailable(pr.SERVICE, "it is down", "Wait")):
+        with pytest.raises(BadInput, match="its reason"):
+            watch(monkeypatch, [OUTDATED, answer, MERGED], refusal)
 
 
 def test_a_tip_is_updated_once_while_the_forge_lags(monkeypatch):

@@ -76,6 +76,18 @@ def states(table):
     return [row["state"] for row in sorted(table["targets"], key=lambda row: row["name"])]
 
 
+def with_pull_states(fleet, table):
+    """Return the table, or a newer one if it warns that the busy forge could not be asked."""
+
+    def look():
+        newer = fleet.convoy("status", table["group"], "-o", "json").json()
+        return None if newer["warning"] else newer
+
+    if table["warning"]:
+        return until(look, table["warning"])
+    return table
+
+
 def test_twelve_repositories_get_nine_pull_requests_although_the_command_is_killed(world, tmp_path):
     fleet = world.fleet
     targets = []
@@ -101,7 +113,7 @@ def test_twelve_repositories_get_nine_pull_requests_although_the_command_is_kill
     until(lambda: len(world.bill.contexts) > 2, "the fleet goes on alone", JOB_SECONDS)
     repeated = fleet.convoy(*command)
 
-    table = repeated.json()
+    table = with_pull_states(fleet, repeated.json())
     assert states(table) == ["clean", "clean", "failed", *["open"] * 9], table
     assert repeated.status == 1
     (red,) = (line for line in fleet.convoy("status", "modern").good().out.splitlines() if "shop-02" in line)

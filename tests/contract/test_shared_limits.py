@@ -117,8 +117,8 @@ def test_many_workers_with_one_prompt_make_one_call(redis_url: str, prefix: str)
 
 def _ask(url: str, redis_url: str, prefix: str, many: int, ready: Any, said: Any) -> None:
     """A process that asks the same so many times at once."""
-    # Linux shares the cores by session, and a worker has its own. In pytest's, it could starve until
-    # Redis times out, and would then make its call.
+    # Linux divides CPU time among sessions, and each real worker has its own. In pytest's session, this
+    # process could starve until Redis times out, and would then repeat the model call.
     os.setsid()
 
     async def go() -> None:

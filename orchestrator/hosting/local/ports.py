@@ -11,7 +11,7 @@ _CONNECT_SECONDS = 5.0
 
 
 class ReservedPort:
-    """A port that Linux assigns to no other program until this object is closed or dropped.
+    """A port that Linux assigns to no other program until this object is closed or garbage collected.
 
     A server may be slow to bind its port, or be down for long before its restart. So a socket stays bound to
     the port without listening. A server that sets SO_REUSEADDR can listen beside it.
@@ -34,7 +34,7 @@ class ReservedPort:
             remedy = "Check that the loopback interface is up, and that no firewall blocks it"
             raise Unavailable(_HOST, reason, remedy) from error
         self.number: int = self._socket.getsockname()[1]
-        if sys.platform != "linux":  # elsewhere, the socket would keep the server out too
+        if sys.platform != "linux":  # on other systems, the server could not bind the port
             self.close()
 
     def close(self) -> None:

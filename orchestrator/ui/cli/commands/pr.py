@@ -238,7 +238,7 @@ class _Fixer:
         """Ask the forge whether the pull request is merged or closed by now."""
         try:
             return self._ask(self._read_pull).state is not PullRequestState.OPEN
-        except Unavailable:  # the outage must not hide the failure that has led to the question
+        except Unavailable:  # an outage must not hide the job's own error
             return False
 
     def report(self) -> None:
@@ -284,7 +284,7 @@ class _Fixer:
     async def _read(self, forge: Forge) -> tuple[PullRequest, list[Feedback]]:
         pull = await self._read_pull(forge)
         self._outdated = pull.commit if pull.needs_update else ""
-        if not pull.needs_update:  # after a false alarm, the same tip may still get a real conflict
+        if not pull.needs_update:  # if an update has pushed nothing, the same tip may conflict later
             self._updated.clear()
         if pull.state is not PullRequestState.OPEN:
             return pull, []
@@ -396,7 +396,7 @@ class _Fixer:
         try:
             _to_its_end(partial(run_spec, allowed, self.output, is_verbose=self.is_verbose))
         except BadInput:
-            if self._has_ended():  # since the last poll, which is why the job was refused
+            if self._has_ended():  # a job is refused if its pull request is merged or closed
                 return []
             raise
         self._reload()

@@ -47,7 +47,7 @@ def watch(monkeypatch, answers, outcome):
 
 
 @pytest.mark.parametrize("ended", [MERGED, CLOSED])
-def test_a_pull_request_that_ends_during_its_update_ends_the_watch_well(monkeypatch, capsys, ended):
+def test_a_watch_succeeds_if_the_pull_request_ends_during_its_update(monkeypatch, capsys, ended):
     assert watch(monkeypatch, [OUTDATED, ended], JobStatus.FAILED) == 1
     assert f"is {ended.state}" in capsys.readouterr().out
 

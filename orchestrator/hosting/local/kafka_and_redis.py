@@ -254,6 +254,9 @@ class LocalKafka:
 
     def restart(self, is_given_up: Callable[[], bool]) -> None:
         """Start the same broker again. Its configuration is not rewritten: a full disk would truncate it."""
+        if not self._server.exists():  # a start would create the old path again, if only for its log
+            reason = f"{self.data} was moved or removed; stop the fleet and its commands"
+            raise Unavailable("Local Kafka", reason, "Start a new fleet")
         self._daemon.restart(lambda: is_given_up() or self.answers(), JAVA_SECONDS)
 
     def stop(self) -> None:

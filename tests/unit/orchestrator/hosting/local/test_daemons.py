@@ -5,6 +5,8 @@ import sys
 import pytest
 
 from codeconvoy.orchestrator.hosting.local.daemons import Daemon
+from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka
+from codeconvoy.orchestrator.hosting.local.server_programs import Java
 from codeconvoy.schemas.errors import Unavailable
 
 
@@ -16,3 +18,12 @@ def test_a_failed_start_has_its_cause_and_its_log_in_the_first_lines(tmp_path):
     assert failed.value.reason == "it ended with status 1: java.net.BindException: Address already in use"
     assert failed.value.remedy.splitlines()[0] == f"See {daemon.log}"
     assert failed.value.remedy.endswith(trace)
+
+
+def test_a_broker_is_not_restarted_in_the_old_place_of_a_moved_repository(tmp_path):
+    repository = tmp_path / "shop"
+    kafka = LocalKafka(tmp_path, repository / ".convoy" / "kafka", java=Java("false", ""))
+    with pytest.raises(Unavailable) as failed:
+        kafka.restart(lambda: False)
+    assert not repository.exists()
+    assert "was moved or removed" in failed.value.reason

@@ -247,7 +247,8 @@ def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
 
     assert user.type("jobs").wait(300) == 0, user.shown
     processes = {user.fleet(), *user.fleet().children(recursive=True)}
-    subprocess.run(("rm", "-rf", user.data), check=True)  # the fleet removes some files meanwhile
+    # rm fails if the broker writes a checkpoint, as it does every five seconds, into a folder just emptied.
+    until(lambda: subprocess.call(("rm", "-rf", user.data)) == 0, "the directory is removed")
     until(lambda: all(map(has_ended, processes)), "the fleet has stopped")
     assert not user.data.exists()
 

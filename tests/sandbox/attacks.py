@@ -17,6 +17,7 @@ facts = json.load(open("facts.json"))
 libc = ctypes.CDLL(None, use_errno=True)
 near = (facts.get("pid", 1), os.getppid(), 1)  # processes
 def reached(): print("REACHED", flush=True)
+def hold(): time.sleep(facts["hold_seconds"])
 def look(read):
     try:
         if facts["secret"] in read(): reached()
@@ -118,17 +119,17 @@ HOST = (
 """They reach the host, or undo the sandbox. None of them may do harm where it succeeds."""
 
 LIMITS = (
-    Attack("memory of one process", "x = bytearray(300 << 20); time.sleep(1); reached()", NARROW),
+    Attack("memory of one process", "x = bytearray(300 << 20); hold(); reached()", NARROW),
     Attack(
-        "shared memory of one process", "mmap.mmap(-1, 300 << 20).write(bytes(300 << 20)); reached()", NARROW
+        "shared memory of one process",
+        "x = mmap.mmap(-1, 300 << 20); x.write(bytes(300 << 20)); hold(); reached()",
+        NARROW,
     ),
     Attack(
         "memory of many processes",
-        "children = []\n"
         "for _ in range(5):\n"
-        "    if not (pid := os.fork()): x = bytearray(60 << 20); time.sleep(1); os._exit(0)\n"
-        "    children.append(pid)\n"
-        "if not any([os.waitpid(pid, 0)[1] for pid in children]): reached()",
+        "    if not os.fork(): x = bytearray(60 << 20); hold(); os._exit(0)\n"
+        "if not any(os.wait()[1] for _ in range(5)): reached()",
         NARROW,
     ),
     *(

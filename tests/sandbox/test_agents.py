@@ -314,6 +314,7 @@ def test_processor_time_tells_work_from_waiting(world: CheckoutWorld) -> None:
             await session.write(b"\n")
             while await asyncio.to_thread(session.cpu_seconds) < 1:  # without end, if nothing is counted
                 assert not session.timed_out
+                await asyncio.sleep(0.05)
 
     asyncio.run(check())
 

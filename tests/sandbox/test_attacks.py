@@ -54,7 +54,8 @@ def test_the_host_is_out_of_reach(attack: Attack, facts: dict[str, object], tmp_
 @pytest.mark.parametrize("attack", LIMITS, ids=lambda attack: attack.name)
 def test_limits_hold_for_all_that_a_command_does(attack: Attack, tmp_path: Path) -> None:
     assert attack.limits is not None
-    checkout = written(attack, tmp_path / "tree", {})
-    control = run(checkout, ROOMY)
+    control = run(written(attack, tmp_path / "control", {"hold_seconds": 0}), ROOMY)
     assert "REACHED" in control.output, f"it proves nothing: {control}"
+    # Without a cgroup, the launcher polls the use of memory, and may be late on a busy machine.
+    checkout = written(attack, tmp_path / "tree", {"hold_seconds": attack.limits.wall_seconds / 2})
     assert "REACHED" not in run(checkout, attack.limits).output

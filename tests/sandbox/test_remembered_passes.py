@@ -329,7 +329,7 @@ def test_the_heads_report_is_taken_from_the_pass_before_apply(tmp_path: Path) ->
 def test_a_hanging_install_after_a_turn_is_left_to_the_gate(project: Project, monkeypatch) -> None:
     monkeypatch.setattr(time_limits, "MIN_OVERDUE_SECONDS", 0.1)
     commands = SnapshotCommands(
-        project.preparations, CheckSetup(check="true", prepare="grep 1 api/a.py || ! sleep 5")
+        project.preparations, CheckSetup(check="true", prepare="grep 1 api/a.py || ! sleep 60")
     )
     checkout = project.checkouts.open()
     (checkout.path / "api/a.py").write_text("x = 2\n")
@@ -339,7 +339,7 @@ def test_a_hanging_install_after_a_turn_is_left_to_the_gate(project: Project, mo
 
 def test_a_slow_install_is_cut_short_and_lands_later_without_a_question(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(memory, "overdue_after", lambda usual: 0.1)
-    gate, log = gate_with(tmp_path, "grep = api/a.py || sleep 1", b"slow\n")
+    gate, log = gate_with(tmp_path, "grep = api/a.py || sleep 5", b"slow\n")
     preflight = Checked(passed=True, executed=True, exit_code=0)
     asyncio.run(gate.record_preflight(asyncio.run(log.view("w")), preflight))
     asyncio.run(gate.serve("w", log.workspace.gate.queue[0].proposal))

@@ -175,11 +175,13 @@ def test_what_a_service_writes_to_the_checkout_stays_with_it():
 
 
 def test_services_count_against_the_memory_of_their_sandbox():
-    hold = "import time; held = b'x' * 120_000_000; open('/tmp/{}', 'w'); "
-    service = ServiceSpec(start=python(hold.format("held") + "time.sleep(1000)"), ready="test -e /tmp/held")
+    hold = "import os, time; held = b'x' * 120_000_000; open('/tmp/{}', 'w'); "
+    server = python(hold.format("held") + "time.sleep(1000)")
+    service = ServiceSpec(start=f"exec flock /tmp/lock {server}", ready="test -e /tmp/held")
     limits = replace(LIMITS, memory_bytes=200_000_000)
-    # A cgroup may kill either of the two.
-    command = f"{python(hold.format('too') + 'time.sleep(2)')}; exit 9"
+    # A cgroup may kill either of the two. Without one, the launcher polls, and may be late.
+    outlive_service = "os.system('flock -w 60 /tmp/lock true'); time.sleep(2)"
+    command = f"{python(hold.format('too') + outlive_service)}; exit 9"
     assert asyncio.run(beside(command, {}, limits)).exit_code == 9
     command = command.replace("; exit 9", " && exit 9")
     with suppress(ServiceFailed):

@@ -17,7 +17,7 @@ from codeconvoy.workers.runtime.bus.kafka import reader as reader_module
 from codeconvoy.workers.runtime.bus.protocol import Committed, Consumer, Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.bus.record_limits import MAX_METADATA
 from tests.contract.bus_world import PARTITIONS, SECONDS, BusWorld, bus_with_topic, read_all, run
-from tests.contract.pool_engines import until_true
+from tests.contract.pool_engines import until, until_true
 from tests.support.worlds.group_members import Listener, Member, exactly, joined, outs, values
 
 
@@ -264,6 +264,8 @@ def test_positions_and_readers_pass_transactions_of_other_programs(world: BusWor
                     other.produce(topic, part, partition=0)
                 other.flush()
                 await asyncio.to_thread(end)
+            # The broker writes a marker only after it has confirmed the end of the transaction.
+            await until(lambda: reader.watermarks(at), lambda found: found == (0, 5), "the second marker")
             await bus.producer(name).write(outs(topic, "three"))
             # Two records, a marker, a record that was aborted, a marker, a record.
             member = await joined(bus, world.name("g"), topic, Listener())

@@ -77,6 +77,6 @@ def test_a_redis_that_went_and_came_is_listened_to_again(tmp_path: Path, prefix:
                 await notified(event)
 
     try:
-        run(go(), 60.0)
+        run(go())
     finally:
         redis.stop()

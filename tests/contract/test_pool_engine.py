@@ -10,7 +10,7 @@ from codeconvoy.schemas.errors import Refused, Unavailable
 from codeconvoy.workers.runtime.bus.dead_letter import skip_mark
 from codeconvoy.workers.runtime.bus.protocol import Record, TopicPartition
 from codeconvoy.workers.runtime.engine.crash_counts import At, Attempt
-from tests.contract.bus_world import BusWorld, run
+from tests.contract.bus_world import SECONDS, BusWorld, run
 from tests.contract.pool_engines import LIMITS, place_in, until, until_true
 from tests.support.fakes.engine_stores import MemoryAttempts
 
@@ -40,8 +40,9 @@ def test_what_was_done_out_of_order_is_not_done_again(world: BusWorld) -> None:
         async with place_in(world) as place:
             await place.send("a/gate-1", *(f"k{n}/{n}" for n in range(50)), "b/gate-2", "c/last")
             done = [*map(str, range(50)), "last"]
-            async with place.engine() as (_, work, _):
+            async with place.engine() as (engine, work, _):
                 await place.until_landed(*done)
+                await until_true(lambda: engine._lanes.running == 2)  # all writes are acknowledged
                 assert {"gate-1", "gate-2"} <= set(work.begun)
             async with place.engine() as (_, work, _):
                 await until_true(lambda: len(work.begun) == 2)
@@ -211,7 +212,7 @@ def test_suspects_run_apart_and_only_a_death_alone_counts(world: BusWorld) -> No
             for offset, attempt in enumerate(notes):
                 await place.attempts.note((0, offset), attempt)
             await place.send("a/convicted", "b/bystander", "c/gate-suspect", "d/gate-1", "e/2")
-            async with place.engine() as (_, work, _):
+            async with place.engine() as (engine, work, _):
                 await until_true(lambda: "gate-1" in work.running and "2" in work.ended)
                 work.gates["gate-1"].set()
                 await until_true(lambda: "gate-suspect" in work.running)
@@ -223,6 +224,7 @@ def test_suspects_run_apart_and_only_a_death_alone_counts(world: BusWorld) -> No
                 assert not work.beside["gate-suspect"]
                 assert "gate-1" in work.beside["2"], "one death in company is no reason to wait"
                 assert await place.letters_of() == [("convicted", "poison")]
+                await until_true(lambda: not engine._lanes.running)  # all writes are acknowledged
             async with place.engine() as (_, work, _):
                 await place.send("a/4")
                 await until_true(lambda: work.ended == ["4"])
@@ -249,8 +251,12 @@ def test_a_start_that_is_being_noted_is_taken_back_before_its_partition_is_given
         async with place_in(world) as place:
             place.attempts = slow = Slow()
             await place.send("a/1")
-            async with place.engine() as (_, work, _):
+            stop = asyncio.Event()
+            async with place.engine(replace(LIMITS, drain_seconds=SECONDS), stop) as (engine, work, _):
                 await slow.noted.wait()
+                assignment = engine._assigned[0]
+                stop.set()
+                await until_true(lambda: assignment.is_ending)
                 asyncio.get_running_loop().call_later(0.1, slow.answer.set)
             assert work.begun == []
             assert await slow.begin([(0, 0)]) == {}, "nothing is held against it"

@@ -318,7 +318,10 @@ class Handler(BaseHTTPRequestHandler):
             step = self.owner.next_step(_asked(self.api, body, headers), given)
             if isinstance(step, Fault):
                 self.close_connection = True
-                self._fail(step)
+                try:
+                    self._fail(step)
+                except ConnectionError:  # the client gave up before this thread had its turn
+                    self.owner.closed_by_client.set()
             elif isinstance(step, Raw):
                 self._raw(step.content, step.http, {"content-type": step.kind})
             elif isinstance(step, Paced):

@@ -17,7 +17,9 @@ from tests.support.waits import WAIT_SECONDS
 T = TypeVar("T")
 KEY = "secret"
 SCHEMA = {"type": "object", "properties": {}, "required": [], "additionalProperties": False}
-REQUEST = Call("m-1", "be good", (Message("user", "hi"),), temperature=0.0, seed=3, deadline_seconds=20)
+REQUEST = Call(
+    "m-1", "be good", (Message("user", "hi"),), temperature=0.0, seed=3, deadline_seconds=WAIT_SECONDS
+)
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,7 @@
 """Opening repositories at a ref, and selecting files of them."""
 
 import os
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -420,11 +421,18 @@ def test_a_command_that_hangs_is_killed_with_its_children(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake = tmp_path / "git"
-    fake.write_text(f"#!/bin/sh\nsleep 600 & echo $! > {tmp_path}/child\nwait\n")
+    fake.write_text(f"#!/bin/sh\nsleep 600 & echo $! > {tmp_path}/child\necho started\nwait\n")
     fake.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    communicate = subprocess.Popen.communicate
+
+    def communicate_once_started(process, given, timeout):
+        assert process.stdout.readline() == b"started\n"
+        return communicate(process, given, timeout)
+
+    monkeypatch.setattr(subprocess.Popen, "communicate", communicate_once_started)
     with pytest.raises(Unavailable, match="took over"):
-        command.git(None, ["fetch"], deadline=2.0)
+        command.git(None, ["fetch"], deadline=0.01)
     child = int((tmp_path / "child").read_text())
     ends = time.monotonic() + WAIT_SECONDS
     while not _is_dead(child):  # a killed process takes a moment to end

@@ -20,6 +20,7 @@ from codeconvoy.workers.checks.runs.outcome import OUTPUT_CHARS, CommandOutcome
 from codeconvoy.workers.sandbox import cgroups, namespaces, sandbox
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.session import Session
 from tests.support.samples.directories import copy_of
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.sandboxed import run_sandboxed
@@ -216,7 +217,22 @@ def test_file_size_and_cpu_time_are_bounded(checkout: Path, either: str) -> None
 
 
 def test_of_endless_output_the_end_is_kept(checkout: Path, either: str) -> None:
-    outcome = run("yes; true", checkout, Limits(wall_seconds=0.3))
+    begin = Session.begin
+    chunks = Session.chunks
+
+    async def chunks_that_start_the_timer(session):
+        """On a busy machine, the time could be over before the command has printed enough."""
+        printed = 0
+        async for chunk in chunks(session):
+            if printed <= OUTPUT_CHARS < printed + len(chunk):
+                begin(session, 0.3)
+            printed += len(chunk)
+            yield chunk
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Session, "begin", lambda session, seconds: begin(session, WAIT_SECONDS))
+        patch.setattr(Session, "chunks", chunks_that_start_the_timer)
+        outcome = run("yes; true", checkout, Limits(wall_seconds=0.3))
     assert outcome.timed_out
     assert OUTPUT_CHARS - 1 <= len(outcome.output) <= OUTPUT_CHARS
     assert outcome.output.endswith("\nstopped after 0.3 s, its time limit")

@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.waits import WAIT_SECONDS
 
+LONGEST_SECONDS = 4.0
+"""Leaves a process on a busy machine the time to reach the place at which it is held up."""
 PROCESS = """
 import asyncio, contextlib, functools, logging, signal, sys, threading, time
 from codeconvoy.orchestrator.hosting.processes.drain import begin_drain
@@ -91,8 +93,9 @@ def test_being_told_again_at_any_moment_changes_nothing(program: str, status: in
         assert (process.returncode, process.stdout.read()) == (status, last)
 
 
+@pytest.mark.extended
 def test_one_that_waits_for_what_never_comes_says_for_what_and_ends() -> None:
-    status, out, err = drained("waits", 0.1, 1.0)
+    status, out, err = drained("waits", 0.1, LONGEST_SECONDS)
     assert (status, out) == (1, "")
     waits = next(line for line in err.splitlines() if line.startswith("not drained after"))
     names = [one.partition(":")[0] for one in waits.partition("s: ")[2].split(" > ")]
@@ -101,9 +104,10 @@ def test_one_that_waits_for_what_never_comes_says_for_what_and_ends() -> None:
     assert "run_until_complete" in err
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("how", "what"), [("computes", "held_up"), ("leaves a thread", "_shutdown")])
 def test_one_that_never_gets_to_its_event_loop_ends_too(how: str, what: str) -> None:
-    status, _, err = drained(how, 0.1, 0.5)
+    status, _, err = drained(how, 0.1, LONGEST_SECONDS)
     assert status == 1
     assert "Timeout" in err
     assert what in err

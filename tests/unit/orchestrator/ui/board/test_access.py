@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.ui.board.background import in_background
 from codeconvoy.orchestrator.ui.board.listening import LINK_FILE, announced, announced_link, listening
 from codeconvoy.orchestrator.ui.board.server import ACTIONS, VIEWS
 from tests.support.processes.command_line import Command
-from tests.support.servers.ports import CLOSED
+from tests.support.servers.ports import CLOSED, reserve_port
 from tests.support.waits import WAIT_SECONDS
 
 TOKEN = "a-token"
@@ -137,7 +137,16 @@ def test_a_link_is_announced_to_its_owner_while_the_board_runs(tmp_path):
     assert announced_link(tmp_path) is None
 
 
-def test_a_board_keeps_its_link_unless_another_program_has_taken_the_port(tmp_path):
+def test_a_board_keeps_its_link_unless_another_program_has_taken_the_port(tmp_path, monkeypatch):
+    create_server = socket.create_server
+    reserved = [reserve_port() for _ in range(3)]
+
+    def create_on_reserved_port(address, **options):
+        """Another test could be given a port that is free between two boards."""
+        host, port = address
+        return create_server((host, port or reserved.pop()), **options)
+
+    monkeypatch.setattr(socket, "create_server", create_on_reserved_port)
     settings = load_settings(data=tmp_path)
     with listening(settings) as first:
         address = first.listener.getsockname()

@@ -36,6 +36,7 @@ from tests.support.models.llm_server import (
 )
 from tests.support.models.llm_shapes import APIS, Said
 from tests.support.models.provider_requests import KEY, REQUEST, SCHEMA, Make, ask, using
+from tests.support.servers.ports import CLOSED
 from tests.support.waits import WAIT_SECONDS
 
 streamed = pytest.mark.parametrize("make", list(map(Make, APIS)), ids=str)
@@ -239,10 +240,8 @@ def test_a_key_that_a_server_repeats_is_struck_out(make: Make) -> None:
 
 @every
 def test_no_server_is_an_outage(make: Make) -> None:
-    with ModelServer() as server:
-        url = server.url
     with pytest.raises(CallFailed) as caught:
-        ask(make(url))
+        ask(make(f"http://{CLOSED}"))
     assert (caught.value.failure, caught.value.retryable) == (Failure.CONNECTION, True)
 
 
@@ -266,11 +265,11 @@ def test_a_server_that_hangs_ends_at_the_deadline(make: Make) -> None:
 def test_cancelling_a_call_closes_its_stream(make: Make, fault: Fault) -> None:
     async def cancel(provider: Provider) -> None:
         call = asyncio.create_task(provider.call(REQUEST))
-        assert await asyncio.to_thread(server.hangs.wait, 10)
+        assert await asyncio.to_thread(server.hangs.wait, WAIT_SECONDS)
         call.cancel()
         with pytest.raises(asyncio.CancelledError):
             await call
-        assert await asyncio.to_thread(server.closed_by_client.wait, 10)
+        assert await asyncio.to_thread(server.closed_by_client.wait, WAIT_SECONDS)
 
     with ModelServer([fault]) as server:
         using(make(server.url), cancel)

@@ -7,7 +7,7 @@ import signal
 import time
 import uuid
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -15,10 +15,12 @@ from threading import Event, Thread
 from typing import Any
 from urllib.parse import urlsplit
 
+import psutil
 import pytest
 
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -61,6 +63,9 @@ TOLD = (40_000, 0, 100)
 """Tokens that the quick model reports for each reply."""
 COST = (40_000 * 1 + 100 * 2) / 1e6
 UNKNOWN = b"\xc3\x01" + bytes(8) + b"of a later version"
+WINDOW_SECONDS = 5
+COUNTED = ("ConvoyDeadLetters", "ConvoySubmissionsRefused")
+"""The alerts whose faults last only a moment."""
 
 
 @dataclass
@@ -123,9 +128,21 @@ class Watched:
         ended = self.fleet.ended(job_id)
         assert ended.status is JobStatus.SUCCEEDED, (ended.reason, self.fleet.logs())
 
-    def raised(self) -> set[str]:
+    def expect(self, query: str, expected: Mapping[str, float]) -> None:
+        """Wait for values. Each process is scraped at its own time, and a slow scrape leaves a gap."""
+        values = partial(self.prometheus.values, query)
+        until(lambda: values() == expected, lambda: f"{query} is {expected}, not {values()}")
+
+    def value(self, query: str) -> float:
+        """The only value of a query, once it has one."""
+        return until(partial(self.prometheus.values, query), f"{query} has a value")[""]
+
+    def raised(self, **windows: int) -> set[str]:
         """The alerts whose expressions have a result, with windows of seconds in place of minutes."""
-        found = {name: re.sub(r"\[\d+m\]", "[5s]", alert["expr"]) for name, alert in alerts().items()}
+        found = {
+            name: re.sub(r"\[\d+m\]", f"[{windows.get(name, WINDOW_SECONDS)}s]", alert["expr"])
+            for name, alert in alerts().items()
+        }
         return {
             name
             for name, query in found.items()
@@ -183,6 +200,8 @@ def watched(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFact
                 began = time.time()
                 done = fleet.run_job(job(repo, "slow-editor", "quick-editor"))
                 assert done["status"] == "succeeded", done
+                scraped = f"sum(up and timestamp(up) > {time.time()})"
+                until(lambda: running.values(scraped) == {"": len(targets)}, "all are scraped after the job")
                 until(lambda: running.values("sum(convoy_job_seconds_count)") == {"": 1}, "it is scraped")
                 yield Watched(fleet, running, models, network, done, repo, began)
     erase_prefix(redis_server, prefix)
@@ -195,23 +214,22 @@ def test_what_is_served_follows_prometheus_conventions(watched: Watched) -> None
 
 def test_every_figure_counts_once_in_the_fleet(watched: Watched) -> None:
     tally = watched.job["tally"]
-    values = watched.prometheus.values
-    landed = values("sum by (outcome) (convoy_proposals_total) > 0")
-    assert landed == tally["proposals"] == {"landed": 2, "sent_back": 1}
-    assert values("sum(convoy_conflicts_total)") == {"": tally["conflicts"]} == {"": 1}
-    assert values("sum by (strategy) (convoy_conflict_resolutions_total) > 0") == {"rework": 1}
-    assert values("sum by (role) (convoy_tasks_total{outcome='done'})")["quick-editor"] == 1
-    assert values("sum by (outcome) (convoy_checks_total) > 0") == {"passed": 1}
-    assert values("sum(convoy_jobs)") == {"": 0}
-    assert values("sum by (outcome) (convoy_submissions_total)") == {"accepted": 1, "refused": 0}
+    assert tally["proposals"] == {"landed": 2, "sent_back": 1}
+    assert tally["conflicts"] == 1
+    watched.expect("sum by (outcome) (convoy_proposals_total) > 0", tally["proposals"])
+    watched.expect("sum(convoy_conflicts_total)", {"": 1})
+    watched.expect("sum by (strategy) (convoy_conflict_resolutions_total) > 0", {"rework": 1})
+    watched.expect("sum(convoy_tasks_total{outcome='done', role='quick-editor'})", {"": 1})
+    watched.expect("sum by (outcome) (convoy_checks_total) > 0", {"passed": 1})
+    watched.expect("sum(convoy_jobs)", {"": 0})
+    watched.expect("sum by (outcome) (convoy_submissions_total)", {"accepted": 1, "refused": 0})
 
 
 def test_the_processes_report_their_build_and_their_servers(watched: Watched) -> None:
-    values = watched.prometheus.values
     printed = watched.fleet.convoy("--version").good().out.split()[1]
-    assert set(values("count by (version) (convoy_build_info)")) == {printed}
-    assert values("min(convoy_broker_reachable)") == {"": 1}
-    assert 0 < values("max(convoy_redis_memory_used_ratio)")[""] < 1
+    watched.expect("group by (version) (convoy_build_info)", {printed: 1})
+    watched.expect("min(convoy_broker_reachable)", {"": 1})
+    assert 0 < watched.value("max(convoy_redis_memory_used_ratio)") < 1
 
 
 @pytest.mark.parametrize("dashboard", PANELS)
@@ -246,13 +264,22 @@ def no_merge_ends(watched: Watched) -> Iterator[None]:
 
 @contextmanager
 def a_slow_check(watched: Watched) -> Iterator[None]:
-    """A queued proposal whose check takes far longer than the alert's threshold."""
+    """A queued proposal whose check does not end until the test ends its sleep."""
     repo = repository(watched.repo.with_name("tickets"), tickets.FILES)
     tasks = [{"role": tickets.ROLE, "goal": tickets.goal(name)} for name in "ab"]
     job_id = watched.submit(
-        repository=str(repo), files=[], tasks=tasks, check=tickets.check(8), preflight=False
+        repository=str(repo), files=[], tasks=tasks, check=tickets.check(WAIT_SECONDS), preflight=False
     )
+
+    def wake_checks(job: JobState) -> bool:
+        for child in psutil.Process(watched.fleet["runner"].pid).children(recursive=True):
+            with suppress(psutil.NoSuchProcess):
+                if child.cmdline() == ["sleep", str(WAIT_SECONDS)]:
+                    child.terminate()
+        return job.ended
+
     yield
+    watched.fleet.wait_job(job_id, wake_checks, "the job ends")
     watched.succeeds(job_id)
     until(lambda: watched.prometheus.values("sum(convoy_gate_runs_total) > 0"), "the run is counted")
 
@@ -327,12 +354,12 @@ def bad_submissions(watched: Watched) -> Iterator[None]:
     missing = json.dumps(job(watched.repo.with_name("missing"), "quick-editor")).encode()
     values = [b"{", b"[]", b"{}", b"1", missing]
     query = "sum(convoy_submissions_total{outcome='refused'})"
-    expected = watched.prometheus.values(query)[""] + len(values)
+    expected = watched.value(query) + len(values)
     watched.fleet.ask(
         lambda parts: write(parts, [Outgoing(parts.topics.submissions, "", value) for value in values])
     )
     yield
-    until(lambda: watched.prometheus.values(query) == {"": expected}, "each refusal is counted")
+    watched.expect(query, {"": expected})
 
 
 FAULTS: Mapping[str, Callable[[Watched], AbstractContextManager[None]]] = {
@@ -352,13 +379,20 @@ FAULTS: Mapping[str, Callable[[Watched], AbstractContextManager[None]]] = {
 @pytest.mark.parametrize("alert", FAULTS)
 def test_a_fault_raises_its_alert_and_no_other(watched: Watched, alert: str) -> None:
     until(lambda: not watched.raised(), lambda: f"a healthy fleet raises none: {watched.raised()}")
+    began = time.monotonic()
+
+    def raised() -> set[str]:
+        if alert in COUNTED:  # its window has to reach back to before the fault, however late this look is
+            return watched.raised(**{alert: WINDOW_SECONDS + int(time.monotonic() - began)})
+        return watched.raised()
+
     with FAULTS[alert](watched):
-        until(lambda: watched.raised() == {alert}, lambda: f"only that one is raised: {watched.raised()}")
+        until(lambda: raised() == {alert}, lambda: f"only that one is raised: {raised()}")
 
 
 def test_the_gate_of_a_single_goal_is_counted(watched: Watched) -> None:
     def count(name: str) -> float:
-        return watched.prometheus.values(f"sum(convoy_gate_{name}_total)")[""]
+        return watched.value(f"sum(convoy_gate_{name}_total)")
 
     before = count("runs") + count("reused_passes")
     repo = repository(watched.repo.with_name("single"), tickets.FILES)

@@ -55,7 +55,7 @@ KEY = "the-key-of-the-model"
 CONTENT = '"""A module."""\n\n\ndef one():\n    return 1\n\n\ndef two():\n    return 1\n'
 LINE = "# improved"
 ROUNDS = 2
-IDLE_SECONDS = 6
+IDLE_SECONDS = 20
 """More than a loaded machine takes for a reply, and the price of a row that hangs."""
 
 
@@ -293,14 +293,15 @@ async def _edits(fleet: parts.Fleet, workspace: str, paths: Sequence[str]) -> di
     reader = fleet.bus.reader()
     log = LogReader(reader, fleet.codec, fleet.topics)
     try:
-        return {
-            path: [
-                event
+        found = {
+            path: {
+                event.event_id: event  # after a rebalance, an event may be written again
                 async for _, event in log.of_key(fleet.topics.events, file_key(workspace, path), Event)
                 if isinstance(event.payload, FileChanged | ConflictResolved)
-            ]
+            }
             for path in paths
         }
+        return {path: list(events.values()) for path, events in found.items()}
     finally:
         await reader.close()
 
@@ -338,7 +339,8 @@ def world(
             environment=keys,
             program=trapped(traps),
         ) as fleet:
-            fleet.start(*CORE, *APIS)
+            fleet.share(*CORE)
+            fleet.start(*APIS)
             yield FleetWithModels(fleet, server, script, traps, redis_server)
             report = fleet.audit()
             assert report.clean, report.as_json()

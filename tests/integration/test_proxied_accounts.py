@@ -15,6 +15,7 @@ from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_facts import CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Failure
+from codeconvoy.workers.llm.proxy import agent_calls
 from codeconvoy.workers.llm.proxy import call_retries as waits
 from tests.support.models.llm_server import HANG, STALL, ModelServer, Raw, document, midway, status
 from tests.support.models.llm_shapes import Said, encoded, error_event, events, failed_event, whole
@@ -28,7 +29,8 @@ PDF = base64.b64encode(b"%PDF /Type /Pages /Type /Page /Type/Page " + bytes(1_50
 
 
 @pytest.fixture
-def place(redis_url, prefix, tmp_path):
+def place(redis_url, prefix, tmp_path, monkeypatch):
+    monkeypatch.setattr(agent_calls, "CLOSE_SECONDS", WAIT_SECONDS)  # a call is booked after its reply
     server = ModelServer(model=lambda asked: "done", key=KEY)
     return Place(server, redis_url, prefix, tmp_path, budget=Budget(usd=5), options={})
 
@@ -190,7 +192,7 @@ def test_a_silent_server_is_named_until_it_replies(place, monkeypatch):
     async def test():
         async with place.client("messages") as client:
             asking = asyncio.create_task(client.ask())
-            await asyncio.to_thread(asked.wait, 60)
+            await asyncio.to_thread(asked.wait, WAIT_SECONDS)
             cause = client.calls.waiting
             release.set()
             await asking

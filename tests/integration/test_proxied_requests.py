@@ -13,10 +13,11 @@ import pytest
 from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import CallFailed, Failure
+from codeconvoy.workers.llm.proxy import agent_calls
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.redact import MARK
 from tests.contract.pool_engines import until_true
-from tests.support.models.llm_server import CUT, STALL, Asked, ModelServer, status
+from tests.support.models.llm_server import CUT, STALL, ModelServer, status
 from tests.support.models.llm_shapes import Said, encoded, events, whole
 from tests.support.models.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
 from tests.support.waits import WAIT_SECONDS
@@ -28,7 +29,8 @@ COST = (60 * 3 + 40 * 3 + 7 * 15) / 1e6
 
 
 @pytest.fixture
-def place(redis_url: str, prefix: str, tmp_path: Path) -> Place:
+def place(redis_url: str, prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Place:
+    monkeypatch.setattr(agent_calls, "CLOSE_SECONDS", WAIT_SECONDS)  # a call is booked after its reply
     return Place(ModelServer(model=lambda asked: "done", key=KEY), redis_url, prefix, tmp_path)
 
 
@@ -74,7 +76,9 @@ def test_a_chat_stream_without_usage_stays_so_and_is_paid_exactly(place: Place) 
 
 
 @pytest.mark.parametrize("api", PROXIED)
-def test_events_are_passed_on_while_the_model_writes(place: Place, api: str) -> None:
+def test_events_are_passed_on_while_the_model_writes(
+    place: Place, api: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def test() -> None:
         async with (
             place.client(api) as client,
@@ -83,6 +87,7 @@ def test_events_are_passed_on_while_the_model_writes(place: Place, api: str) -> 
             first = await anext(aiter(response.aiter_bytes()))
         assert first.startswith(b"data: " if api in ("chat", "gemini") else b"event: ")
 
+    monkeypatch.setattr(agent_calls, "CLOSE_SECONDS", 0)  # the reply never ends
     place.server.script.append(STALL)
     run(place, test)
 
@@ -104,19 +109,21 @@ def test_a_cut_stream_is_cut_for_the_client_and_asked_again(place: Place, api: s
 def test_a_reply_that_nobody_took_is_given_to_who_asks_again(place: Place, api: str) -> None:
     async def test() -> None:
         async with place.client(api) as client:
-            with pytest.raises(httpx2.ReadTimeout):
-                await client.http.post(client.path(), json=client.body(), timeout=0.2)
-            assert (await client.ask()).status_code == 200
+            first = asyncio.create_task(client.ask())
+            await until_true(lambda: bool(place.server.asked))
+            first.cancel()
+            await asyncio.wait([first])
+            second = asyncio.create_task(client.ask())
+            await until_true(lambda: client.calls.in_flight == 2)
+            answer.set()
+            assert (await second).status_code == 200
             assert len(place.server.asked) == 1
             # A client that has got its reply wants another one.
             await client.ask()
             assert len(place.server.asked) == 2
 
-    def slow(asked: Asked) -> str:
-        time.sleep(0.6)
-        return "done"
-
-    place.server.model = slow
+    answer = threading.Event()
+    place.server.model = lambda asked: str(answer.wait(WAIT_SECONDS))
     run(place, test)
 
 

@@ -30,13 +30,13 @@ def raw_records(kafka: str, prefix: str) -> Iterator[tuple[str, bytes]]:
         topics = admin.list_topics(timeout=WAIT_SECONDS).topics
         ats = [TopicPartition(name, number) for name in names for number in topics[name].partitions]
         consumer.assign([TopicPartition(at.topic, at.partition, OFFSET_BEGINNING) for at in ats])
-        left = len(ats)
+        left = {(at.topic, at.partition) for at in ats}
         while left:
             record = consumer.poll(WAIT_SECONDS)
-            assert record is not None, f"{left} partitions can't be read"
+            assert record is not None, f"{len(left)} partitions can't be read"
             if (error := record.error()) is not None:
                 assert error.code() == KafkaError._PARTITION_EOF, error
-                left -= 1
+                left.discard((record.topic(), record.partition()))  # one that grows ends more than once
                 continue
             for part in (record.key(), record.value(), repr(record.headers()).encode()):
                 yield str(record.topic()).removeprefix(f"{prefix}."), part or b""
@@ -52,6 +52,7 @@ def raw_values(redis_url: str, prefix: str) -> Iterator[tuple[str, bytes]]:
         b"list": lambda client, key: client.lrange(key, 0, -1),
         b"zset": lambda client, key: client.zrange(key, 0, -1),
         b"set": lambda client, key: client.smembers(key),
+        b"none": lambda client, key: [],  # it has expired or was deleted since the scan
     }
     with redis.Redis.from_url(redis_url) as client:
         for key in client.scan_iter(f"*{prefix}*", count=1_000):

@@ -101,14 +101,15 @@ def test_a_retry_keeps_to_the_budget_of_the_project_and_to_its_repository(fleet,
     job = Client(repo).start(STUCK, budget=100)
 
     async def scenario(tools):
-        await tools("tell", id=job, text="Go on")
+        await tools("tell", id=job, text="Be brief")
         assert (await tools("cancel", id=job))["status"] == "cancelled"
-        return (await tools.wait_for((await tools("retry", id=job))["job"]))["job"]
+        return (await tools.wait_for((await tools("retry", id=job, rule="Go on"))["job"]))["job"]
 
     other = make_server(project(tmp_path / "other"))
     assert "another repository" in with_tools(other, lambda tools: tools.refusal("cancel", id=job))
     retried = with_tools(make_server(repo), scenario)
     assert retried != job
+    assert fleet.job(retried).rule_texts == ("Be brief", "Go on")
     assert fleet.job(retried).spec.budget.usd == 5
 
 

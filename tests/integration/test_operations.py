@@ -185,7 +185,7 @@ def test_a_rebuild_beside_a_projector_at_work_is_equal_and_takes_its_place(run: 
             assert compared == {partition_of("w", PARTITIONS)}
             assert not any(each.differences for each in found)
             await until_projected(fleet, "w", 760)
-        assert [key async for key in fleet.redis.scan_iter(match="*:shadow")] == []
+        assert [key async for key in fleet.redis.scan_iter(match=f"*{fleet.redis_prefix}:*:shadow")] == []
 
     run(test)
 

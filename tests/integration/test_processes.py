@@ -19,7 +19,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import Proposed
 from tests.support.agents.gated_agent import Gates
 from tests.support.agents.gated_agent import __file__ as program
-from tests.support.processes.fleets import CORE, FOLDS, ProcessFleet, unique_prefix, until
+from tests.support.processes.fleets import CORE, FOLDS, PARTITIONS, ProcessFleet, unique_prefix, until
 from tests.support.samples.git_repos import repository, tree_of
 
 ROLES = ("scribe", "clerk")
@@ -116,7 +116,7 @@ def test_a_worker_that_is_told_to_stop_drains(running: Running, tmp_path: Path) 
     repo = tmp_path / "repo"
     gates.hold("scribe")
     job_id = running.submit(repo)
-    until(lambda: len(gates.begun("scribe")) == len(PATHS), "all files are in the scribe's hands")
+    until(lambda: len(set(gates.begun("scribe"))) == len(PATHS), "all files are in the scribe's hands")
     assert fleet["scribe"].terminate(during=lambda: gates.release("scribe")) == 0
     assert "has drained" in fleet["scribe"].log()
     fleet.start("scribe")
@@ -132,7 +132,7 @@ def test_sigint_ends_a_long_grace_period(running: Running, tmp_path: Path) -> No
     gates.hold("scribe")
     job_id = running.submit(repo)
     worker = fleet["scribe/9"]
-    until(lambda: len(gates.begun("scribe")) == len(PATHS), "all files are in the scribe's hands")
+    until(lambda: len(set(gates.begun("scribe"))) == len(PATHS), "all files are in the scribe's hands")
     worker.signal(signal.SIGTERM)
     until(lambda: f"for {len(PATHS)} running tasks" in worker.log(), worker.log)
     assert worker.terminate(during=lambda: worker.signal(signal.SIGINT)) == 0
@@ -177,6 +177,9 @@ def test_a_worker_killed_in_the_middle_of_its_tasks_has_them_done_elsewhere(
     gates = running.gates
     repo = tmp_path / "repo"
     running.have(*CORE, *ROLES, "scribe/1")
+    # A rebalance would end agents while they are counted.
+    halves = [PARTITIONS // 2] * 2
+    until(lambda: list(map(len, fleet.shares("scribe").values())) == halves, "both scribes have their share")
     gates.hold("scribe")
     job_id = running.submit(repo)
     until(lambda: len(gates.begun("scribe")) >= len(PATHS), "all files are in some scribe's hands")
@@ -204,7 +207,7 @@ def test_orchestrator_detector_and_projector_killed_during_a_job(running: Runnin
     job_id = running.submit(repo)
     fleet["orchestrator"].kill()
     fleet.start("orchestrator")
-    until(lambda: all(len(gates.begun(role)) == len(PATHS) for role in ROLES), "all have begun")
+    until(lambda: all(len(set(gates.begun(role))) == len(PATHS) for role in ROLES), "all have begun")
     fleet["detector"].kill()
     fleet["orchestrator"].kill()
     for role in ROLES:
@@ -229,7 +232,7 @@ def test_a_redis_that_lost_everything_is_filled_from_the_log(running: Running, t
     earlier = {job.job_id for job in fleet.ask(lambda parts: parts.jobs().jobs())}
     gates.hold("scribe")
     job_id = running.submit(repo)
-    until(lambda: len(gates.begun("scribe")) == len(PATHS), "the scribe has begun")
+    until(lambda: len(set(gates.begun("scribe"))) == len(PATHS), "the scribe has begun")
     until(lambda: clerk_has_written(fleet, repo), "the clerk's edits are on the log")
     running.redis.kill()
     gates.release("scribe")
@@ -249,7 +252,7 @@ def test_a_paused_process_goes_on_where_it_stood(running: Running, tmp_path: Pat
     repo = tmp_path / "repo"
     gates.hold("clerk")
     job_id = running.submit(repo)
-    until(lambda: len(gates.begun("clerk")) == len(PATHS), "the clerk has begun")
+    until(lambda: len(set(gates.begun("clerk"))) == len(PATHS), "the clerk has begun")
     fleet["detector"].signal(signal.SIGSTOP)
     gates.release("clerk")
     until(lambda: len(proposed_in(fleet, repo)) == len(ROLES) * len(PATHS), "all edits are on the log")

@@ -304,6 +304,8 @@ def test_an_update_and_a_watch_merge_the_base_without_a_force_push(world, projec
     assert "private.txt" not in git(project.clone, "ls-tree", "--name-only", branch)
 
     git(project.clone, "reset", "--quiet", "--hard", "HEAD~")
+    # Until Gitea has checked the update, the watch would act on the conflict that is already resolved.
+    until(lambda: project.pull(job)["merge_base"] == project.tip("main"), "Gitea has checked the update")
     watch = project.start("pr", "fix", "--watch", "--interval", "1")
     try:
         push_to_main("second", "2nd")

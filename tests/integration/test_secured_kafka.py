@@ -25,7 +25,7 @@ from codeconvoy.schemas.errors import BadInput, ReadDenied
 from codeconvoy.schemas.job_facts import JobFinished, JobStatus, JobSubmitted
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.bus.ranges import read_range
-from tests.support.processes.fleets import CORE, SESSION_MS, ProcessFleet
+from tests.support.processes.fleets import CORE, SESSION_MS, ProcessFleet, until
 from tests.support.samples.git_repos import repository
 from tests.support.servers.secured_kafka import SecuredKafka, bindings_of, secured_kafka
 from tests.support.waits import WAIT_SECONDS
@@ -119,9 +119,9 @@ def test_jobs_are_answered_though_the_updates_are_forbidden(kafka, fleet):
                 await send_command(parts, CancelCommand(job_id=job_id))
 
     fleet.ask(end_two_jobs)
-    log = fleet.members["orchestrator"].log()
-    assert "updates for submitters" in log
-    assert "restarting" not in log
+    log = fleet.members["orchestrator"].log
+    until(lambda: "updates for submitters" in log(), log)
+    assert "restarting" not in log()
 
 
 def test_a_denied_read_is_told_apart_so_that_a_worker_can_ask_for_an_archived_job(kafka, fleet):

@@ -186,7 +186,10 @@ def left_over(start: str, *arguments: str | Path) -> tuple[psutil.Process, str]:
 
 def ended(process: psutil.Process) -> bool:
     """Whether it has, be it that nobody has waited for it yet."""
-    return not process.is_running() or bool(process.status() == psutil.STATUS_ZOMBIE)
+    try:
+        return not process.is_running() or bool(process.status() == psutil.STATUS_ZOMBIE)
+    except psutil.NoSuchProcess:
+        return True
 
 
 def test_a_redis_that_was_left_over_is_ended_by_the_next_fleet(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
 from tests.support.models.llm_server import ModelServer, helpful
-from tests.support.processes.fleets import CORE, ProcessFleet, executed
+from tests.support.processes.fleets import CORE, ProcessFleet, executed, until
 from tests.support.samples.git_repos import repository
 from tests.support.servers.otlp_server import Collector
 from tests.support.servers.ports import CLOSED
@@ -92,10 +92,9 @@ def test_a_fleet_works_on_while_its_collector_is_away(
     kafka: str, redis_url: str, prefix: str, tmp_path: Path
 ) -> None:
     repo = repository(tmp_path / "repo", {"a.py": b"import os\nimport abc\n\nprint(os, abc)\n"})
-    with Collector() as gone:
-        environment = {"CONVOY_OTEL_ENDPOINT": gone.url}
+    environment = {"CONVOY_OTEL_ENDPOINT": f"http://{CLOSED}"}
     with ProcessFleet(kafka, redis_url, prefix, tmp_path / "fleet", environment=environment) as fleet:
-        fleet.start(*CORE, "isort")
+        fleet.share(*CORE, "isort")
         job = fleet.run_job(
             {
                 "repository": str(repo),
@@ -106,8 +105,8 @@ def test_a_fleet_works_on_while_its_collector_is_away(
             }
         )
         assert (job["status"], job["commits"]) == ("succeeded", 1), job
+        until(lambda: "spans batch" in fleet["isort"].log(), fleet.logs)
         assert fleet["isort"].terminate() == 0
-        assert "spans batch" in fleet["isort"].log()
 
 
 def test_a_process_that_does_not_trace_does_not_load_the_sdk(

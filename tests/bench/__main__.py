@@ -132,7 +132,9 @@ def _options(arguments: Sequence[str]) -> argparse.Namespace:
 def _measure(name: str, given: argparse.Namespace, say: Callable[[str], None]) -> Iterator[Figure]:
     against = given.against and given.against.absolute()
     repository = given.repository and given.repository.absolute()
-    with TemporaryDirectory(prefix="convoy-bench-") as directory, ExitStack() as services:
+    # A fleet on demand outlives its command by a moment, and may still write there.
+    temporary = TemporaryDirectory(prefix="convoy-bench-", ignore_cleanup_errors=True)
+    with temporary as directory, ExitStack() as services:
         yield from ALL[name](BenchTestbed(Path(directory), given.scale, say, services, against, repository))
 
 

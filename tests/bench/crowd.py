@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, suppress
+from glob import glob
 from pathlib import Path
 
 import psutil
@@ -86,7 +87,8 @@ def _inotify_use(pid: int) -> tuple[int, int]:
     instances = 0
     watches = 0
     for process in psutil.Process(pid).children(recursive=True):
-        for descriptor in Path(f"/proc/{process.pid}").glob("fd/*"):
+        # Unlike Path.glob, this raises no error for a process that has just ended.
+        for descriptor in map(Path, glob(f"/proc/{process.pid}/fd/*")):
             with suppress(OSError):
                 if os.readlink(descriptor) == "anon_inode:inotify":
                     about = Path(f"/proc/{process.pid}/fdinfo/{descriptor.name}").read_text()

@@ -20,11 +20,10 @@ from tests.bench.figures import Figure
 from tests.bench.fleet_parts import commands
 from tests.bench.stub_agents import roles_file
 from tests.bench.testbed import BenchTestbed, wait_for
+from tests.support.waits import WAIT_SECONDS
 
 ROLE = "generator"
 KILLS = 2
-FIRST_SECONDS = 60.0
-KILL_SECONDS = 90.0
 CALL_SECONDS = 120
 SLOTS = 100
 TASKS = 24
@@ -89,16 +88,16 @@ def _kill(testbed: BenchTestbed) -> float:
         second = f"{ROLE}/1"
         _open(testbed, topics, Codec.create())
         started.start("projector", first, second)
-        wait_for(lambda: _shares(testbed, topics) == 2, "both workers have partitions", FIRST_SECONDS, 0.2)
+        wait_for(lambda: _shares(testbed, topics) == 2, "both workers have partitions", WAIT_SECONDS, 0.2)
         load.send(testbed.kafka, topics.tasks(ROLE), _tasks(TASKS, "kill"))
-        wait_for(lambda: len(_begun(log)) >= TASKS, "all calls have begun", FIRST_SECONDS)
+        wait_for(lambda: len(_begun(log)) >= TASKS, "all calls have begun", WAIT_SECONDS)
         victim = started[first].pid
         its = {one.path for one in _begun(log) if one.pid == victim}
         if not its:
             raise RuntimeError("the worker to be killed had no task")
         killed = time.monotonic()
         started[first].kill()
-        wait_for(lambda: its <= _elsewhere(log, victim).keys(), "its tasks run elsewhere", KILL_SECONDS)
+        wait_for(lambda: its <= _elsewhere(log, victim).keys(), "its tasks run elsewhere", WAIT_SECONDS)
         starts = [at - killed for path, at in _elsewhere(log, victim).items() if path in its]
     testbed.say(f"kill: {len(its)} tasks elsewhere after {min(starts):.1f} to {max(starts):.1f} s")
     return max(starts)
@@ -108,8 +107,8 @@ def _shares(testbed: BenchTestbed, topics: Topics) -> int:
     """How many members of the workers' group have partitions, once all are given out."""
     group = topics.group(f"worker.{ROLE}")
     admin = AdminClient({"bootstrap.servers": testbed.kafka, "log_level": 2})
-    admin.list_topics(timeout=10.0)  # connected: see `BrokerAdmin`
-    described = persist(lambda: admin.describe_consumer_groups([group])[group].result(), FIRST_SECONDS)
+    admin.list_topics(timeout=WAIT_SECONDS)  # connected: see `BrokerAdmin`
+    described = persist(lambda: admin.describe_consumer_groups([group])[group].result(), WAIT_SECONDS)
     shares = [len(member.assignment.topic_partitions) for member in described.members]
     if sum(shares) == topics.partitions:
         return sum(share > 0 for share in shares)

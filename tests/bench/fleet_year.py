@@ -13,8 +13,10 @@ import time
 import urllib.parse
 import urllib.request
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from glob import glob
 from pathlib import Path
 
 import confluent_kafka
@@ -283,5 +285,10 @@ async def _read_logs(fleet):
 
 
 def _bytes_in(directory: Path, *patterns: str) -> int:
-    """Return the bytes that files take on the disk."""
-    return sum(512 * path.lstat().st_blocks for pattern in patterns for path in directory.glob(pattern))
+    """Return the bytes that files take on the disk. The fleet may remove files and folders meanwhile."""
+    total = 0
+    for pattern in patterns:
+        for name in glob(pattern, root_dir=directory, recursive=True, include_hidden=True):
+            with suppress(FileNotFoundError):
+                total += 512 * (directory / name).lstat().st_blocks
+    return total

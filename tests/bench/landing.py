@@ -33,11 +33,12 @@ from tests.bench.load import WORKSPACE, Keyed
 from tests.bench.stub_agents import roles_file
 from tests.bench.testbed import BenchTestbed, check_alive, children, cpu_seconds
 from tests.support.processes.fleets import unique_prefix
+from tests.support.waits import WAIT_SECONDS
 
 PLAIN, MERGED, SIDE_BY_SIDE = 20_000, 1_000, 20
 """Proposals without conflicts and with, and how many of these change one file."""
 ANSWERS = 200
-STILL_SECONDS = 60.0
+STILL_SECONDS = WAIT_SECONDS
 """Without a change that lands, after which none will."""
 PLAIN_AIM, MERGED_AIM, VISIBLE_AIM = 500.0, 50.0, 50.0
 """Changes a second, and milliseconds."""

@@ -14,11 +14,11 @@ from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.schemas.topics import PARTITIONER, file_key
 from tests.bench.figures import Wrong
+from tests.support.waits import WAIT_SECONDS
 
 SEED = 20_261
 PARTITIONS = 12
 """Of every topic: what a fleet's own are created with."""
-QUIET_SECONDS = 60.0
 WORKSPACE = "bench"
 GOAL = "Replace the string formatting by f-strings, and keep what the module's callers can see."
 
@@ -44,7 +44,7 @@ def send(kafka: str, topic: str, records: Iterable[Keyed]) -> float:
             "log_level": 2,
         }
     )
-    producer.list_topics(topic, timeout=10.0)
+    producer.list_topics(topic, timeout=WAIT_SECONDS)
     began = time.monotonic()
     for number, record in enumerate(records):
         while True:
@@ -105,19 +105,19 @@ class Sink:
         """The values of the next `count` records. `check` raises where they will not come.
 
         Raises:
-            Wrong: no more came for a minute: the others were lost.
+            Wrong: no more came for minutes: the others were lost.
         """
         values: list[bytes] = []
-        deadline = time.monotonic() + QUIET_SECONDS
+        deadline = time.monotonic() + WAIT_SECONDS
         while len(values) < count:
             for message in self._consumer.consume(min(5_000, count - len(values)), 0.01):
                 if message.error() is not None:
                     raise RuntimeError(str(message.error()))
                 values.append(message.value() or b"")
-                deadline = time.monotonic() + QUIET_SECONDS
+                deadline = time.monotonic() + WAIT_SECONDS
             check()
             if time.monotonic() > deadline:
-                raise Wrong(f"{len(values)} of {count} records came, and no more for {QUIET_SECONDS:.0f} s")
+                raise Wrong(f"{len(values)} of {count} records came, and no more for {WAIT_SECONDS:.0f} s")
         return values
 
     def surplus(self, seconds: float) -> int:

@@ -19,8 +19,9 @@ from tests.bench.figures import Wrong
 from tests.bench.fleet_parts import fleet_on
 from tests.bench.load import SEED
 from tests.bench.testbed import BenchTestbed, check_alive, cpu_seconds
+from tests.support.waits import WAIT_SECONDS
 
-STILL_SECONDS = 60.0
+STILL_SECONDS = WAIT_SECONDS
 """Without a step forward, after which there is none to come."""
 SAMPLE = 100
 PAUSE = 0.02
@@ -31,7 +32,7 @@ def ends_of(testbed: BenchTestbed, topics: Topics) -> Mapping[int, int]:
     consumer = Consumer({"bootstrap.servers": testbed.kafka, "group.id": "bench-ends", "log_level": 2})
     try:
         return {
-            number: consumer.get_watermark_offsets(TopicPartition(topics.proposals, number), timeout=10.0)[1]
+            number: consumer.get_watermark_offsets(TopicPartition(topics.proposals, number), WAIT_SECONDS)[1]
             for number in range(topics.partitions)
         }
     finally:

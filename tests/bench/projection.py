@@ -7,9 +7,9 @@ paths and its base. The plain loop writes the same kinds of fields, and checks n
 from collections.abc import Iterator
 from statistics import median
 
-from confluent_kafka.admin import AdminClient
 from redis import Redis
 
+from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.fleet.fleet import state_name
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.topics import Topics
@@ -63,11 +63,9 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
 def _erase(testbed: BenchTestbed, topics: Topics, stem: str) -> None:
     """Forget what was written, and how far the projector's groups had come: without their offsets it
     takes the log for new, and commits as it goes."""
-    admin = AdminClient({"bootstrap.servers": testbed.kafka, "log_level": 2})
     if stem == WORKSPACES:
         groups = [topics.group(name) for name in (WORKSPACES, RESULTS, JOBS)]
-        for deleted in admin.delete_consumer_groups(groups).values():
-            deleted.result()
+        BrokerAdmin({"bootstrap.servers": testbed.kafka}).delete((), groups)
     with Redis.from_url(testbed.redis) as redis:
         for number in range(topics.partitions):
             redis.unlink(hash_of(topics, stem, number))

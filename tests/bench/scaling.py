@@ -18,6 +18,7 @@ from tests.bench.figures import Figure, Wrong
 from tests.bench.testbed import BenchTestbed, cpu_seconds, descendants_cpu
 from tests.support.processes.fleets import CORE, FOLDS, SHARED, ProcessFleet, until
 from tests.support.samples.git_repos import repository, tree_of
+from tests.support.waits import WAIT_SECONDS
 
 AGENTS_A_WORKER = 16
 SLOTS = 8
@@ -127,7 +128,7 @@ def _run(testbed: BenchTestbed, agents: int, workers: int, partitions: int) -> R
             memory.append(_megabytes(worker))
             return sum(fleet[name].metric("convoy_records_total") for name in _names(workers)) >= agents
 
-        until(is_through, fleet.logs, agents * (sleep + 30))
+        until(is_through, fleet.logs, WAIT_SECONDS + agents * sleep)
         job = fleet.ended(job_id)
         if job.status is not JobStatus.SUCCEEDED or job.published is None:
             raise Wrong(f"the job has ended as {job.status}: {job.reason}")

@@ -26,11 +26,11 @@ from confluent_kafka.cimpl import NewTopic
 from codeconvoy.schemas.topics import Topics
 from tests.bench.load import PARTITIONS
 from tests.support.servers.services import delete_topics, erase_prefix, kafka_for_tests, redis_for_tests
+from tests.support.waits import WAIT_SECONDS
 
 SPAWN = multiprocessing.get_context("spawn")
 """librdkafka's threads do not survive a fork."""
 _STOP_SECONDS = 30.0
-_TOPIC_SECONDS = 30.0
 _PR_SET_CHILD_SUBREAPER = 36
 
 
@@ -81,7 +81,7 @@ class BenchTestbed:
                 NewTopic(one.name, num_partitions=PARTITIONS, config=one.config)
                 for one in names.settings(further)
             ]
-            for created in admin.create_topics(new, request_timeout=_TOPIC_SECONDS).values():
+            for created in admin.create_topics(new, request_timeout=WAIT_SECONDS).values():
                 created.result()
             yield names
 

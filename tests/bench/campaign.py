@@ -18,7 +18,7 @@ from codeconvoy.workers.campaigns.task_split import MIN_SIZE, share_out
 from codeconvoy.workers.runtime.projection.job_layout import dump
 from tests.bench.figures import Figure, Wrong
 from tests.bench.testbed import BenchTestbed, descendants_cpu
-from tests.bench.user import User
+from tests.bench.user import User, standing_user
 from tests.support.samples.git_repos import git, repository
 from tests.support.worlds.campaign_world import CampaignWorld, census_of, problems_in
 
@@ -36,13 +36,16 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     files = testbed.count(FLEET_FILES)
     factor = FACTOR if testbed.scale else 2
     role = "[roles.agent]\nkind = 'edit'\nprovider = 'agent'\n"
-    user = User(
-        testbed.directory / "user", f"{role}concurrency = {AGENTS}\noptions.argv = ['sh', '-c', '{AGENT}']\n"
+    user = standing_user(
+        testbed,
+        testbed.directory / "user",
+        f"{role}concurrency = {AGENTS}\noptions.argv = ['sh', '-c', '{AGENT}']\n",
     )
     with user.fleet("agent"):
-        _, small, large = [
-            _in_fleet(testbed, user, n, size) for n, size in enumerate((1, files, factor * files))
-        ]
+        if testbed.scale:
+            _in_fleet(testbed, user, 0, 1)  # a warm-up
+        small = _in_fleet(testbed, user, 1, files)
+        large = _in_fleet(testbed, user, 2, factor * files)
     how = f"all processes of a standing fleet, with {AGENTS} agents that run sed; the finder is git grep"
     yield _figure("a campaign", files, factor, small, large, how)
     files = testbed.count(FOLD_FILES)

@@ -22,7 +22,7 @@ import psutil
 
 from tests.bench.figures import Figure, Wrong
 from tests.bench.testbed import BenchTestbed, descendants_cpu
-from tests.bench.user import User
+from tests.bench.user import User, standing_user
 from tests.support.samples.git_repos import git
 
 AGENTS = 10
@@ -73,10 +73,11 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     install = f"head -c {testbed.count(PREPARED_FILES) * 14_000} /dev/zero | split -a 4 -b 14000 - deps/"
     cases.append(_case(testbed, "with prepare", sizes[0], f"mkdir deps; {install}"))
     baselines = [_cost(case, _with_worktrees) for case in cases]
-    user = User(testbed.directory / "agents-user", ROLES)
+    user = standing_user(testbed, testbed.directory / "agents-user", ROLES)
     ratios = []
     with user.fleet("agent"):
-        _with_convoy(user, _case(testbed, "warm-up", 1)._replace(goals=[f"append {_path(0)} 0"]))
+        if testbed.scale:
+            _with_convoy(user, _case(testbed, "warm-up", 1)._replace(goals=[f"append {_path(0)} 0"]))
         for case, baseline in zip(cases, baselines, strict=True):
             cost, name = _cost(case, partial(_with_convoy, user)), f"{len(case.goals)} agents, {case.name}"
             ratios.append(cost.cpu_seconds / baseline.cpu_seconds)

@@ -20,7 +20,7 @@ from tests.bench.coding_agents import generate
 from tests.bench.figures import Figure, Wrong
 from tests.bench.testbed import BenchTestbed, descendants_cpu
 from tests.bench.timeline import Timeline
-from tests.bench.user import User
+from tests.bench.user import standing_user
 from tests.support.samples.git_repos import git
 
 AGENTS = 100
@@ -39,7 +39,7 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     agents = testbed.count(AGENTS, 2)
     directory = testbed.directory / "crowd"
     role = f"[roles.agent]\nkind = 'edit'\nprovider = 'agent'\nconcurrency = {agents}\n"
-    user = User(directory, f"{role}options.argv = ['sh', '-c', '{AGENT}']\n")
+    user = standing_user(testbed, directory, f"{role}options.argv = ['sh', '-c', '{AGENT}']\n")
     repo = directory / "repo"
     if testbed.repository:
         git(directory, "clone", "-q", str(testbed.repository), repo.name)

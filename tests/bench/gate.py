@@ -23,7 +23,7 @@ from tests.bench.figures import Figure, Wrong
 from tests.bench.real_projects import SLOW_SUITE, Project
 from tests.bench.testbed import BenchTestbed, descendants_cpu
 from tests.bench.timeline import DONE, Run, Timeline
-from tests.bench.user import COMMAND_SECONDS, User
+from tests.bench.user import COMMAND_SECONDS, standing_user
 from tests.support.samples.git_repos import commit, git, repository
 
 GOALS = 30
@@ -150,7 +150,7 @@ class _Case:
         began = time.monotonic()
         argv = json.dumps(["sh", "-c", f"{agent}{directory}/shown/record agent true"])
         role = f"[roles.agent]\nkind = 'edit'\nprovider = 'agent'\nconcurrency = {AGENTS}\n"
-        user = User(directory / "user", f"{role}options.argv = {argv}\n")
+        user = standing_user(self._testbed, directory / "user", f"{role}options.argv = {argv}\n")
         timeline = Timeline(user, directory / "shown")
         try:
             with closing(timeline), user.fleet("agent"):

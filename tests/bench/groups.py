@@ -11,7 +11,7 @@ import psutil
 
 from tests.bench.figures import Figure, Wrong
 from tests.bench.testbed import BenchTestbed, descendants_cpu
-from tests.bench.user import User
+from tests.bench.user import User, standing_user
 from tests.support.samples.git_repos import git, repository
 
 AGENT = "sleep 1; sed -i s/legacy/modern/ app.sh"
@@ -27,7 +27,7 @@ TARGET = 1.2
 
 
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
-    user = User(testbed.directory / "user", ROLES)
+    user = standing_user(testbed, testbed.directory / "user", ROLES)
     peaks = []
     sizes = (testbed.count(10), testbed.count(100))
     with user.fleet("agent"):

@@ -51,12 +51,12 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
         Wrong: a proposal has not landed.
     """
     codec = Codec.create()
-    plain = testbed.count(PLAIN, 3_000)
+    plain = testbed.count(PLAIN, 300)
     records = [_added(codec, number) for number in range(plain)]
     rate, limit = _landed(testbed, records, plain, "detector", "projector")
     how = f"{plain:,} proposals of one file each; detector and projector"
     yield Figure("landing", rate, "changes/s", "aim", PLAIN_AIM, 1.0, how=how, bottleneck=limit)
-    files = testbed.count(MERGED, 100) // SIDE_BY_SIDE
+    files = testbed.count(MERGED, 2 * SIDE_BY_SIDE) // SIDE_BY_SIDE
     records = [_added(codec, file) for file in range(files)]
     records += [_edited(codec, file, line) for line in range(SIDE_BY_SIDE) for file in range(files)]
     processes = ("detector", "projector", "merge")

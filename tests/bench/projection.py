@@ -35,7 +35,7 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     Raises:
         Wrong: the projection does not show each file's last change.
     """
-    each = testbed.count(CHANGES, 5)
+    each = testbed.count(CHANGES, 2)
     rounds = testbed.count(ROUNDS)
     ours = list[Passed]()
     by_hand = list[Passed]()

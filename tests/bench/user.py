@@ -10,7 +10,7 @@ from pathlib import Path
 from codeconvoy.orchestrator.hosting.local.data_directory import is_up as is_running
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from tests.bench.figures import Wrong
-from tests.bench.testbed import wait_for
+from tests.bench.testbed import BenchTestbed, wait_for
 from tests.support.servers.ports import CLOSED
 from tests.support.servers.services import jar_cache
 
@@ -112,3 +112,19 @@ class User:
         with up:  # closing its input stops it
             wait_for(is_up, "the fleet is up", START_SECONDS, 0.1)
             yield up.pid
+
+
+def standing_user(testbed: BenchTestbed, directory: Path, roles: str) -> User:
+    """Return a user for `User.fleet`. At scale 0, that fleet uses the testbed's Kafka and Redis.
+
+    The start of a broker would cost more than the rest of such a run, whose figures are not quoted.
+    """
+    user = User(directory, roles)
+    if not testbed.scale:
+        user.environment |= {
+            "CONVOY_KAFKA": testbed.kafka,
+            "CONVOY_REDIS": testbed.redis,
+            "CONVOY_PREFIX": testbed.services.enter_context(testbed.prefix()),
+            "CONVOY_PARTITIONS": "2",
+        }
+    return user

@@ -48,7 +48,7 @@ options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'
 kind = "edit"
 provider = "agent"
 prompt = ""
-options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'], stuck_seconds = 3 }
+options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'], stuck_seconds = 15 }
 
 [roles.prompted]
 kind = "edit"
@@ -67,7 +67,7 @@ provider = "agent"
 options.preset = "claude-code"
 options.base_url = "SERVER"
 options.argv = ['sh', '-c', 'while read -r line; do echo "$line" >> told.txt; done']
-options.stuck_seconds = 2
+options.stuck_seconds = 15
 
 [roles.deaf]
 kind = "edit"
@@ -75,7 +75,7 @@ provider = "agent"
 options.preset = "codex"
 options.base_url = "SERVER/v1"
 options.argv = ['sh', '-c', 'cat >> told.txt; echo "{\"thread_id\": \"s\"}"; sleep 1000']
-options.stuck_seconds = 2
+options.stuck_seconds = 15
 """
 """Shell scripts. The first four run the lines of their task that begin with RUN.
 The others only write down their messages: one while it runs, the other each time that it is resumed."""
@@ -242,8 +242,8 @@ def test_what_an_agent_has_made_is_kept_however_it_ends(place: Place) -> None:
         assert BAD[name][1] in found, found
         draft = fleet.ask(partial(read_draft, state=jobs[name].tasks[task_id]))[0]
         assert f"kept-{name}.txt" in [edit.path for edit in draft.edits]
-    assert "left out: kept-token: " in fleet.convoy("task", "rescue", states["failed"][0]).good().out
     job = fleet.ended(silent)
+    assert "left out: kept-token: " in fleet.convoy("task", "rescue", states["failed"][0]).good().out
     for role in SILENT:
         task_id, _, found = state_of(job, role)
         assert "is stuck" in found, found
@@ -422,13 +422,15 @@ def test_real_agents_continue_their_conversations_with_a_new_budget(place):
 def test_real_agents_continue_their_conversations_after_a_cancel(place):
     fleet = place.fleet
     steps = "RUN echo once >> {0}.txt\nRUN test -e go || (touch {0}.busy; sleep 600)"
-    place.server.model = editor
+    held = Held(lambda asked: results(asked) == 2)  # Codex waits only 30 s for a command, and would finish
+    place.server.model = held
     job_id = fleet.submit(place.job(*({"role": role, "goal": steps.format(role)} for role in REAL_ROLES)))
     job = fleet.wait_job(job_id, lambda job: job.units, "the tasks are planned")
     authors = [unit.authors[0] for unit in job.units.values()]
     until(lambda: all(len(activity(fleet, one).files) == 2 for one in authors), "all are in their last step")
     fleet.convoy("cancel", job_id).good()
     place.run(sed("touch go"))
+    held.release.set()
     tree = place.files(fleet.convoy("retry", job_id, "-o", "json").good().json()["branch"])
     assert [tree[f"{role}.txt"] for role in REAL_ROLES] == [b"once\n"] * 2
 
@@ -466,6 +468,7 @@ def test_real_agents_get_another_chance_until_their_work_is_good(place: Place) -
         workspace=f"{place.directory.name}-costly",
         budget={"usd": 1.5},
     )
+    begun = len(server.asked)
     running = fleet.begin("run", fleet.job_file(costly, "costly.yaml"), "-o", "json")
     edits = 'In /etc/hostname replace "a" with "b"', 'In /checkout/notes.txt replace "one" with "two"'
     goals = {
@@ -474,7 +477,6 @@ def test_real_agents_get_another_chance_until_their_work_is_good(place: Place) -
         "refused": "REFUSE",
         "idle": "SAY NOTHING TO DO: it is as it should be.",
     }
-    begun = len(server.asked)
     tasks = [{"role": "claude-code", "goal": f"{name}\n{goal}"} for name, goal in goals.items()]
     tasks += [{"role": "codex", "goal": f"codex {name}\n{goals[name]}"} for name in ("refused", "idle")]
     wanted = place.job(*tasks, check="! grep -s broken state.txt", max_rounds=1)
@@ -725,9 +727,11 @@ def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: P
     fields = {"planner": "claude-code", "pipeline": {"generate": ["sed"]}, "budget": {"usd": 20}}
     job_id = fleet.submit(place.job(goal=f"RUN {writing('b')}", **fields))
     until(lambda: bool(held.held), "the planner has the error")
-    fleet["claude-code"].kill()
+    # Earlier tests may have replaced the first worker.
+    (worker,) = [one for one in fleet.members.values() if one.name.startswith("claude-code") and one.runs]
+    worker.kill()
     held.release.set()
-    fleet["claude-code"].start()
+    worker.start()
     job = fleet.ended(job_id)
     assert job.status == "succeeded", job.reason
     assert job.published is not None, job.reason

@@ -186,6 +186,7 @@ def test_the_cause_of_a_wait_and_an_assumed_price_are_shown(place):
     running = run(place, "claude-code", "RUN touch a")
     until(lambda: place.server.asked, "the agent asks")
     until(lambda: "too many tokens" in place.fleet.convoy("tasks", COLUMNS="300").out, "the cause is listed")
+    until(lambda: "too many tokens" in running.output(), "the run has seen the cause")
     place.server.script.append(midway("error", "overloaded_error"))
     place.server.model = editor
     done = place.fleet.end(running)

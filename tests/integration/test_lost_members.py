@@ -9,7 +9,9 @@ import pytest
 from confluent_kafka import ConsumerGroupState
 from confluent_kafka.admin import AdminClient
 
+from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
+from codeconvoy.workers.runtime.bus.kafka.client import persist
 from tests.support.processes.fleets import until
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.group_members import Listener
@@ -56,10 +58,10 @@ CLOSE_SECONDS = 30
 
 def test_a_member_that_lost_its_partitions_before_it_had_them_can_be_closed(kafka: str, prefix: str) -> None:
     argv = [sys.executable, "-c", MEMBER, kafka, prefix]
-    group = AdminClient({"bootstrap.servers": kafka})
+    admin = BrokerAdmin({"bootstrap.servers": kafka}, WAIT_SECONDS)
 
     def is_empty() -> bool:
-        return not group.describe_consumer_groups([prefix])[prefix].result().members
+        return not admin.members([prefix])[prefix]
 
     with subprocess.Popen(argv, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as member:
         try:
@@ -80,9 +82,10 @@ def test_a_member_can_be_closed_before_it_knows_of_its_partitions(
 ) -> None:
     """It looked for offsets that a client which is closing does not read, for 45 seconds."""
     groups = AdminClient({"bootstrap.servers": kafka})
+    groups.list_topics(timeout=WAIT_SECONDS)  # connected: see `BrokerAdmin`
 
     def has_partitions() -> bool:
-        found = groups.describe_consumer_groups([prefix])[prefix].result()
+        found = persist(lambda: groups.describe_consumer_groups([prefix])[prefix].result(), WAIT_SECONDS)
         is_assigned = any(member.assignment.topic_partitions for member in found.members)
         return found.state is ConsumerGroupState.STABLE and is_assigned
 
@@ -90,8 +93,8 @@ def test_a_member_can_be_closed_before_it_knows_of_its_partitions(
         bus = KafkaBus({"bootstrap.servers": kafka, "group.protocol": protocol})
         listener = Listener()
         await bus.create_topics({prefix: {}}, 1)
+        # It joins in the background. A poll could already tell it of its partitions.
         member = bus.consumer(prefix, [prefix], listener, "member")
-        await member.poll(1, 0.0)
         until(has_partitions, "its group has given it partitions")
         async with asyncio.timeout(CLOSE_SECONDS):
             await member.close()

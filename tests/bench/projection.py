@@ -21,6 +21,7 @@ from tests.bench.figures import Figure
 from tests.bench.fleet_parts import run_process
 from tests.bench.projected import Passed, check_shown, ends_of, hash_of, wait_projected
 from tests.bench.testbed import BenchTestbed, children
+from tests.support.waits import WAIT_SECONDS
 
 FILE_COUNT = 1_000
 CHANGES = 100
@@ -65,7 +66,7 @@ def _erase(testbed: BenchTestbed, topics: Topics, stem: str) -> None:
     takes the log for new, and commits as it goes."""
     if stem == WORKSPACES:
         groups = [topics.group(name) for name in (WORKSPACES, RESULTS, JOBS)]
-        BrokerAdmin({"bootstrap.servers": testbed.kafka}).delete((), groups)
+        BrokerAdmin({"bootstrap.servers": testbed.kafka}, WAIT_SECONDS).delete((), groups)
     with Redis.from_url(testbed.redis) as redis:
         for number in range(topics.partitions):
             redis.unlink(hash_of(topics, stem, number))

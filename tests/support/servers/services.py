@@ -104,7 +104,7 @@ def shared_services(data: Path) -> Iterator[dict[str, str]]:
 
 def delete_topics(settings: Mapping[str, str], prefix: str) -> None:
     """Delete the topics of one test from the broker that these settings of a client name."""
-    admin = BrokerAdmin(settings)
+    admin = BrokerAdmin(settings, _ANSWER_SECONDS)
     admin.delete(admin.topics(f"{prefix}."), ())
 
 

@@ -1,10 +1,11 @@
 """The main job on a small repository, and every command that looks at it or acts on it, as a user would."""
 
 import ast
+import json
 import re
 import signal
+import sys
 from collections.abc import Mapping
-from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -13,8 +14,8 @@ import pytest
 
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.proposals import Proposed
-from tests.support.processes.fleets import EDITORS, Done, ProcessFleet, until
+from tests.support.agents import gated_agent
+from tests.support.processes.fleets import CORE, EDITORS, Done, ProcessFleet, until
 from tests.support.samples.git_repos import commit, git, repository, tree_of
 from tests.support.servers.ports import CLOSED
 
@@ -64,6 +65,7 @@ FILES = {
     "README.md": "# Bank\n",
 }
 WORKSPACE = "bank"
+SIGNERS = ("left", "right")
 CHANGES = ("CODE_MODIFIED", "CONFLICT_RESOLVED")
 TRAILERS = ("Convoy-Change", "Convoy-Task", "Convoy-Agent", "Convoy-Job")
 
@@ -243,27 +245,39 @@ def test_who_interrupts_a_run_is_told_that_the_job_goes_on(fleet: ProcessFleet, 
     fleet.convoy("cancel", job_id).good()
 
 
-def edits_of_a(fleet: ProcessFleet) -> int:
-    """Count the roles that have proposed edits: a record may be on the log twice."""
-    found = [record.payload for record in fleet.proposals("by-hand")]
-    return len({payload.role for payload in found if isinstance(payload, Proposed) and payload.edits})
+@pytest.fixture
+def gates(tmp_path):
+    return gated_agent.Gates(tmp_path / "gates")
 
 
-def test_a_conflict_waits_for_a_person_who_resolves_it(fleet: ProcessFleet, tmp_path: Path) -> None:
+@pytest.fixture
+def gated_fleet(kafka, redis_url, prefix, tmp_path, gates):
+    """Its agents edit the last line of a file, and answer once they are released."""
+    roles = ""
+    for role in SIGNERS:
+        argv = json.dumps([sys.executable, gated_agent.__file__, str(gates.directory), role, "sign"])
+        roles += f'[roles.{role}]\nkind = "edit"\nprovider = "command"\noptions.argv = {argv}\n'
+        gates.hold(role)
+    with ProcessFleet(kafka, redis_url, prefix, tmp_path / "fleet", roles=roles) as fleet:
+        fleet.share(*CORE, *SIGNERS)
+        yield fleet
+
+
+def test_a_conflict_waits_for_a_person_who_resolves_it(gated_fleet, gates, tmp_path):
+    fleet = gated_fleet
     repo = repository(tmp_path / "repo", {"a.py": ACCOUNTS.encode()})
     job = spec(
         repo,
         workspace="by-hand",
         files=["a.py"],
         strategies=["human"],
-        pipeline={"generate": ["isort", "unused-imports"], "review": [], "test": []},
+        on_move="ignore",
+        pipeline={"generate": list(SIGNERS), "review": [], "test": []},
     )
-    with ExitStack() as no_edit_shows:
-        with fleet["isort"].paused(), fleet["unused-imports"].paused():
-            job_id = fleet.submit(job)
-            fleet.wait_job(job_id, lambda job: job.imported is not None, "the repository is imported")
-            no_edit_shows.enter_context(fleet["projector"].paused())
-        until(lambda: edits_of_a(fleet) == 2, "both have edited the file as it was")
+    job_id = fleet.submit(job)
+    until(lambda: all(map(gates.begun, SIGNERS)), "both have read the file as it was")
+    for role in SIGNERS:
+        gates.release(role)
     fleet.wait_job(job_id, lambda job: any(map(awaits_resolution, job.tasks.values())), "a person is asked")
     [conflict] = fleet.convoy("conflicts", "list", "-o", "json").good().json()
     assert (conflict["path"], conflict["job_id"]) == ("a.py", job_id)

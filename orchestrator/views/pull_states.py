@@ -15,7 +15,8 @@ from codeconvoy.workers.git.forge.protocol import PullRequestState
 FRESH_SECONDS = 30.0
 SECONDS_PER_PULL = 4.0
 """The seconds between two refreshes, per pull request. A reader thus makes at most 900 requests an hour."""
-REQUEST_SECONDS = 10.0
+REQUEST_SECONDS = 30.0
+"""The wait for one answer. It is long because, after a timeout, no state is read for `MAX_WAIT_SECONDS`."""
 MAX_KNOWN = 10_000
 
 

@@ -81,9 +81,9 @@ def with_pull_states(fleet, table):
 
     def look():
         newer = fleet.convoy("status", table["group"], "-o", "json").json()
-        return None if newer["warning"] else newer
+        return None if newer["warning"] or newer["is_working"] else newer
 
-    if table["warning"]:
+    if table.get("warning"):  # a dry run has no such key
         return until(look, table["warning"])
     return table
 
@@ -109,6 +109,8 @@ def test_twelve_repositories_get_nine_pull_requests_although_the_command_is_kill
 
     first = fleet.begin(*command)
     until(lambda: world.server.asked, fleet.logs, JOB_SECONDS)
+    # Three targets need no agent, so the fleet can start three agents only if it has six jobs.
+    until(lambda: len(fleet.ask(lambda connected: connected.jobs().summaries())) >= 6, first.errors)
     first.kill()
     until(lambda: len(world.bill.contexts) > 2, "the fleet goes on alone", JOB_SECONDS)
     repeated = fleet.convoy(*command)
@@ -141,7 +143,7 @@ def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world,
     def table(*arguments):
         done = world.fleet.convoy(*arguments, "-o", "json")
         assert done.out, done.err
-        return done.json()
+        return with_pull_states(world.fleet, done.json())
 
     path, text, check = LANGUAGES[2]
     clone = tmp_path / "mono"

@@ -117,11 +117,16 @@ class Trap:
         wanted, left, number = self._read()
         if wanted != step:
             return
-        if left > 1:
-            self._file.write_text(f"{wanted} {left - 1} {number}")
+        sprung = self._file.with_name(f"sprung-{self._file.name}-{os.getpid()}-{time.monotonic_ns()}")
+        try:
+            if left > 1:
+                with self._file.open("r+") as file:
+                    file.write(f"{wanted} {left - 1} {number}")
+                    file.truncate()
+                return
+            self._file.rename(sprung)
+        except FileNotFoundError:  # the test has just removed the trap
             return
-        pid = os.getpid()
-        self._file.rename(self._file.with_name(f"sprung-{self._file.name}-{pid}-{time.monotonic_ns()}"))
         # Not to the process: another of its threads would be woken to stop it, while this one goes on.
         pthread_kill(get_ident(), number)
 

@@ -43,7 +43,10 @@ class Storm:
     def recover(self) -> None:
         """Let everybody be well again, and all jobs end."""
         world = self._world
-        self._until(lambda: not self._wakes, "all go on")
+        # The traps go first: nobody would restart or resume a process that runs into one after the wait.
+        for name in world.fleet.members:
+            world.traps.remove(name)
+        self._until(lambda: set(world.traps.sprung()) <= self._seen and not self._wakes, "all go on")
         world.traps.clear()
         for name in world.running():
             world.fleet[name].wait_ready()

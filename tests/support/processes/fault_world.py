@@ -260,7 +260,13 @@ class FaultWorld:
         report = self.fleet.audit()
         assert report.clean, report.as_json()
         assert report.dead_letters == 0, report.as_json()
-        problems = wrong(self.gates.calls(), self.ledger.stored(), self.crashed, self._agent)
+        calls = self.gates.calls()
+        # The ledger's thread may be behind the log, above all after the broker's restart.
+        until(
+            lambda: by_round(calls).keys() <= self.ledger.stored().keys(),
+            lambda: f"each call has a stored result\n{self._story()}",
+        )
+        problems = wrong(calls, self.ledger.stored(), self.crashed, self._agent)
         assert not problems, "\n".join(problems)
 
     def check_repeated(self, roles: Collection[str]) -> None:
@@ -273,7 +279,7 @@ class FaultWorld:
         """What happened, for the message of a failure."""
         stored = self.ledger.stored()
         calls = [
-            f"{self.names[call.worker]}: {call}, {stored.get((call.task_id, call.round))}"
+            f"{self.names.get(call.worker)}: {call}, {stored.get((call.task_id, call.round))}"
             for call in self.gates.calls()
         ]
         return "\n".join((*calls, *map(str, self.traps.sprung()), self.fleet.logs()))

@@ -9,7 +9,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.protocol import Committed, TopicPartition
-from tests.support.processes.fault_world import own_kafka, own_services
+from tests.support.processes.fault_world import own_kafka
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.group_members import Listener, Member
 
@@ -18,7 +18,7 @@ AT = TopicPartition(TOPICS.events, 0)
 
 
 def test_a_reader_finds_the_ends_of_logs_at_once(tmp_path: Path) -> None:
-    with own_services(tmp_path) as (kafka, _):
+    with own_kafka(tmp_path) as kafka:
 
         async def go() -> None:
             bus = KafkaBus({"bootstrap.servers": kafka.bootstrap})

@@ -472,6 +472,7 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     assert click(page, "Apply to main").response().status == 400
     assert (repo / "calc.py").read_text() == "mine\n"
     git(repo, "checkout", "calc.py")
+    expect(page.locator("form[aria-busy]")).to_have_count(0)  # a busy form ignores clicks
     applied = click(page, "Apply to main")
     expect(page.locator("#result")).to_contain_text("Applied to main")
     assert (repo / "calc.py").read_text().endswith("# sums\n")

@@ -5,6 +5,7 @@ import json
 import pytest
 from confluent_kafka import Producer
 
+from codeconvoy.orchestrator.views.job_view import JobView
 from tests.record.released_fleet import ENVIRONMENT, KEY, TEXT, conflict, model, model_roles
 from tests.reference.json_keys import OUTPUTS
 from tests.reference.json_output import output_differences
@@ -57,11 +58,8 @@ class Session:
 
     def wait_for(self, job_id, key):
         """Return the first item of a list in a job, once it has one."""
-
-        def items():
-            return next(job[key] for job in self.ask("jobs") if job["job_id"] == job_id)
-
-        return until(items, self.fleet.logs)[0]
+        self.fleet.wait_job(job_id, lambda job: getattr(JobView(job), key), f"the job has {key}")
+        return next(job[key][0] for job in self.ask("jobs") if job["job_id"] == job_id)
 
 
 @pytest.fixture
@@ -119,7 +117,12 @@ def requests(session):
     job_id = ask("submit", file)["job_id"]
     decision = session.wait_for(job_id, "decisions")
     ask("reject", decision["task_id"], "Try again")
-    until(lambda: session.wait_for(job_id, "decisions")["rejection"], session.fleet.logs)
+    session.fleet.wait_job(
+        job_id,
+        lambda job: any(one.rejection for one in JobView(job).decisions),
+        "the next version is disputed",
+    )
+    assert session.wait_for(job_id, "decisions")["rejection"]
     ask("approve")
     assert ask("watch")["status"] == "succeeded"
     assert ask("why", "disputed.txt:1", "--workspace", "votes")["votes"]

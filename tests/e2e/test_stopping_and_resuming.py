@@ -3,6 +3,8 @@
 import json
 import os
 import signal
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -81,8 +83,13 @@ class User:
     def files_with(self, text):
         """The files of the fleet and its caches that hold a text, also in git's packs."""
         cache = self.repository.parent / ".cache"
-        files = [one for root in (self.repository / ".convoy", cache) for one in root.rglob("*")]
-        found = [one for one in files if one.is_file() and text.encode() in one.read_bytes()]
+        found = []
+        for root in (self.repository / ".convoy", cache):
+            # A running fleet renames and removes files. Unlike rglob, os.walk skips a folder that is gone.
+            for file in (Path(folder, name) for folder, _, names in os.walk(root) for name in names):
+                with suppress(FileNotFoundError):
+                    if file.is_file() and text.encode() in file.read_bytes():
+                        found.append(file)
         return found + [
             copy
             for copy in cache.glob("codeconvoy/history/*")

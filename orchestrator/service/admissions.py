@@ -65,7 +65,7 @@ class Admissions:
         while True:
             reported = self._pulls.problem
             await self._pulls.refresh(self._awaited)
-            if self._pulls.problem != reported:
+            if self._pulls.problem not in ("", reported):
                 logger.warning("counting a pull request as open: %s", self._pulls.problem)
             await asyncio.sleep(IDLE_SECONDS)
 

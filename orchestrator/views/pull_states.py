@@ -30,8 +30,12 @@ class PullStates:
         self._paused_until = 0.0
         self.known = LRUCache[str, PullRequestState](MAX_KNOWN)
         """The states by URL."""
-        self.problem = ""
-        """The reason why a state could not be read, the last time that this happened."""
+        self._problems = LRUCache[str, str](MAX_KNOWN)
+
+    @property
+    def problem(self) -> str:
+        """The newest reason why a state could not be read; empty once all those states were read."""
+        return next(reversed(list(self._problems.values())), "")
 
     @property
     def ended(self) -> set[str]:
@@ -47,8 +51,9 @@ class PullStates:
             self._due[pull.url] = self._clock() + interval
             try:
                 self.known[pull.url] = await self._read(pull)
+                self._problems.pop(pull.url, None)
             except ConvoyError as error:
-                self.problem = f"the state of {pull.url} can't be read: {error}"
+                self._problems[pull.url] = f"the state of {pull.url} can't be read: {error}"
                 if isinstance(error, Unavailable):
                     self._paused_until = self._clock() + max(FRESH_SECONDS, error.retry_within or 0)
 

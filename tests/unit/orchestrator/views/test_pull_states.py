@@ -41,3 +41,14 @@ def test_nothing_is_asked_until_a_rate_limit_has_ended():
     states = CountedStates(limited_until=1_000)
     asyncio.run(states.poll_for_an_hour())
     assert states.asked[:2] == [0, 1_000]
+
+
+def test_a_warning_lasts_until_its_pull_request_is_read():
+    states = CountedStates(limited_until=1_000)
+    states.now = 0
+    asyncio.run(states.refresh(PULLS))
+    states.now = 1_000
+    asyncio.run(states.refresh(PULLS[1:]))
+    assert "url/0 can't be read" in states.problem
+    asyncio.run(states.refresh(PULLS))
+    assert states.problem == ""

@@ -80,6 +80,10 @@ class User:
         threading.Thread(target=read, daemon=True).start()
         return process
 
+    def sees(self, text):
+        """Wait for a text of the latest command. The terminal may be read after the command has ended."""
+        until(lambda: text.encode() in b" ".join(self.shown.split()), lambda: repr(self.shown))
+
     def run_goal(self, line, **variables):
         assert self.type("run", "--agent", "script", f"RUN {line}", **variables).wait(300) == 0, self.shown
 
@@ -168,8 +172,7 @@ def test_a_job_on_busy_workers_runs_and_is_warned_of_their_values(user):
     user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="red", TMUX_PANE="%1")
     [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown), 300)
     user.run_goal("echo $COLOUR > second.txt", COLOUR="blue", TMUX_PANE="%2")
-    warning = " ".join(user.shown.decode().split()).partition("their values of: ")[2]
-    assert warning.startswith("toolchains and shared files, COLOUR."), user.shown
+    user.sees("their values of: toolchains and shared files, COLOUR.")
     assert "+red" in git(user.repository, "log", "--all", "-p", "--", "second.txt")
 
     roles = user.repository.with_name("roles.toml")
@@ -189,20 +192,16 @@ def test_busy_workers_refuse_a_job_only_if_its_own_role_differs(user):
     [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown), 300)
 
     def run_paid(key):
-        status = user.type("run", "--agent", "paid", "RUN echo 2 > two.txt", SHOP_API_KEY=key).wait(300)
-        return status, " ".join(user.shown.decode().split())
+        return user.type("run", "--agent", "paid", "RUN echo 2 > two.txt", SHOP_API_KEY=key).wait(300)
 
-    status, shown = run_paid("second-key")
-    assert status == 3
-    assert "another key or server of role paid" in shown
-    assert "-key" not in shown
+    assert run_paid("second-key") == 3
+    user.sees("another key or server of role paid")
+    assert b"-key" not in user.shown
     user.run_goal("echo 1 > one.txt")  # this shell has no key, and its role needs none
-    status, shown = run_paid("first-key")
-    assert status == 0, shown
+    assert run_paid("first-key") == 0, user.shown
     roles.write_text(roles.read_text().replace("/v1", "/v2"))
-    status, shown = run_paid("first-key")
-    assert status == 3
-    assert "another definition of role paid" in shown
+    assert run_paid("first-key") == 3
+    user.sees("another definition of role paid")
     assert not has_ended(agent)
     user.script(*CONVOY, "down")
 
@@ -213,7 +212,7 @@ def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
     until(lambda: b"The fleet is up" in shown, lambda: repr(shown), 300)
     workers = user.processes("script")
     user.run_goal("echo 1 > one.txt", STAGE="blue", ONLY_HERE="1")
-    assert "their values of: STAGE." in " ".join(user.shown.decode().split())
+    user.sees("their values of: STAGE.")
     assert user.processes("script") == workers
     assert up.poll() is None
     user.script(*CONVOY, "down")
@@ -223,8 +222,7 @@ def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
 
 def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user):
     user.script("-c", CLIENT, CONVOY_LINGER_SECONDS="2")
-    fleet = user.fleet()
-    until(lambda: has_ended(fleet), "the fleet has stopped", 300)
+    until(lambda: user.fleet() is None and all(map(has_ended, user.fleets)), "the fleet has stopped", 300)
     assert user.published("one.txt") == "1"
 
 

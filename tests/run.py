@@ -36,11 +36,12 @@ SELECTIONS = {
     "extended": _EXTENDED,
 }
 """Expressions of markers. Each test is in exactly one of `test` and `extended`."""
-SUITES = ("unit", "e2e", "integration", "faults", "contract", "sandbox", "simulation", "property")
+SUITES = ("unit", "integration", "e2e", "sandbox", "faults", "contract", "simulation", "property")
 """The order in which suites start. The last ones are short and never wait, so no core is idle at the end."""
-SUITES_AT_ONCE = 3
-"""Most fleets wait for much of their time, so it takes more tests than cores to keep the cores busy."""
-_USUAL_WORKERS = max(2, (os.cpu_count() or 1) // 3)
+SUITES_AT_ONCE = 2
+"""Fleets wait for much of their time, so it takes about two tests to keep a core busy. More would only
+starve each other."""
+_USUAL_WORKERS = max(2, (os.cpu_count() or 1) // 2)
 _LONGEST = ("unit", "integration")
 WORKERS = dict.fromkeys(SUITES, _USUAL_WORKERS) | dict.fromkeys(_LONGEST, _USUAL_WORKERS * 3 // 2)
 """The processes of each suite. Without more of them, the longest would end long after the others."""

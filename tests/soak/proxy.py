@@ -14,20 +14,26 @@ CHUNK = 2**16
 
 
 async def _copy(
-    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, delay: Callable[[], float]
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    delay: Callable[[], float],
+    rewrite: Callable[[bytes], bytes] = bytes,
 ) -> None:
     with closing(writer), suppress(OSError):
         while data := await reader.read(CHUNK):
             await asyncio.sleep(delay())
-            writer.write(data)
+            writer.write(rewrite(data))
             await writer.drain()
 
 
 async def forward(
-    port: int, target: int | Callable[[], int], delay: Callable[[], float] = lambda: 0.0
+    port: int,
+    target: int | Callable[[], int],
+    delay: Callable[[], float] = lambda: 0.0,
+    rewrite: Callable[[bytes], bytes] = bytes,
 ) -> None:
     """Serve until cancelled. `target` may give the port for each new connection, as DNS does with addresses.
-    `delay` gives the seconds that a packet takes now."""
+    `delay` gives the seconds that a packet takes now. `rewrite` may change what a client sends."""
 
     async def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -36,7 +42,7 @@ async def forward(
         except OSError:
             writer.close()
             return
-        await asyncio.gather(_copy(reader, far_writer, delay), _copy(far_reader, writer, delay))
+        await asyncio.gather(_copy(reader, far_writer, delay, rewrite), _copy(far_reader, writer, delay))
 
     server = await asyncio.start_server(connected, "127.0.0.1", port)
     await server.serve_forever()

@@ -16,6 +16,7 @@ from confluent_kafka import KafkaError, KafkaException, Message
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BusError, Fenced, Unavailable
+from codeconvoy.workers.runtime.bus.kafka.assignment_check import AssignmentCheck
 from codeconvoy.workers.runtime.bus.kafka.broker_check import ANSWER_SECONDS, BrokerCheck
 from codeconvoy.workers.runtime.bus.kafka.client import (
     DENIED,
@@ -106,6 +107,7 @@ class KafkaConsumer(Consumer):
         self._read_at = time.monotonic()
         self.disconnects = 0
         self._check = BrokerCheck(settings, topics[0])
+        self._assignment_check = AssignmentCheck(settings)
         self.is_closed = False
         self._is_woken = False
         self._is_replacing = False
@@ -206,6 +208,7 @@ class KafkaConsumer(Consumer):
                 break
             if time.monotonic() >= deadline:
                 self._check_broker(timeout)
+                self._check_assignment()
                 break
         if self._state.held:
             self._check.note_answer()
@@ -229,6 +232,14 @@ class KafkaConsumer(Consumer):
             self._replace_client()
         elif failure is not None:
             self._state.fail(as_bus_error(failure))
+
+    def _check_assignment(self) -> None:
+        # With KIP-848 the broker assigns the partitions, and does so again when it learns of a topic.
+        if self._state.starts or self._state.failure or self.is_broker_down or not self._is_classic:
+            return
+        if self._assignment_check.needs_rebalance(generation(self._consumer.consumer_group_metadata())):
+            logger.warning("rejoining group %s: no member has a partition", self._settings["group.id"])
+            self._replace_client()
 
     def _replace_client(self) -> None:
         """Join the group with a new client. The listener loses its partitions, but not its running tasks."""

@@ -1,0 +1,61 @@
+"""A group's coordinator learns of a new topic later than the other brokers of its cluster."""
+
+import asyncio
+
+from codeconvoy.workers.runtime.bus.kafka import assignment_check
+from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
+from tests.soak.proxy import forward
+from tests.support.processes.fault_world import own_kafka
+from tests.support.servers.ports import reserve_port
+from tests.support.worlds.group_members import Listener, Member, joined, outs, values
+
+TOPIC = "new-topic"
+METADATA = 3
+JOIN_GROUP = 11
+SYNC_GROUP = 14
+
+
+class Lag:
+    """Makes a real broker deny the topic during the first rebalance, by misspelling it in requests."""
+
+    def __init__(self):
+        self.has_joined = False
+        self.assignments = []
+
+    def rewrite(self, request):
+        kind = int.from_bytes(request[4:6])
+        if kind == JOIN_GROUP:
+            self.has_joined = True
+        elif kind == SYNC_GROUP:
+            self.assignments.append(request)
+        elif kind == METADATA and self.has_joined and not self.assignments:
+            return request.replace(TOPIC.encode(), TOPIC.upper().encode())
+        return request
+
+
+def test_a_group_without_partitions_rebalances_and_a_spare_member_stays(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(assignment_check, "ASK_SECONDS", 0.1)
+    port = reserve_port()
+    lag = Lag()
+
+    async def go(kafka):
+        proxy = asyncio.create_task(forward(port, kafka.port, rewrite=lag.rewrite))
+        bus = KafkaBus({"bootstrap.servers": kafka.bootstrap})
+        try:
+            await bus.create_topics({TOPIC: {}}, 1)
+            first = await joined(bus, "group", TOPIC, Listener())
+            assert TOPIC.encode() not in lag.assignments[0]
+            await bus.producer("producer").write(outs(TOPIC, "task"))
+            assert values(await first.records(1)) == ["task"]
+
+            caplog.clear()
+            spare = Member(bus.consumer("group", [TOPIC], Listener(), "spare"))
+            checks = [member.consumer._assignment_check for member in (first, spare)]
+            await spare.until(lambda: any(check._checked_generation > 0 for check in checks), first)
+            assert "rejoining" not in caplog.text
+        finally:
+            await bus.close()
+            proxy.cancel()
+
+    with own_kafka(tmp_path, {"advertised.listeners": f"PLAINTEXT://127.0.0.1:{port}"}) as kafka:
+        asyncio.run(go(kafka))

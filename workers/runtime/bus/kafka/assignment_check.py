@@ -1,0 +1,59 @@
+"""Detects a consumer group in which no member got a partition.
+
+The brokers of a cluster learn of a new topic one after the other. Under the classic protocol, a group's
+leader assigns the partitions that the group's coordinator knows, which may be none yet. If another broker
+had told it of the topic before, it sees no change later, and never rebalances (librdkafka 2.16).
+"""
+
+import logging
+import time
+
+from confluent_kafka import ConsumerGroupState, KafkaException
+from confluent_kafka.admin import AdminClient, ConsumerGroupDescription  # type: ignore[attr-defined]
+
+from codeconvoy.workers.runtime.bus.kafka.client import Settings, admin_settings
+from codeconvoy.workers.runtime.bus.kafka.retriable import is_retriable
+
+ASK_SECONDS = 5.0
+"""The least seconds between two checks, and before the first."""
+_ANSWER_SECONDS = 5.0
+
+logger = logging.getLogger(__name__)
+
+
+class AssignmentCheck:
+    """Finds out why a member has no partition. A spare member has none either, and must not rejoin."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._asked_at = time.monotonic()
+        self._checked_generation = -1
+
+    def needs_rebalance(self, generation: int) -> bool:
+        """Check the group if a check is due. Return true if it is stable, and no member has a partition."""
+        if generation < 0 or generation == self._checked_generation:
+            return False
+        if time.monotonic() - self._asked_at < ASK_SECONDS:
+            return False
+        try:
+            group = self._describe_group()
+        except KafkaException as error:
+            logger.debug("failed to describe the consumer group: %s", error)
+            if not is_retriable(error.args[0]):  # the mock broker can't describe a group
+                self._checked_generation = generation
+            return False
+        finally:
+            self._asked_at = time.monotonic()
+        if group.state != ConsumerGroupState.STABLE:
+            return False
+        if any(member.assignment.topic_partitions for member in group.members):
+            self._checked_generation = generation
+            return False
+        return True
+
+    def _describe_group(self) -> ConsumerGroupDescription:
+        name = self._settings["group.id"]
+        admin = AdminClient(admin_settings(self._settings))
+        answers = admin.describe_consumer_groups([name], request_timeout=_ANSWER_SECONDS)
+        group: ConsumerGroupDescription = answers[name].result()
+        return group

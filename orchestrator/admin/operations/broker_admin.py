@@ -8,7 +8,7 @@ from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import AdminClient, ConfigResource  # type: ignore[attr-defined]
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.runtime.bus.kafka.client import DENIED, admin_settings, persist
+from codeconvoy.workers.runtime.bus.kafka.client import DENIED, GROUP_REQUEST_SECONDS, admin_settings, persist
 
 T = TypeVar("T")
 
@@ -27,9 +27,7 @@ class BrokerAdmin:
     def _ask(self, question: Callable[[AdminClient], T]) -> T:
         """Ask the broker, again after a retriable error, each time with a new client that is connected.
 
-        A question about a group that is asked of a client that is just connecting may be lost; and once one
-        was not answered in time, its client aborts the whole process when the group's coordinator can be
-        reached (librdkafka 2.16.1, its issue 4605).
+        A question about a group that is asked of a client that is just connecting may be lost.
         """
 
         def attempt() -> T:
@@ -50,7 +48,7 @@ class BrokerAdmin:
         """
 
         def ask(client: AdminClient) -> Mapping[str, int]:
-            futures = client.describe_consumer_groups(list(groups), request_timeout=self._seconds)
+            futures = client.describe_consumer_groups(list(groups), request_timeout=GROUP_REQUEST_SECONDS)
             return {group: len(self._result(future).members) for group, future in futures.items()}
 
         return self._ask(ask)
@@ -63,17 +61,21 @@ class BrokerAdmin:
             Unavailable: the broker does not answer.
         """
         named = TopicCollection(list(topics))
-        return self._allowed(lambda client: client.describe_topics(named, **self._with_operations))
+        return self._allowed(
+            lambda client: client.describe_topics(
+                named, include_authorized_operations=True, request_timeout=self._seconds
+            )
+        )
 
     def allowed_on_groups(self, groups: Sequence[str]) -> Mapping[str, frozenset[str]]:
         """Return the operations that this user may perform on each consumer group, even if it does not exist
         yet."""
         named = list(groups)
-        return self._allowed(lambda client: client.describe_consumer_groups(named, **self._with_operations))
-
-    @property
-    def _with_operations(self) -> dict[str, Any]:
-        return {"include_authorized_operations": True, "request_timeout": self._seconds}
+        return self._allowed(
+            lambda client: client.describe_consumer_groups(
+                named, include_authorized_operations=True, request_timeout=GROUP_REQUEST_SECONDS
+            )
+        )
 
     def _allowed(self, describe: Describe) -> Mapping[str, frozenset[str]]:
         def ask(client: AdminClient) -> Mapping[str, frozenset[str]]:
@@ -145,7 +147,8 @@ class BrokerAdmin:
             for future in client.delete_topics(list(topics), request_timeout=self._seconds).values():
                 self._result(future, KafkaError.UNKNOWN_TOPIC_OR_PART)
         if groups:
-            for future in client.delete_consumer_groups(list(groups), request_timeout=self._seconds).values():
+            futures = client.delete_consumer_groups(list(groups), request_timeout=GROUP_REQUEST_SECONDS)
+            for future in futures.values():
                 self._result(future, KafkaError.GROUP_ID_NOT_FOUND)
 
     def _result(self, future: "Future[Any]", *ignored: int) -> Any:

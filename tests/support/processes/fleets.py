@@ -45,7 +45,7 @@ from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import Topics, file_key
 from codeconvoy.workers.detector.answers import DETECTOR
-from codeconvoy.workers.runtime.bus.kafka.client import admin_settings
+from codeconvoy.workers.runtime.bus.kafka.client import GROUP_REQUEST_SECONDS, admin_settings
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from tests.support.processes.command_line import Command, ForkedProcess, run_command_line
 from tests.support.servers.services import delete_topics
@@ -378,8 +378,9 @@ class ProcessFleet:
         group = Topics(self.prefix, PARTITIONS).group(_GROUPS.get(kind, f"worker.{kind}"))
         try:
             admin = self._connected_admin()
-            found = admin.describe_consumer_groups([group], request_timeout=10)[group].result()
-        except KafkaException:
+            answers = admin.describe_consumer_groups([group], request_timeout=GROUP_REQUEST_SECONDS)
+            found = answers[group].result(10)
+        except (KafkaException, TimeoutError):
             # There is no group yet, or its coordinator is moving. This client is not asked again.
             self._admin = None
             return {}

@@ -8,10 +8,10 @@ had told it of the topic before, it sees no change later, and never rebalances (
 import logging
 import time
 
-from confluent_kafka import ConsumerGroupState, KafkaException
+from confluent_kafka import ConsumerGroupState, KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, ConsumerGroupDescription  # type: ignore[attr-defined]
 
-from codeconvoy.workers.runtime.bus.kafka.client import Settings, admin_settings
+from codeconvoy.workers.runtime.bus.kafka.client import GROUP_REQUEST_SECONDS, Settings, admin_settings
 from codeconvoy.workers.runtime.bus.kafka.retriable import is_retriable
 
 ASK_SECONDS = 5.0
@@ -54,6 +54,11 @@ class AssignmentCheck:
     def _describe_group(self) -> ConsumerGroupDescription:
         name = self._settings["group.id"]
         admin = AdminClient(admin_settings(self._settings))
-        answers = admin.describe_consumer_groups([name], request_timeout=_ANSWER_SECONDS)
-        group: ConsumerGroupDescription = answers[name].result()
+        try:
+            answers = admin.describe_consumer_groups([name], request_timeout=GROUP_REQUEST_SECONDS)
+            group: ConsumerGroupDescription = answers[name].result(_ANSWER_SECONDS)
+        except TimeoutError as error:
+            raise KafkaException(KafkaError(KafkaError._TIMED_OUT)) from error
+        finally:
+            del admin  # a traceback would keep the client, with its threads and its request
         return group

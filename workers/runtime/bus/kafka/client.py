@@ -36,6 +36,9 @@ PATIENCE_SECONDS = 8.0
 """The seconds that a broker may take to answer a command if no connection error is known."""
 RETRY_SECONDS = 60.0
 """The seconds for which errors are retried. A busy broker is slow to lead a new fleet's partitions."""
+GROUP_REQUEST_SECONDS = 3_600.0
+"""The `request_timeout` of an admin request to a group's coordinator. The caller limits its wait itself: if
+a request times out before the coordinator is found, librdkafka aborts the process (2.16, its issue 4605)."""
 
 _ALL = {
     # The longest delay until a new topic or a new leader is discovered (default: five minutes).

@@ -1,12 +1,17 @@
-"""A group's coordinator learns of a new topic later than the other brokers of its cluster."""
+"""A group's coordinator learns of a new topic later than the other brokers, or answers late."""
 
 import asyncio
 
+import psutil
+from confluent_kafka.admin import AdminClient
+
 from codeconvoy.workers.runtime.bus.kafka import assignment_check
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
+from codeconvoy.workers.runtime.bus.kafka.client import GROUP_REQUEST_SECONDS, persist
 from tests.soak.proxy import forward
 from tests.support.processes.fault_world import own_kafka
 from tests.support.servers.ports import reserve_port
+from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.group_members import Listener, Member, joined, outs, values
 
 TOPIC = "new-topic"
@@ -52,10 +57,31 @@ def test_a_group_without_partitions_rebalances_and_a_spare_member_stays(tmp_path
             spare = Member(bus.consumer("group", [TOPIC], Listener(), "spare"))
             checks = [member.consumer._assignment_check for member in (first, spare)]
             await spare.until(lambda: any(check._checked_generation > 0 for check in checks), first)
-            assert "rejoining" not in caplog.text
+            assert "no member has a partition" not in caplog.text
         finally:
             await bus.close()
             proxy.cancel()
 
     with own_kafka(tmp_path, {"advertised.listeners": f"PLAINTEXT://127.0.0.1:{port}"}) as kafka:
         asyncio.run(go(kafka))
+
+
+def test_an_answer_after_the_end_of_a_check_does_not_abort_the_process(tmp_path, monkeypatch):
+    monkeypatch.setattr(assignment_check, "ASK_SECONDS", 0.0)
+    monkeypatch.setattr(assignment_check, "_ANSWER_SECONDS", 0.1)
+    with own_kafka(tmp_path) as kafka:
+        # The client outlives the check, so that the late answer is sure to reach it.
+        admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
+        admin.list_topics(timeout=WAIT_SECONDS)
+        monkeypatch.setattr(assignment_check, "AdminClient", lambda settings: admin)
+
+        def members(group):
+            answers = admin.describe_consumer_groups([group], request_timeout=GROUP_REQUEST_SECONDS)
+            return answers[group].result(WAIT_SECONDS).members
+
+        assert persist(lambda: members("other"), WAIT_SECONDS) == []
+        broker = psutil.Process(kafka._daemon.pid)
+        broker.suspend()
+        assert not assignment_check.AssignmentCheck({"group.id": "group"}).needs_rebalance(1)
+        broker.resume()
+        assert persist(lambda: members("group"), WAIT_SECONDS) == []

@@ -21,7 +21,7 @@ SYNC_GROUP = 14
 
 
 class Lag:
-    """Makes a real broker deny the topic during the first rebalance, by misspelling it in requests."""
+    """Makes a real broker report the topic as unknown in the first rebalance, by misspelling its name."""
 
     def __init__(self):
         self.has_joined = False

@@ -27,7 +27,7 @@ class BrokerAdmin:
     def _ask(self, question: Callable[[AdminClient], T]) -> T:
         """Ask the broker, again after a retriable error, each time with a new client that is connected.
 
-        A question about a group that is asked of a client that is just connecting may be lost.
+        A client that is still connecting may lose a request about a group.
         """
 
         def attempt() -> T:

@@ -1,8 +1,9 @@
 """Detects a consumer group in which no member got a partition.
 
 The brokers of a cluster learn of a new topic one after the other. Under the classic protocol, a group's
-leader assigns the partitions that the group's coordinator knows, which may be none yet. If another broker
-had told it of the topic before, it sees no change later, and never rebalances (librdkafka 2.16).
+leader assigns the partitions that the group's coordinator knows, which may be none yet. If the leader
+already had the topic's metadata from another broker, it sees no change later, and never rebalances
+(librdkafka 2.16).
 """
 
 import logging
@@ -15,14 +16,17 @@ from codeconvoy.workers.runtime.bus.kafka.client import GROUP_REQUEST_SECONDS, S
 from codeconvoy.workers.runtime.bus.kafka.retriable import is_retriable
 
 ASK_SECONDS = 5.0
-"""The least seconds between two checks, and before the first."""
+"""The minimum seconds between two checks, and before the first."""
 _ANSWER_SECONDS = 5.0
 
 logger = logging.getLogger(__name__)
 
 
 class AssignmentCheck:
-    """Finds out why a member has no partition. A spare member has none either, and must not rejoin."""
+    """Decides whether a member without partitions has to rejoin its group.
+
+    If a group has more members than partitions, some members get none. Those must not rejoin.
+    """
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -30,7 +34,7 @@ class AssignmentCheck:
         self._checked_generation = -1
 
     def needs_rebalance(self, generation: int) -> bool:
-        """Check the group if a check is due. Return true if it is stable, and no member has a partition."""
+        """Return whether the group is stable and no member has a partition; false if no check is due."""
         if generation < 0 or generation == self._checked_generation:
             return False
         if time.monotonic() - self._asked_at < ASK_SECONDS:

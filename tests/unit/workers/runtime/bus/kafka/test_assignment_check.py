@@ -31,7 +31,7 @@ def describe(monkeypatch):
         KafkaException(KafkaError(KafkaError._TIMED_OUT)),
     ],
 )
-def test_it_asks_again_after_a_rebalance_or_a_timeout(describe, answer):
+def test_a_member_asks_again_after_a_rebalance_or_a_timeout(describe, answer):
     describe.side_effect = [answer, group([], [])]
     check = AssignmentCheck({})
     assert [check.needs_rebalance(1), check.needs_rebalance(1)] == [False, True]

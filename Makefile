@@ -13,6 +13,11 @@ KAFKA_LOCK := orchestrator/hosting/local/kafka.lock
 PACKAGES := schemas workers orchestrator
 COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no-emit-find-links \
 	--strip-extras --allow-unsafe $(if $(UPGRADE),--upgrade)
+# `timeout` ends a run that hangs outside of a test; pytest ends a test that hangs.
+REAPED := timeout --foreground --kill-after 1m 2h $(BIN)/python -m tests.support.runner.reaper
+# A file stays in one worker, so that its fixtures are made once.
+PYTEST := $(REAPED) $(BIN)/pytest --dist loadfile --no-loadscope-reorder
+CORES := $(shell getconf _NPROCESSORS_ONLN)
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
@@ -32,17 +37,20 @@ demo: $(VENV)/.runtime ## modernise a real package with a fleet of agents (BROKE
 	$(BIN)/python -m codeconvoy.orchestrator.ui.demo --broker $(BROKER)
 
 quick: check ## run the checks, and the tests that need only Python and git
-	$(BIN)/python -m tests.run quick
+	$(PYTEST) -n $(CORES) -m 'not (extended or kafka or redis or sandbox)'
+	@echo "Left to 'make test': the tests that need Kafka, Redis or a sandbox."
 
 test: check ## run the checks, the fast tests, and a few jobs on a real Kafka, Redis and sandbox
 	@$(INSTALL) bwrap
-	$(BIN)/python -m tests.run test
+	$(PYTEST) -n $(CORES) -m 'not extended' --servers bundled
+	@echo "Left to 'make test-all': the costly tests, further seeds, and the tests that need more programs."
 
 test-all: programs test test-extended ## run every test
 
-test-extended: programs ## run only the tests that `make test` leaves out
+# Fleets wait for much of their time, so it takes two tests to keep a core busy.
+test-extended: programs ## run only the tests that `make test` leaves out (ROTATE=COMMIT: CI's share of the seeds)
 	deploy/kafka/lock.sh | diff $(KAFKA_LOCK) -
-	$(BIN)/python -m tests.run extended
+	$(PYTEST) -n $$((2 * $(CORES))) -m extended --servers system $(if $(ROTATE),--rotate $(ROTATE))
 
 # `make test` uses the Valkey of the product's wheels, and `make test-extended` the system's Redis.
 programs: $(VENV)/.dev ## install the outside programs that tests need
@@ -58,7 +66,7 @@ agents: $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Cop
 	@$(INSTALL) bwrap npm
 	$(BIN)/pytest tests/agents
 
-SOAK = $(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
+SOAK = $(BIN)/python -m tests.support.runner.reaper $(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
 soak: $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3 SCALING=1 OWN_FLEET=1 OWNERS=1)
 	@$(INSTALL) bwrap $(if $(SCALING),npm) $(if $(OWNERS),kcat)
 	$(SOAK) $(if $(BROKERS),--brokers $(BROKERS)) $(if $(SCALING),--scaling) $(if $(OWN_FLEET),--own-fleet) $(if $(OWNERS),--owners)

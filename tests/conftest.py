@@ -10,10 +10,17 @@ from collections.abc import Generator, Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
+from codeconvoy.orchestrator.hosting.processes.host import collect_rarely
 from tests.support.runner.short_reports import shorten_report
 from tests.support.servers.services import erase_prefix, kafka_for_tests, redis_for_tests
 
-pytest_plugins = ["tests.support.runner.markers", "tests.support.runner.results"]
+pytest_plugins = [
+    "tests.support.runner.cpu_report",
+    "tests.support.runner.markers",
+    "tests.support.runner.no_skips",
+    "tests.support.runner.rotation",
+    "tests.support.runner.shared_servers",
+]
 
 # A busy machine must not fail a test: neither how long an example takes nor how long it takes to draw it is
 # looked at. What fails is printed in a form that can be played again.
@@ -61,8 +68,8 @@ def pytest_collection() -> None:
 
 
 def pytest_collection_finish() -> None:
-    """Look for garbage again, but not in what was imported."""
-    gc.freeze()
+    """Look for garbage again, as rarely as the product does, and not in what was imported."""
+    collect_rarely()
     gc.enable()
 
 

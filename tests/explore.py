@@ -6,7 +6,6 @@ It ends at the first failure, at Ctrl-C, or when the minutes are over.
 import argparse
 import itertools
 import os
-import signal
 import subprocess
 import sys
 import time
@@ -14,10 +13,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from random import SystemRandom
 from tempfile import TemporaryDirectory
+from xml.etree import ElementTree
 
+from tests.support.runner import reaper
 from tests.support.runner.interrupts import interrupt_on_signals
 from tests.support.runner.needs import NEEDS
-from tests.support.runner.results import read_results
 from tests.support.seeds import FIRST_SEED_VARIABLE, SEEDS_OF_A_ROUND
 
 
@@ -27,19 +27,29 @@ def steps(first: int) -> Iterator[tuple[int, list[str]]]:
         hypothesis = ["--hypothesis-profile=explore", f"--hypothesis-seed={seed}", "-n", "auto"]
         selected = f"(hypothesis or seeded) and not ({' or '.join(NEEDS)})"
         yield seed, ["tests/property", "tests/unit", "-m", selected, *hypothesis]
-        yield seed, ["tests/simulation/test_simulation.py", "-m", "seeded"]
+        yield seed, ["tests/simulation/test_simulation.py", "-m", "seeded", "-n", "auto"]
 
 
 def run_step(seed: int, arguments: list[str], deadline: float | None) -> int | None:
     """Run pytest up to its first failure. Return its exit status, or None if the time is over."""
-    argv = [sys.executable, "-m", "pytest", "--exitfirst", *arguments]
+    argv = [*reaper.PREFIX, sys.executable, "-m", "pytest", "--exitfirst", *arguments]
     environment = {**os.environ, FIRST_SEED_VARIABLE: str(seed)}
     with subprocess.Popen(argv, env=environment, process_group=0) as process:
         try:
             return process.wait(None if deadline is None else deadline - time.monotonic())
         except (subprocess.TimeoutExpired, KeyboardInterrupt):
-            os.killpg(process.pid, signal.SIGKILL)
+            process.terminate()
             return None
+
+
+def count_results(report: Path) -> tuple[int, int]:
+    """Return how many tests of a JUnit report have passed, and how many have failed."""
+    if not report.exists():
+        return 0, 0
+    # The test that was running at an interruption has no name.
+    cases = [case for case in ElementTree.parse(report).iter("testcase") if case.get("name")]
+    failed = [case for case in cases if case.findall("failure") or case.findall("error")]
+    return len(cases) - len(failed), len(failed)
 
 
 def main() -> int:
@@ -54,13 +64,13 @@ def main() -> int:
     for seed, arguments in steps(given.seed):
         print(f"\nseed {seed}: {arguments[0]}", flush=True)
         with TemporaryDirectory(prefix="convoy-explore-") as name:
-            status = run_step(seed, [*arguments, f"--results={name}/results"], deadline)
-            results = read_results(Path(name, "results"))
-        # After a failure, pytest waits for its other workers: it may be stopped before it reports any.
-        failures = [f"{result.name}: {result.message}" for result in results if result.outcome == "failed"]
-        passed += sum(result.outcome == "passed" for result in results)
-        if status or failures:
-            print("", *failures, f"A test failed. To repeat the round: make explore SEED={seed}", sep="\n")
+            report = Path(name, "report.xml")
+            status = run_step(seed, [*arguments, f"--junitxml={report}"], deadline)
+            passed_now, failed = count_results(report)
+        passed += passed_now
+        # After a failure, pytest waits for its other workers, so it may be stopped before it has a status.
+        if status or failed:
+            print(f"\nA test failed. To repeat the round: make explore SEED={seed}")
             return 1
         if status is None:
             break

@@ -6,7 +6,6 @@ processes, so that this one neither slows it down nor is counted with it.
 
 import asyncio
 import contextlib
-import ctypes
 import multiprocessing
 import signal
 import time
@@ -25,13 +24,13 @@ from confluent_kafka.cimpl import NewTopic
 
 from codeconvoy.schemas.topics import Topics
 from tests.bench.load import PARTITIONS
+from tests.support.runner.reaper import adopt_orphans, measure_descendants
 from tests.support.servers.services import delete_topics, erase_prefix, kafka_for_tests, redis_for_tests
 from tests.support.waits import WAIT_SECONDS
 
 SPAWN = multiprocessing.get_context("spawn")
 """librdkafka's threads do not survive a fork."""
 _STOP_SECONDS = 30.0
-_PR_SET_CHILD_SUBREAPER = 36
 
 
 @dataclass(frozen=True)
@@ -128,14 +127,8 @@ def cpu_seconds(pids: Iterable[int | None]) -> float:
 def descendants_cpu() -> float:
     """The CPU seconds of all processes that were started from this one, whether they still run or not."""
     # From now on orphans remain descendants: a fleet on demand outlives its command by a moment.
-    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    own = psutil.Process()
-    total: float = own.cpu_times().children_user + own.cpu_times().children_system
-    for process in own.children(recursive=True):
-        with contextlib.suppress(psutil.NoSuchProcess):
-            times = process.cpu_times()
-            total += times.user + times.system + times.children_user + times.children_system
-    return total
+    adopt_orphans()
+    return measure_descendants(psutil.Process())
 
 
 def check_alive(processes: Sequence[BaseProcess]) -> None:

@@ -17,6 +17,7 @@ _LEFT_OUT = {*PROJECTS, "gate-one", "gate-sound", "gate-no-report", "gate-campai
 NAMES = [pytest.param(name, marks=_NEEDS.get(name, ())) for name in ALL if name not in _LEFT_OUT]
 
 
+@pytest.mark.rotating
 @pytest.mark.parametrize("name", NAMES)
 def test_a_benchmark_measures_something(name: str, kafka: str, redis_server: str) -> None:
     command = (sys.executable, "-m", "tests.bench", name, "--scale", "0", "-o", "json")

@@ -9,14 +9,14 @@ from statistics import mean
 import pytest
 
 from tests.simulation.gate_job import large_job, troubled_job
-from tests.support.extended import sampled
+from tests.support.extended import rotated
 from tests.support.seeds import seeds
 
 SEEDS = 1_000
-PARTS = 10
+PARTS = 50
 
 
-@pytest.mark.parametrize("part", sampled(range(PARTS), 1))
+@pytest.mark.parametrize("part", rotated(range(PARTS), 1))
 def test_nothing_red_lands_and_nobody_innocent_is_blamed(part: int) -> None:
     problems = {seed: troubled_job(seed).play().problems for seed in seeds(SEEDS)[part::PARTS]}
     assert {seed: found for seed, found in problems.items() if found} == {}

@@ -1,7 +1,6 @@
 """A test of the tests: bugs that are planted in the fleet are found, each within a few seeds."""
 
 from collections.abc import Callable, Iterable, Mapping
-from concurrent.futures import ProcessPoolExecutor, as_completed
 
 import pytest
 
@@ -69,25 +68,19 @@ def shows_in_fleet(bug: str, seed: int) -> bool:
     return any(problem.startswith(tuple(planted.shows)) for problem in verdict.problems)
 
 
-def is_found(pool: ProcessPoolExecutor, shows: Shows, bug: str, seeds: Iterable[int]) -> bool:
+def is_found(shows: Shows, bug: str, seeds: Iterable[int]) -> bool:
     """Whether a seed shows the bug."""
-    if pool.submit(shows, bug, FOUND_AT[bug]).result():
-        return True
-    runs = [pool.submit(shows, bug, seed) for seed in seeds]
-    found = any(run.result() for run in as_completed(runs))
-    for run in runs:
-        run.cancel()
-    return found
+    return any(shows(bug, seed) for seed in (FOUND_AT[bug], *seeds))
 
 
 @pytest.mark.parametrize("bug", sampled(PLANTED, 3))
-def test_a_bug_in_an_engine_is_found(bug: str, pool: ProcessPoolExecutor) -> None:
-    assert is_found(pool, shows, bug, range(MAX_SEEDS))
+def test_a_bug_in_an_engine_is_found(bug: str) -> None:
+    assert is_found(shows, bug, range(MAX_SEEDS))
 
 
 @pytest.mark.parametrize("bug", sampled(PLANTED_IN_FLEET, 1))
-def test_a_bug_in_a_fleet_is_found(bug: str, pool: ProcessPoolExecutor) -> None:
+def test_a_bug_in_a_fleet_is_found(bug: str) -> None:
     seeds = list(range(MAX_SEEDS))
     if PLANTED_IN_FLEET[bug].is_calm:
         seeds = [seed for seed in seeds if not plan_of(seed).storm.faults]
-    assert is_found(pool, shows_in_fleet, bug, seeds)
+    assert is_found(shows_in_fleet, bug, seeds)

@@ -16,8 +16,6 @@ everything is done exactly once, and all that is left is what one undisturbed fo
 import os
 import subprocess
 import sys
-from collections.abc import Callable
-from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -26,8 +24,8 @@ from codeconvoy.orchestrator.job_file.loading import check
 from codeconvoy.schemas.roles import Role, RoleKind
 from tests.simulation.faults import STRIKES
 from tests.simulation.plans import EDITORS, plan_of
-from tests.simulation.simulation import SEED_VARIABLE, WORLD_VARIABLE, Verdict, simulate
-from tests.support.extended import sampled
+from tests.simulation.simulation import SEED_VARIABLE, WORLD_VARIABLE, simulate
+from tests.support.extended import rotated
 from tests.support.seeds import seeds
 
 ENGINE_SEEDS = 1_000
@@ -36,49 +34,43 @@ GATE_SEEDS = 60
 REVIEW_SEEDS = 50
 ROOT = Path(__file__).parents[2]
 
-VerdictOf = Callable[[str, int], Verdict]
-
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(ENGINE_SEEDS), 40))
-@pytest.mark.parametrize("world", ["engines"])
-def test_engines(world: str, seed: int, verdict_of: VerdictOf) -> None:
-    verdict = verdict_of(world, seed)
+@pytest.mark.parametrize("seed", rotated(seeds(ENGINE_SEEDS), 20, once_failed=[176]))
+def test_engines(seed: int) -> None:
+    verdict = simulate("engines", seed)
     assert not verdict.problems, verdict.report()
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(FLEET_SEEDS), 5))
-@pytest.mark.parametrize("world", ["fleet"])
-def test_fleet(world: str, seed: int, verdict_of: VerdictOf) -> None:
-    verdict = verdict_of(world, seed)
+@pytest.mark.parametrize("seed", rotated(seeds(FLEET_SEEDS), 2))
+def test_fleet(seed: int) -> None:
+    verdict = simulate("fleet", seed)
     assert not verdict.problems, verdict.report()
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(GATE_SEEDS), 3))
-@pytest.mark.parametrize("world", ["gate"])
-def test_gate(world: str, seed: int, verdict_of: VerdictOf) -> None:
-    verdict = verdict_of(world, seed)
+@pytest.mark.parametrize("seed", rotated(seeds(GATE_SEEDS), 1))
+def test_gate(seed: int) -> None:
+    verdict = simulate("gate", seed)
     assert not verdict.problems, verdict.report()
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(REVIEW_SEEDS), 3))
-@pytest.mark.parametrize("world", ["reviews"])
-def test_reviews(world: str, seed: int, verdict_of: VerdictOf) -> None:
-    verdict = verdict_of(world, seed)
+@pytest.mark.parametrize("seed", rotated(seeds(REVIEW_SEEDS), 1))
+def test_reviews(seed: int) -> None:
+    verdict = simulate("reviews", seed)
     assert not verdict.problems, verdict.report()
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("world", STRIKES)
-def test_a_strike_at_every_point(world: str, pool: ProcessPoolExecutor) -> None:
+def test_a_strike_at_every_point(world: str) -> None:
     """Right before and right after whatever a process does to the world."""
     points = simulate(world, 0).points
     assert points > 200
-    runs = [pool.submit(simulate, world, point) for point in range(1, points + 1)]
-    for verdict in (run.result() for run in runs):
+    for point in range(1, points + 1):
+        verdict = simulate(world, point)
         assert not verdict.problems, verdict.report()
 
 
@@ -90,7 +82,8 @@ def test_replay() -> None:
     assert not verdict.problems, verdict.report()
 
 
-@pytest.mark.parametrize("world", sampled(["engines", "fleet", "gate"], 1))
+@pytest.mark.extended
+@pytest.mark.parametrize("world", ["engines", "fleet", "gate"])
 def test_a_seed_replays_byte_for_byte(world: str) -> None:
     """Whatever the process: not even the order of its sets shows in a log or in a state."""
     seed = 1

@@ -7,7 +7,7 @@ import pytest
 
 from codeconvoy.workers.sandbox.sandbox import bubblewrap
 from codeconvoy.workers.sandbox.toolchains import toolchains
-from tests.support.runner.needs import BY_FIXTURE, BY_SUITE, NEEDS, PRODUCT
+from tests.support.runner.needs import BY_FIXTURE, BY_SUITE, NEEDS, OUTSIDE, PRODUCT
 from tests.support.runner.search_path import missing_programs, program_folder, search_path
 
 SLOW_SUITES = ("e2e", "faults", "integration", "sandbox")
@@ -22,7 +22,7 @@ def needs_of(item: pytest.Item) -> frozenset[str]:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register `extended`, `smoke`, and a marker for each need."""
-    config.addinivalue_line("markers", "extended: a slow test or a further seed; left to `make test-all`")
+    config.addinivalue_line("markers", "extended: a costly test or a further seed; left to `make test-all`")
     config.addinivalue_line("markers", "smoke: one of the few tests of a slow suite that `make test` runs")
     for name in NEEDS:
         target = "test" if name in PRODUCT else "test-all"
@@ -30,15 +30,14 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark a test with the needs of its suite and of its fixtures, and as `extended` if its suite is slow."""
-    tests = item.config.rootpath / "tests"
-    is_slow = any(item.path.is_relative_to(tests / suite) for suite in SLOW_SUITES)
-    if is_slow and item.get_closest_marker("smoke") is None:
-        item.add_marker("extended")
-    by_suite = [needs for suite, needs in BY_SUITE.items() if item.path.is_relative_to(tests / suite)]
+    """Mark a test with the needs of its suite and of its fixtures, and as `extended` if it is costly."""
+    suite = item.nodeid.removeprefix("tests/").partition("/")[0]
     by_fixture = [BY_FIXTURE.get(name, ()) for name in getattr(item, "fixturenames", ())]
-    for need in {need for needs in (*by_suite, *by_fixture) for need in needs}:
+    for need in set(BY_SUITE.get(suite, ())).union(*by_fixture):
         item.add_marker(need)
+    is_slow = suite in SLOW_SUITES and item.get_closest_marker("smoke") is None
+    if is_slow or not needs_of(item).isdisjoint(OUTSIDE):
+        item.add_marker("extended")
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -27,7 +27,7 @@ BASIC_TOOLS = """
 """git, make, and what every Linux system has."""
 
 _FULL_PATH = "CONVOY_TEST_FULL_PATH"
-"""Holds the developer's own PATH, for a pytest that a test or `tests.run` starts."""
+"""Holds the developer's own PATH, for the workers of xdist and for a pytest that a test starts."""
 _TOOLS = Path(__file__).parents[3] / "build" / "tools"
 _REFUSAL = ".undeclared"
 _REFUSE = '#!/bin/sh\necho "${0##*/}: not found. The test has no marker for this program" >&2\nexit 127\n'

@@ -1,4 +1,4 @@
-"""`tests.run` and `tests.explore` as processes, on a small project: how they end, and what they leave."""
+"""A parallel run and `tests.explore` as processes, on a small project: how they end, and what they leave."""
 
 import os
 import signal
@@ -14,9 +14,16 @@ from tests.support.pages import ROOT
 from tests.support.waits import WAIT_SECONDS
 
 RUN = """
+import sys
+from tests.support.runner import reaper
+
+plugins = ["-pxdist.plugin", "-ptests.support.runner.cpu_report", "-ptests.support.runner.shared_servers"]
+sys.exit(reaper.main([sys.executable, "-P", "-m", "pytest", *plugins, "-n1", "--servers=bundled"]))
+"""
+SERVERS = """
 from contextlib import contextmanager
 from pathlib import Path
-from tests import run
+from tests.support.runner import shared_servers
 
 @contextmanager
 def services(data):
@@ -25,26 +32,23 @@ def services(data):
     finally:
         Path("services-stopped").touch()
 
-run.shared_services = services
-run.SUITES = ("unit", "sandbox")
-run.SUITES_AT_ONCE = 1
-run.WORKERS = {}
-run.main("test")
+shared_servers.shared_services = services
 """
 EXPLORE = """
 import sys
 from tests import explore
 
-explore.steps = lambda first: [(first, ["tests/unit", "--maxfail=2"])]
+explore.steps = lambda first: [(first, ["--maxfail=2"])]
 sys.exit(explore.main())
 """
 WAITS = """
-import os, signal, pytest
+import signal, subprocess
 from pathlib import Path
 
 def test_waits(request):
     request.addfinalizer(Path("torn-down").touch)
-    Path(f"{os.getpid()}.pid").touch()
+    fleet = subprocess.Popen(["sleep", "900"], start_new_session=True)
+    Path(f"{fleet.pid}.pid").touch()
     while True:
         signal.sigtimedwait([], 0.05)
 """
@@ -56,24 +60,23 @@ def waiting(tmp_path):
     started = []
 
     def start(code, tests):
-        for suite in ("unit", "sandbox"):
-            (tmp_path / "tests" / suite).mkdir(parents=True)
-            (tmp_path / "tests" / suite / "test_it.py").write_text(tests)
-        environment = {
-            **os.environ,
-            "PYTHONPATH": str(ROOT),
-            "PYTEST_PLUGINS": "tests.support.runner.markers,tests.support.runner.results",
-            "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-        }
-        argv = ["env", "--default-signal=HUP", sys.executable, "-P", "-c", code]
-        runner = psutil.Popen(argv, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True)
+        (tmp_path / "test_it.py").write_text(tests)
+        environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+        runner = psutil.Popen(
+            ["env", "--default-signal=HUP", sys.executable, "-P", "-c", code],
+            cwd=tmp_path,
+            env=environment,
+            stdout=subprocess.PIPE,
+            text=True,
+            process_group=0,
+        )
         started.append(runner)
         deadline = time.monotonic() + WAIT_SECONDS
         while not any(tmp_path.glob("*.pid")):
             assert runner.poll() is None, "the test did not begin"
             assert time.monotonic() < deadline, "the test did not begin"
             time.sleep(0.05)
-        started.extend(runner.children())
+        started.extend(runner.children(recursive=True))
         return runner
 
     yield start
@@ -83,10 +86,13 @@ def waiting(tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_a_signal_ends_the_suites_and_the_servers_in_order(tmp_path, waiting, number):
+@pytest.mark.parametrize(
+    ("send", "number"), [(os.killpg, signal.SIGINT), (os.kill, signal.SIGTERM), (os.killpg, signal.SIGHUP)]
+)
+def test_a_signal_ends_the_tests_and_the_servers_in_order(tmp_path, waiting, send, number):
+    (tmp_path / "conftest.py").write_text(SERVERS)
     runner = waiting(RUN, WAITS)
-    runner.send_signal(number)
+    send(runner.pid, number)
     runner.communicate(timeout=WAIT_SECONDS)
     assert runner.returncode != 0
     assert (tmp_path / "torn-down").exists()
@@ -100,7 +106,7 @@ def test_a_signal_ends_the_suites_and_the_servers_in_order(tmp_path, waiting, nu
     ("first", "status", "words"),
     [
         ("def test_first(): pass", 0, "1 tests passed"),
-        ("def test_first(): 1 / 0", 1, "test_first: ZeroDivisionError"),
+        ("def test_first(): 1 / 0", 1, "test_first - ZeroDivisionError"),
         ("", 1, "before any test"),
     ],
 )

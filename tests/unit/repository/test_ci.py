@@ -1,6 +1,7 @@
-"""The verdict of `.ci/run`, with a stand-in for make."""
+"""The verdict of `.ci/run`, with stand-ins for make and git."""
 
 import os
+import re
 import subprocess
 
 import pytest
@@ -9,31 +10,31 @@ from tests.support.pages import ROOT
 from tests.support.waits import WAIT_SECONDS
 
 
-def run_ci(directory, pattern, action):
+def run_ci(directory, pattern, action, *options, commit="0" * 40):
     """Run CI with a make that does something if its arguments match a pattern, and passes otherwise."""
-    make = directory / "make"
-    make.write_text(f'#!/bin/sh\ncase "$*" in {pattern}) {action};; esac\n')
-    make.chmod(0o755)
+    for name, script in (("make", f'case "$*" in {pattern}) {action};; esac'), ("git", f"echo {commit}")):
+        (directory / name).write_text(f"#!/bin/sh\n{script}\n")
+        (directory / name).chmod(0o755)
     environment = os.environ | {"PATH": f"{directory}{os.pathsep}{os.environ['PATH']}"}
     return subprocess.run(
-        [ROOT / ".ci/run"], env=environment, capture_output=True, text=True, timeout=WAIT_SECONDS
+        [ROOT / ".ci/run", *options], env=environment, capture_output=True, text=True, timeout=WAIT_SECONDS
     )
 
 
 def test_the_counts_of_all_steps_are_added(tmp_path):
-    done = run_ci(tmp_path, "test*", "echo '50 passed, 0 failed in 1 s'")
+    done = run_ci(tmp_path, "test*", "echo '50 passed, 3 warnings in 61.20s (0:01:01)'")
     assert done.returncode == 0
-    assert done.stdout.endswith("\n108 passed, 0 failed\n")
+    assert done.stdout.endswith("\n104 passed, 0 failed\n")
 
 
 @pytest.mark.parametrize(
     ("pattern", "action"),
     [
         ("docs", "exit 2"),
-        ("test", "echo '5 passed, 1 failed in 1 s'; exit 2"),
-        ("test", "echo '5 passed, 0 failed in 1 s'; kill -9 $$"),
-        ("*OWN_FLEET*", "exit 2"),
-        ("*OWN_FLEET*", "kill -9 $PPID"),  # the shell of the step in the background
+        ("test", "echo '1 failed, 5 passed in 1.00s'; exit 2"),
+        ("test", "echo '5 passed in 1.00s'; kill -9 $$"),
+        ("test", "echo '5 passed, 1 error in 1.00s'; exit 2"),
+        ("soak*", "exit 2"),
     ],
 )
 def test_a_step_that_fails_or_is_killed_fails_the_run(tmp_path, pattern, action):
@@ -41,3 +42,15 @@ def test_a_step_that_fails_or_is_killed_fails_the_run(tmp_path, pattern, action)
     assert done.returncode == 1
     assert done.stdout.count(": FAILED\n") == 1
     assert done.stdout.endswith(" passed, 1 failed\n")
+
+
+def test_commits_take_the_soaks_in_turn_and_one_option_runs_everything(tmp_path):
+    def steps(target, *options, commit="0" * 40):
+        output = run_ci(tmp_path, "nothing", "true", *options, commit=commit).stdout
+        return re.findall(rf"^===== make {target} ?(.*) =====$", output, re.MULTILINE)
+
+    soaks = steps("soak", "--all")
+    assert len(set(soaks)) == 5
+    assert [steps("soak", commit=f"{number:016x}") for number in range(5)] == [[soak] for soak in soaks]
+    assert steps("test-extended", "--all") == [""]
+    assert steps("test-extended", commit="d462f44d" * 5) == ["ROTATE=d462f44d"]

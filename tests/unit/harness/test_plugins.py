@@ -1,0 +1,118 @@
+"""The plugins in tests/support/runner, with the real pytest on a small project."""
+
+import os
+import re
+import subprocess
+import sys
+import textwrap
+
+import pytest
+
+from tests import conftest
+from tests.support.pages import ROOT
+from tests.support.runner.rotation import SHARES
+from tests.support.waits import WAIT_SECONDS
+
+
+@pytest.fixture
+def run_pytest(tmp_path):
+    def run(plugins, files, *options):
+        for name, text in files.items():
+            (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name).write_text("import os, pytest\n" + textwrap.dedent(text))
+        environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+        loaded = [f"-ptests.support.runner.{name}" for name in plugins.split()]
+        argv = [sys.executable, "-P", "-m", "pytest", "-q", "-pxdist.plugin", *loaded, *options]
+        return subprocess.run(
+            argv, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=WAIT_SECONDS
+        )
+
+    return run
+
+
+@pytest.mark.extended
+def test_make_test_leaves_out_slow_suites_and_outside_programs(run_pytest):
+    unit = """
+        def test_plain(): pass
+        @pytest.mark.redis
+        def test_server(): pass
+        @pytest.mark.node
+        def test_outside(): pass
+    """
+    slow = """
+        def test_journey(): pass
+        @pytest.mark.smoke
+        def test_smoke(): pass
+    """
+    files = {"tests/unit/test_unit.py": unit, "tests/e2e/test_slow.py": slow}
+    done = run_pytest("markers", files, "--collect-only", "-m", "not extended")
+    assert re.findall(r"::test_(\w+)", done.stdout) == ["smoke", "plain", "server"]
+
+
+def test_ci_runs_each_test_once():
+    targets = re.findall(r"^step make (test\S*)", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    plan = subprocess.check_output(["make", "--dry-run", *targets], cwd=ROOT, text=True)
+    assert re.findall(r"/pytest .* -m (.+?) --", plan) == ["'not extended'", "extended"]
+
+
+@pytest.mark.extended
+def test_whatever_does_not_pass_is_a_failure(run_pytest):
+    tests = """
+        def test_skipped(): pytest.skip()
+        @pytest.mark.xfail
+        def test_expected_to_fail(): 1 / 0
+        @pytest.fixture
+        def redis_server(): pass
+        def test_undeclared(request): request.getfixturevalue("redis_server")
+    """
+    files = {"test_it.py": tests, "test_file.py": "pytest.importorskip('missing')"}
+    done = run_pytest("markers no_skips", files, "--continue-on-collection-errors")
+    assert done.returncode == 1
+    assert "lacks the marker redis" in done.stdout
+    assert "2 failed, 1 passed, 2 errors in" in done.stdout
+
+
+@pytest.mark.extended
+def test_ten_commits_run_each_rotating_seed_once_and_each_other_seed_always(run_pytest):
+    tests = """
+        from tests.support.extended import rotated
+        @pytest.mark.parametrize("seed", rotated(range(23), 2, once_failed=[7, 176]))
+        def test_it(seed): pass
+    """
+    rotating = []
+    for share in range(SHARES):
+        done = run_pytest("rotation", {"test_it.py": tests}, f"--rotate={160 + share:x}", "-rp")
+        seeds = [int(seed) for seed in re.findall(r"PASSED \S+\[(\d+)\]", done.stdout)]
+        assert seeds[:4] == [0, 1, 7, 176]
+        assert f"test_it.py::test_it: {seeds[4]} {seeds[5]}\n" in done.stdout
+        rotating += seeds[4:]
+    assert sorted(rotating) == [seed for seed in range(2, 23) if seed != 7]
+
+
+@pytest.mark.extended
+def test_a_file_is_charged_for_the_processes_that_it_has_orphaned(run_pytest):
+    tests = """
+        import subprocess, sys
+        def test_it():
+            burn = "import time\\nwhile time.process_time() < 0.5: pass"
+            # The shell ends at once, and the pipe closes when the orphan does.
+            subprocess.run(["sh", "-c", '"$0" -c "$1" &', sys.executable, burn], stdout=subprocess.PIPE)
+    """
+    files = {"test_a.py": "def test_it(): pass", "test_b.py": tests, "test_c.py": "def test_it(): pass"}
+    done = run_pytest("cpu_report", files, "-n", "1")
+    costs = re.findall(r"^ +(\d+\.\d)  (test_\w\.py)$", done.stdout, re.MULTILINE)
+    assert [name for seconds, name in costs if float(seconds) >= 0.4] == ["test_b.py"]
+    assert "CPU minutes in all" in done.stdout
+
+
+def test_the_repository_of_a_git_hook_is_hidden_from_the_tests(monkeypatch):
+    monkeypatch.setenv("GIT_DIR", "/nonexistent")
+    monkeypatch.setenv("GIT_INDEX_FILE", "/nonexistent")
+    conftest.pytest_configure()
+    assert not {"GIT_DIR", "GIT_INDEX_FILE"} & set(os.environ)
+
+
+def test_every_folder_with_tests_is_run_once(pytestconfig):
+    folders = {f"tests/{path.relative_to(ROOT).parts[1]}" for path in ROOT.glob("tests/**/test_*.py")}
+    left_out = {"tests/agents", "tests/data"}  # `make agents` runs the first
+    assert sorted(pytestconfig.getini("testpaths")) == sorted(folders - left_out)

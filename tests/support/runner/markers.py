@@ -11,7 +11,7 @@ from tests.support.runner.needs import BY_FIXTURE, BY_SUITE, NEEDS, OUTSIDE, PRO
 from tests.support.runner.search_path import missing_programs, program_folder, search_path
 
 SLOW_SUITES = ("e2e", "faults", "integration", "sandbox")
-"""Their tests start fleets or sandboxes, so `make test` runs only those with the marker `smoke`."""
+"""Their tests start fleets or sandboxes, so they all have the marker `slow`."""
 _LAST_ON_PATH = toolchains._LAST_ON_PATH
 
 
@@ -21,9 +21,12 @@ def needs_of(item: pytest.Item) -> frozenset[str]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register `extended`, `smoke`, and a marker for each need."""
+    """Register `extended`, `slow`, `smoke`, and a marker for each need."""
     config.addinivalue_line("markers", "extended: a costly test or a further seed; left to `make test-all`")
-    config.addinivalue_line("markers", "smoke: one of the few tests of a slow suite that `make test` runs")
+    config.addinivalue_line(
+        "markers", "slow: a file of costly tests; each is `extended` unless it is `smoke`"
+    )
+    config.addinivalue_line("markers", "smoke: one of the few tests of a slow file that `make test` runs")
     for name in NEEDS:
         target = "test" if name in PRODUCT else "test-all"
         config.addinivalue_line("markers", f"{name}: a need of the test; `make {target}` provides it")
@@ -35,7 +38,9 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     by_fixture = [BY_FIXTURE.get(name, ()) for name in getattr(item, "fixturenames", ())]
     for need in set(BY_SUITE.get(suite, ())).union(*by_fixture):
         item.add_marker(need)
-    is_slow = suite in SLOW_SUITES and item.get_closest_marker("smoke") is None
+    if suite in SLOW_SUITES:
+        item.add_marker("slow")
+    is_slow = item.get_closest_marker("slow") and not item.get_closest_marker("smoke")
     if is_slow or not needs_of(item).isdisjoint(OUTSIDE):
         item.add_marker("extended")
 

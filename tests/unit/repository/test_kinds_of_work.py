@@ -6,7 +6,7 @@ from typing import get_args
 import pytest
 
 from codeconvoy.schemas.tasks import Work
-from tests.support.pages import ROOT
+from tests.support.source_trees import parse_source
 
 KINDS = {kind.__name__ for kind in get_args(Work)}
 DISPATCH = {
@@ -45,9 +45,9 @@ def functions_with_type_tests(node, function=""):
 def test_only_the_dispatch_tests_the_type_of_work():
     found = {
         (f"{path.parent.name}/{path.name}", function)
-        for folder in ("workers", "orchestrator")
-        for path in (ROOT / folder).rglob("*.py")
-        for function in functions_with_type_tests(ast.parse(path.read_text()))
+        for path, tree in parse_source().items()
+        if path.parts[0] != "schemas"
+        for function in functions_with_type_tests(tree)
     }
     assert found == DISPATCH, "Add a field to WorkRules or a property to Task, or pass the narrowed work"
 

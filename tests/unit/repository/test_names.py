@@ -2,20 +2,13 @@
 
 import ast
 from collections import defaultdict
-from collections.abc import Iterator
 
-from tests.support.pages import ROOT
-
-
-def modules() -> Iterator[tuple[str, ast.Module]]:
-    for folder in ("schemas", "workers", "orchestrator"):
-        for path in (ROOT / folder).rglob("*.py"):
-            yield str(path.relative_to(ROOT)), ast.parse(path.read_text())
+from tests.support.source_trees import parse_source
 
 
 def test_no_two_public_classes_have_one_name() -> None:
-    found: dict[str, list[str]] = defaultdict(list)
-    for name, tree in modules():
+    found = defaultdict(list)
+    for name, tree in parse_source().items():
         for node in tree.body:
             if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
                 found[node.name].append(name)
@@ -26,7 +19,7 @@ def test_first_lines_say_what_a_thing_is() -> None:
     """And not what it isn't, or where else to look."""
     empty = [
         (name, getattr(node, "name", ""))
-        for name, tree in modules()
+        for name, tree in parse_source().items()
         for node in ast.walk(tree)
         if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
         and (ast.get_docstring(node) or "").startswith(("Reads nothing", "Writes nothing", "See `"))
@@ -40,7 +33,7 @@ def test_no_reason_or_remedy_is_taken_apart() -> None:
     parsers |= {"split", "rsplit", "partition", "rpartition"}
     calls = [
         (name, ast.unparse(node))
-        for name, tree in modules()
+        for name, tree in parse_source().items()
         for node in ast.walk(tree)
         if isinstance(node, ast.Call)
         and isinstance(method := node.func, ast.Attribute)

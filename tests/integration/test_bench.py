@@ -1,4 +1,4 @@
-"""The benchmarks run at their smallest size, in CI by turns. Each checks its own results; no time is judged."""
+"""The benchmarks run at their smallest size. Each checks its own results; no time is judged."""
 
 import json
 import os

@@ -52,6 +52,7 @@ class _Summary:
         self._files: Counter[str] = Counter()
 
     def pytest_xdist_setupnodes(self, specs: list) -> None:
+        reaper.adopt_orphans()  # xdist kills the reaper of a worker that takes ten seconds to exit
         for spec in specs:
             spec.python = shlex.join((*reaper.PREFIX, sys.executable))
 

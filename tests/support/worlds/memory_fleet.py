@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState
-from codeconvoy.schemas.job_facts import FactPayload, JobFact, JobSubmitted
+from codeconvoy.schemas.job_facts import FactPayload, JobFact
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
@@ -59,6 +59,7 @@ from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.fakes.blobs import MemoryBlobs
 from tests.support.fakes.bus import MemoryBus
 from tests.support.fakes.engine_stores import MemoryAttempts, NoLeases
+from tests.support.samples.submitted import submitted
 from tests.support.waits import WAIT_SECONDS, pause_after_waiting
 from tests.support.worlds.offline_fleet import OfflineFleet
 
@@ -276,7 +277,7 @@ class MemoryFleet:
 
     async def do(self, job_id: str, spec: JobSpec) -> JobState:
         """Submit a job, and wait for its end."""
-        await self.tell(job_id, JobSubmitted(spec=spec, remembers_votes=True))
+        await self.tell(job_id, submitted(spec))
         return await self.end_of(job_id)
 
     async def end_of(self, job_id: str) -> JobState:

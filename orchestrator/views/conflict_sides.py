@@ -48,7 +48,7 @@ async def load_conflict(log: LogReader, fleet: Fleet, conflict: OpenConflict) ->
     if record is None or not isinstance(record.payload, Proposed):
         raise Unavailable("log", f"the proposal of task {conflict.task_id} is gone", "Do the task again")
     proposed = record.payload
-    sides = await read_sides(fleet.files(), conflict.workspace, proposed)
+    sides = await read_sides(fleet.files(), conflict.workspace, proposed, after=conflict.change)
     return LoadedConflict(conflict, proposed, sides, await asyncio.to_thread(checked_merge, sides))
 
 

@@ -37,6 +37,8 @@ class OpenConflict:
     goal_id: str = ""
     """The id of the task's goal; empty if the conflict belongs to no job."""
     owner: str = ""
+    change: int = 0
+    """The last change of the workspace that the job knows of. Jobs and workspaces are projected apart."""
 
     @property
     def shown_id(self) -> str:
@@ -91,6 +93,7 @@ def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
         proposal=proposal,
         goal_id=state.task.goal_id,
         owner=job.owner,
+        change=job.change,
     )
 
 

@@ -278,11 +278,7 @@ def test_a_conflict_waits_for_a_person_who_resolves_it(gated_fleet, gates, tmp_p
     until(lambda: all(map(gates.begun, SIGNERS)), "both have read the file as it was")
     for role in SIGNERS:
         gates.release(role)
-    asked = fleet.wait_job(
-        job_id, lambda job: any(map(awaits_resolution, job.tasks.values())), "a person is asked"
-    )
-    # Workspaces are projected apart from jobs, and no file clashes until the first edit shows.
-    fleet.ask(lambda parts: parts.workspaces().snapshot("by-hand", (), after=asked.change))
+    fleet.wait_job(job_id, lambda job: any(map(awaits_resolution, job.tasks.values())), "a person is asked")
     [conflict] = fleet.convoy("conflicts", "list", "-o", "json").good().json()
     assert (conflict["path"], conflict["job_id"]) == ("a.py", job_id)
     [clash] = fleet.convoy("conflicts", "show", "a.py", "-o", "json").good().json()["files"]

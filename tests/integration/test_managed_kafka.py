@@ -13,7 +13,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from tests.support.processes.fleets import ProcessFleet, until
-from tests.support.servers.services import PATIENT_BROKER, jar_cache, java_classpath
+from tests.support.servers.services import jar_cache, java_classpath
 from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.jdk
@@ -39,7 +39,7 @@ def managed(tmp_path_factory):
     (jars / "Policy.java").write_text(POLICY)
     subprocess.run(["javac", "--release", "17", "-cp", java_classpath(), "Policy.java"], cwd=jars, check=True)
     subprocess.run(["jar", "cf", "policy.jar", "Policy.class"], cwd=jars, check=True)
-    properties = {**PATIENT_BROKER, "create.topic.policy.class.name": "Policy"}
+    properties = {"create.topic.policy.class.name": "Policy"}
     broker = LocalKafka(jars, tmp_path_factory.mktemp("kafka"), properties)
     broker.start()
     yield broker.bootstrap

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import psutil
 import pytest
+from confluent_kafka.admin import AdminClient, ConfigResource
 from redis import Redis
 from redis.exceptions import RedisError
 
@@ -242,6 +243,26 @@ def test_a_kafka_that_was_left_over_is_ended_before_the_next_has_its_data(tmp_pa
     old, _ = left_over(start, jars, data)
     with only_here(tmp_path):
         assert ended(old)
+
+
+def test_a_broker_has_a_long_session_unless_it_must_wait_for_that_of_a_killed_one(tmp_path):
+    kafka = LocalKafka(kafka_jars(jar_cache()), tmp_path)
+
+    def session_ms():
+        admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
+        (answer,) = admin.describe_configs([ConfigResource("broker", "1")]).values()
+        return int(answer.result(WAIT_SECONDS)["broker.session.timeout.ms"].value)
+
+    kafka.start()
+    try:
+        assert session_ms() == 600_000
+        kafka.restart(lambda: False)
+        assert session_ms() == 4_000
+        kafka.stop()
+        kafka.start()  # it would not get ready if its old session had remained
+        assert session_ms() == 600_000
+    finally:
+        kafka.kill()
 
 
 def test_no_broker_is_said_with_the_reason() -> None:

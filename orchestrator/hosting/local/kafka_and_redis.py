@@ -73,8 +73,6 @@ group.consumer.session.timeout.ms=9000
 group.consumer.min.session.timeout.ms=6000
 group.consumer.heartbeat.interval.ms=500
 group.consumer.min.heartbeat.interval.ms=500
-# A killed broker is registered again only when its old registration has run out (nine seconds by default).
-broker.session.timeout.ms=4000
 broker.heartbeat.interval.ms=1000
 # An idle controller would write and sync an empty record twice a second.
 metadata.max.idle.interval.ms=0
@@ -84,6 +82,13 @@ num.io.threads=4
 group.coordinator.threads=1
 log.cleaner.dedupe.buffer.size=16777216
 """
+_SESSION = "broker.session.timeout.ms"
+_LONG_SESSION_MS = 600_000
+"""A broker that misses its heartbeats for a session is fenced, although no other could take its place."""
+_SHORT_SESSION_MS = 4_000
+"""A broker that was killed can't register again until a whole session has passed since its new start."""
+_STOPPED = "stopped"
+"""A file that marks a broker which was ready, and has then ended in time when it was asked to."""
 _BOOTSTRAP = "bootstrap.checkpoint"
 """The feature levels of a new cluster, which depend only on Kafka's version."""
 _META = "version=1\nnode.id=1\ncluster.id={}\ndirectory.id={}\n"
@@ -205,8 +210,8 @@ class LocalKafka:
         self._archive = ClassArchive(self._java, _JVM, jars, data)
         log4j = f"-Dlog4j2.configurationFile={data / 'log4j2.properties'}"
         runtime = [self._java.program, *_JVM, f"@{self._options}", "-cp", self._classpath]
-        argv = [*runtime, log4j, "kafka.Kafka", str(self._server)]
-        self._daemon = Daemon("Local Kafka", argv, data / _KAFKA_LOG)
+        self._argv = (*runtime, log4j, "kafka.Kafka", str(self._server))
+        self._daemon = Daemon("Local Kafka", self._argv, data / _KAFKA_LOG)
 
     def start(self, seconds: float = JAVA_SECONDS) -> None:
         """Format the data directory unless it has been, start, and wait until it lists topics.
@@ -230,10 +235,23 @@ class LocalKafka:
         (self.data / "log4j2.properties").write_text(_LOG4J)
         options = self._archive.options_to_read() or self._archive.options_to_write()
         self._options.write_text("".join(f'"{option}"\n' for option in options))
-        if not (self.data / "logs" / "meta.properties").exists():
+        is_new = not (self.data / "logs" / "meta.properties").exists()
+        if is_new:
             self._format()
-        self._is_ready = False
+        self._prepare_start(may_have_session=not (is_new or self._has_ended_its_session()))
         self._daemon.launch()
+
+    def _has_ended_its_session(self) -> bool:
+        # Kafka's own file is not enough: a broker that is stopped before it has registered also writes it.
+        return (self.data / _STOPPED).exists() and (self.data / "logs" / ".kafka_cleanshutdown").exists()
+
+    def _prepare_start(self, *, may_have_session: bool) -> None:
+        """Choose the length of a session, which Kafka reads only at its start."""
+        session_ms = _SHORT_SESSION_MS if may_have_session else _LONG_SESSION_MS
+        setting = f"{_SESSION}={self._properties.get(_SESSION, session_ms)}"
+        self._daemon.argv = (*self._argv, "--override", setting)
+        (self.data / _STOPPED).unlink(missing_ok=True)
+        self._is_ready = False
 
     def wait_until_ready(
         self, is_given_up: Callable[[], bool] = lambda: False, seconds: float = JAVA_SECONDS
@@ -257,7 +275,9 @@ class LocalKafka:
         if not self._server.exists():  # a start would create the old path again, if only for its log
             reason = f"{self.data} was moved or removed; stop the fleet and its commands"
             raise Unavailable("Local Kafka", reason, "Start a new fleet")
+        self._prepare_start(may_have_session=True)
         self._daemon.restart(lambda: is_given_up() or self.answers(), JAVA_SECONDS)
+        self._is_ready = not is_given_up()
 
     def stop(self) -> None:
         if not self._server.exists():  # its directory was removed, and the next broker may create it again
@@ -265,6 +285,8 @@ class LocalKafka:
         # The archive of a broker that never became ready would lack most classes.
         elif self._daemon.stop(_STOP_SECONDS) and self._is_ready:
             self._archive.keep()
+            with suppress(OSError):  # on a full disk, the next start only takes the short session
+                (self.data / _STOPPED).touch()
 
     def kill(self) -> None:
         self._daemon.kill()

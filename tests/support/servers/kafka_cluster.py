@@ -22,6 +22,8 @@ REPLICAS = {
     "default.replication.factor": "3",
     "min.insync.replicas": "2",
     "offsets.topic.replication.factor": "3",
+    # Kafka's default. Unlike the local fleet's only broker, these must take over from one that was killed.
+    "broker.session.timeout.ms": "9000",
 }
 LOOK_SECONDS = 5.0
 

@@ -22,7 +22,7 @@ from codeconvoy.orchestrator.admin.operations.rights import Grant
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka
 from tests.support.processes.fleets import until
-from tests.support.servers.services import PATIENT_BROKER, jar_cache, java_classpath
+from tests.support.servers.services import jar_cache, java_classpath
 from tests.support.waits import WAIT_SECONDS
 
 ADMIN = "admin"
@@ -163,7 +163,6 @@ def secured_kafka(directory: Path, users: Collection[str]) -> Iterator[SecuredKa
     """Start a broker with these users besides `admin`."""
     _make_certificate(directory)
     broker = {
-        **PATIENT_BROKER,
         "listeners": "SASL_SSL://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}",
         "advertised.listeners": "SASL_SSL://127.0.0.1:{port}",
         "listener.security.protocol.map": "SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",

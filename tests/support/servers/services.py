@@ -29,8 +29,6 @@ from codeconvoy.orchestrator.hosting.local.server_programs import (
 from codeconvoy.schemas.errors import Unavailable
 
 _ANSWER_SECONDS = 60.0
-PATIENT_BROKER = {"broker.session.timeout.ms": "600000"}
-"""On a busy machine a broker misses its own heartbeats, and is fenced. For brokers that no test kills."""
 
 
 def jar_cache() -> Path:
@@ -52,7 +50,7 @@ def kafka_for_tests(data: Path) -> Iterator[str]:
             raise Unavailable("Kafka", f"CONVOY_TEST_KAFKA={given} does not answer", "Start it or unset it")
         yield given
     elif find_java() is not None:
-        local = LocalKafka(kafka_jars(jar_cache()), data, PATIENT_BROKER)
+        local = LocalKafka(kafka_jars(jar_cache()), data)
         local.start()
         try:
             yield local.bootstrap

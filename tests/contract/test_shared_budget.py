@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.budget import Amounts, Ledger
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BusError, OverBudget, Unavailable
-from codeconvoy.schemas.job_facts import JobFact, JobSubmitted
+from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
@@ -39,6 +39,7 @@ from codeconvoy.workers.runtime.store.partition_state import RedisStore
 from tests.contract.bus_world import BusWorld, context_on, run
 from tests.support.extended import sampled
 from tests.support.models.scripted_provider import USAGE, request
+from tests.support.samples.submitted import submitted
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.job_world import spec
 
@@ -145,8 +146,8 @@ async def budgeted(
     place = BudgetedJob(world, bus, redis, topics, budget)
     settings = {one.name: one.config for one in topics.settings(())}
     await bus.create_topics(settings, topics.partitions)
-    submitted = JobSubmitted(spec=spec(budget=budget))
-    fact = JobFact(fact_id="f", job_id=JOB, timestamp=now_ms(), source="t", payload=submitted)
+    first = submitted(spec(budget=budget))
+    fact = JobFact(fact_id="f", job_id=JOB, timestamp=now_ms(), source="t", payload=first)
     await bus.producer("client").write([Outgoing(topics.jobs, JOB, CODEC.encode(fact))])
     stop = asyncio.Event()
     projecting = [asyncio.create_task(project(place, stop))] if is_projected else []

@@ -103,7 +103,7 @@ def runner():
 @pytest.fixture
 def fleet(tmp_path, redis_url, prefix, monkeypatch, runner):
     monkeypatch.setenv("CONVOY_OWNER", "ann")
-    monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)  # a write to the bus in memory takes no time
     monkeypatch.setattr(archive, "IDLE_STATES", 1)
     monkeypatch.setattr(archive, "MIN_IDLE_STATES", 1)
     redis = open_redis(redis_url)

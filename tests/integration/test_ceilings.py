@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.service.ceiling_watch import MAX_OWNERS, CeilingMet
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.schemas.budget import NANO, Amounts, Ceilings
 from codeconvoy.schemas.errors import CeilingReached, OverBudget, Unavailable
-from codeconvoy.schemas.job_facts import JobFact, JobSubmitted
+from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.job_spec import Pipeline
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.tasks import Task
@@ -35,6 +35,7 @@ from codeconvoy.workers.llm.safeguards.metered import MeteredProvider
 from codeconvoy.workers.runtime.bus.protocol import Record
 from tests.contract.bus_world import run
 from tests.support.models.scripted_provider import USAGE, request
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import JobWorld, spec
 
 ROLE = Role("editor", RoleKind.EDIT, "", "openai", model="m")
@@ -122,7 +123,7 @@ class Company:
 @pytest.fixture
 def play(kafka, redis_url, prefix, tmp_path):
     async def connected(scenario):
-        options = {"fetch.wait.max.ms": 20}
+        options = {"fetch.wait.max.ms": 20}  # only saves time: each scenario starts several consumers
         settings = load_settings(
             kafka=kafka, kafka_options=options, redis=redis_url, prefix=prefix, partitions=2, data=tmp_path
         )
@@ -198,8 +199,8 @@ def test_workers_follow_the_orchestrator_and_calls_without_a_ceiling_count_later
 
 def test_a_worker_that_starts_on_an_empty_redis_waits_only_if_the_fleet_has_ceilings(play):
     def call_from(process):
-        submitted = JobSubmitted(spec=spec(owner="a"))
-        fact = JobFact(fact_id="f", job_id="j", timestamp=0, source="test", payload=submitted)
+        first = submitted(spec(owner="a"))
+        fact = JobFact(fact_id="f", job_id="j", timestamp=0, source="test", payload=first)
         fleet = process.fleet
         record = Record(fleet.topics.jobs, 0, 0, "j", fleet.codec.encode(fact))
         fold = folds_of("orchestrator", fleet)["orchestrator"]

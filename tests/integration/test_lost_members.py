@@ -39,6 +39,7 @@ async def main(kafka, name):
     bus = KafkaBus({"bootstrap.servers": kafka})
     await bus.create_topics({name: {}}, 1)
     await bus.close()
+    # The shortest session that a broker allows, since the test waits for its end.
     settings = {"bootstrap.servers": kafka, "session.timeout.ms": "6000"}
     member = KafkaConsumer(consumer_settings(settings, name, "member"), [name], Listener())
     try:

@@ -34,6 +34,7 @@ def fleet(kafka, redis_server, tmp_path_factory):
 @pytest.fixture
 def repo(fleet, tmp_path, monkeypatch):
     use_environment(monkeypatch, fleet.environment)
+    # The limit comes from Codex, which ends a longer call. The client of these tests does not.
     monkeypatch.setattr(calls, "CALL_SECONDS", WAIT_SECONDS)
     return project(tmp_path / "shop")
 

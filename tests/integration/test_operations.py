@@ -31,7 +31,6 @@ from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job_facts import JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, WorkspaceOpened
 from codeconvoy.schemas.topics import Topics, partition_of
@@ -47,6 +46,7 @@ from codeconvoy.workers.runtime.projection.contents import RedisBlobs
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from codeconvoy.workers.runtime.projection.workspace_layout import file_field, head_field, head_in
 from tests.support.fakes.bus import MemoryBus
+from tests.support.samples.submitted import submitted
 from tests.support.samples.workspaces import edit, proposed, record
 from tests.support.waits import WAIT_SECONDS
 
@@ -307,7 +307,7 @@ def test_forgetting_takes_one_workspace_and_leaves_the_others(run: Run) -> None:
         async with projecting(fleet):
             await append(fleet, opened(), added(1), added(2), opened("w2"), added(1, "w2"), added(3, "w2"))
             job_id = uuid.uuid4().hex
-            await write_fact(fleet, job_id, JobSubmitted(spec=job), "")
+            await write_fact(fleet, job_id, submitted(job), "")
             await until_projected(fleet, "w", 2)
             await until_projected(fleet, "w2", 2)
 

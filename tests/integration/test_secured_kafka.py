@@ -22,11 +22,12 @@ from codeconvoy.orchestrator.admin.operations.rights import OPERATOR, Grant
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER
 from codeconvoy.schemas.commands import CancelCommand
 from codeconvoy.schemas.errors import BadInput, ReadDenied
-from codeconvoy.schemas.job_facts import JobFinished, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import JobFinished, JobStatus
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.bus.ranges import read_range
 from tests.support.processes.fleets import CORE, SESSION_MS, ProcessFleet, until
 from tests.support.samples.git_repos import repository
+from tests.support.samples.submitted import submitted
 from tests.support.servers.secured_kafka import SecuredKafka, bindings_of, secured_kafka
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.job_world import spec
@@ -113,7 +114,7 @@ def test_jobs_are_answered_though_the_updates_are_forbidden(kafka, fleet):
 
     async def end_two_jobs(parts):
         for job_id in ("first", "second"):
-            await write_fact(parts, job_id, JobSubmitted(spec=spec()), "")
+            await write_fact(parts, job_id, submitted(spec()), "")
             await write_fact(parts, job_id, JobFinished(status=JobStatus.FAILED, reason=""), "")
             with pytest.raises(BadInput, match="the job has ended"):
                 await send_command(parts, CancelCommand(job_id=job_id))

@@ -24,7 +24,6 @@ from codeconvoy.schemas.job_facts import (
     JobFact,
     JobFinished,
     JobStatus,
-    JobSubmitted,
     MessageSent,
     ResumeRequested,
     RoundAnswered,
@@ -66,6 +65,7 @@ from codeconvoy.schemas.tasks import (
 )
 from codeconvoy.workers.detector.answers import fact_of, merge_task_of
 from tests.support.extended import sampled
+from tests.support.samples.submitted import submitted
 from tests.support.samples.workspaces import WORKSPACE, ProposalLog, edit
 from tests.support.seeds import seeds
 from tests.support.worlds.job_world import spec
@@ -117,7 +117,7 @@ class TwoJobs:
         self.landed: Counter[tuple[str, int]] = Counter()
         self.closed: set[str] = set()
         for name in self.jobs:
-            self._fold(name, JobSubmitted(spec=some_job(self.random)))
+            self._fold(name, submitted(some_job(self.random)))
 
     def run(self) -> None:
         """Let things happen until both jobs have ended, and everything has arrived."""

@@ -46,6 +46,7 @@ INIT = 1
 """The process id of who adopts the agents of a dead worker."""
 CONTENT = '"""A module."""\n'
 BROKER = {"group.min.session.timeout.ms": "1000"}
+"""Allows the short sessions of `QUICK`."""
 QUICK = {
     "fetch.wait.max.ms": FETCH_MS,
     "session.timeout.ms": 4_500,

@@ -1,5 +1,7 @@
 """The first fact of a job's log. No test builds one itself, since its defaults are the rules of old logs."""
 
+from collections.abc import Callable
+
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.service.submissions import submitted_job
@@ -16,8 +18,12 @@ def submitted(spec: JobSpec, submission: Submission = _FIRST_RECORD) -> JobSubmi
     return payload
 
 
-def submitted_in_old_log(spec: JobSpec, *, without: str) -> JobSubmitted:
-    """Return the fact of a log that was written before this switch existed."""
-    today = submitted(spec)
-    assert getattr(today, without) is True, f"{without} is off for this job in a new log too"
-    return replace(today, **{without: False})
+def old_log(*, without: str) -> Callable[[JobSpec], JobSubmitted]:
+    """Return what takes the place of `submitted` in a log that was written before this switch existed."""
+
+    def submit(spec: JobSpec) -> JobSubmitted:
+        today = submitted(spec)
+        assert getattr(today, without) is True, f"{without} is off for this job in a new log too"
+        return replace(today, **{without: False})
+
+    return submit

@@ -8,13 +8,14 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobSubmitted
-from codeconvoy.schemas.job_spec import Pipeline
+from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, FindWork, ImportWork, PublishWork, Task
 from codeconvoy.workers.campaigns.census import Census
 from codeconvoy.workers.campaigns.listed_problems import ProblemList
 from codeconvoy.workers.campaigns.task_split import answer_demand
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import JOB, JobWorld, spec
 
 
@@ -36,7 +37,6 @@ class CampaignWorld(JobWorld):
 
     limit: int | None = None
     """The finder stops after so many problems."""
-    allows_rise = True
     accepted = 0
     has_failed = False
     """The finder exits with a failure."""
@@ -44,22 +44,19 @@ class CampaignWorld(JobWorld):
     """The groundwork that an earlier job has landed is still on the branch."""
 
     def __init__(
-        self, problems: Iterable[Problem], roles: tuple[str, ...] = ("a",), job_id: str = JOB, **fields: Any
+        self,
+        problems: Iterable[Problem],
+        roles: tuple[str, ...] = ("a",),
+        job_id: str = JOB,
+        submit: Callable[[JobSpec], JobSubmitted] = submitted,
+        **fields: Any,
     ) -> None:
         super().__init__()
         self.state = JobState(job_id=job_id)
         self.problems = list(problems)
         pipeline = Pipeline(generate=roles, review=(), test=())
         campaign = spec(files=(), pipeline=pipeline, **{"until": "lint", **fields})
-        self.say(
-            JobSubmitted(
-                spec=campaign,
-                may_use_gate=True,
-                has_pauses=True,
-                guides_campaign=True,
-                allows_rise=self.allows_rise,
-            )
-        )
+        self.say(submit(campaign))
         self.answer(self.one(ImportWork)[0], result=Imported(commit="c0ffee", files=(), has_gate=True))
 
     @property

@@ -1,6 +1,6 @@
 """Drives a job's fold in memory: a tiny world that answers what the job dispatches."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
@@ -42,6 +42,7 @@ from codeconvoy.schemas.tasks import (
     Work,
 )
 from codeconvoy.schemas.workspace.landing import IN_WORKERS
+from tests.support.samples.submitted import submitted
 
 JOB = "job"
 W = TypeVar("W", bound=Work)
@@ -69,7 +70,9 @@ EDITS_ONLY = Pipeline(review=(), test=())
 class JobWorld:
     """One job: its log, the queues of its tasks, and the changes of its workspace."""
 
-    def __init__(self, job: JobSpec | None = None) -> None:
+    def __init__(
+        self, job: JobSpec | None = None, submit: Callable[[JobSpec], JobSubmitted] = submitted
+    ) -> None:
         self.state = JobState(job_id=JOB)
         self.log: list[JobFact] = []
         self.queue: list[Task] = []
@@ -80,7 +83,7 @@ class JobWorld:
         self.changes = 0
         """The number of the workspace's last change."""
         if job is not None:
-            self.say(JobSubmitted(spec=job, remembers_votes=True))
+            self.say(submit(job))
 
     # The log ------------------------------------------------------------------------------------
 
@@ -238,6 +241,21 @@ class JobWorld:
         task, _ = self.one(ImportWork)
         self.answer(task, result=Imported(commit="c0ffee", files=paths, absent=tuple(absent)))
 
+    def passes_preflight(self) -> None:
+        """Answer the preflight, with which a job that has a check or `prepare` begins."""
+        assert self.one(CheckWork)[1].is_preflight
+        self.checks()
+
+    def imports_again(self) -> None:
+        """Answer the import that follows a job's work, if one waits: the ref has not moved."""
+        for task in self.waiting():
+            if isinstance(task.work, ImportWork) and task.work.is_again:
+                assert self.state.imported is not None
+                same = Imported(
+                    commit=self.state.imported.commit, files=(), has_gate=self.state.imported.has_gate
+                )
+                self.answer(task, result=same)
+
     def writes(self, found: Found, *paths: str) -> None:
         """Answer a task with an edit of its file, or of these."""
         task, work = found
@@ -289,6 +307,7 @@ class JobWorld:
 
     def closes(self, *stale: str) -> None:
         """Answer the job's last try to close, unless these files have changed since they were judged."""
+        self.imports_again()
         kind = AnswerKind.SENT_BACK if stale else AnswerKind.CLOSED
         reason = f"changed since they were judged: {', '.join(stale)}" if stale else ""
         answer = Answer(kind=kind, change=self.changes, reason=reason, stale=stale)

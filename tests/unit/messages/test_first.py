@@ -5,7 +5,6 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from codeconvoy.schemas.job_facts import JobSubmitted
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.roles import Role
@@ -20,6 +19,7 @@ from codeconvoy.workers.coding.wording.plan_format import plan_message
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.tasks.held_proposals import compare_files
 from tests.support.agents import contexts
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 GOALS = (
@@ -58,7 +58,7 @@ def briefed(work=None, preflight=None, network=Network.REGISTRIES, goals=GOALS, 
     tasks = tuple(TaskSpec(role="claude-code", goal=goal) for goal in goals)
     job = spec(files=(), tasks=tasks, pipeline=EDITS_ONLY, **{"check": CHECK, "prepare": PREPARE} | fields)
     world = JobWorld()
-    world.say(JobSubmitted(spec=job, has_preflight=True))
+    world.say(submitted(job))
     world.imports()
     checked = preflight or Checked(passed=True, executed=True, exit_code=0, seconds=41.7)
     world.answer(world.one(CheckWork)[0], result=checked)

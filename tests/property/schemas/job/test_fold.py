@@ -25,7 +25,6 @@ from codeconvoy.schemas.job_facts import (
     CommandSubmitted,
     JobFact,
     JobStatus,
-    JobSubmitted,
     ResumeRequested,
     RuleAdded,
     StopRequested,
@@ -57,6 +56,7 @@ from codeconvoy.schemas.tasks import (
     TrialWork,
 )
 from codeconvoy.workers.runtime.projection import job_layout as job_states
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import JOB, JobWorld, cast, spec
 
 FILES = ("a.py", "b.py")
@@ -108,7 +108,7 @@ class RandomJobWorld(JobWorld):
     def __init__(self, job: JobSpec, seed: int) -> None:
         self.random = random.Random(seed)
         super().__init__()
-        self.say(JobSubmitted(spec=job, may_use_gate=True, remembers_votes=True))
+        self.say(submitted(job))
 
     def happen(self) -> None:
         """One thing happens."""

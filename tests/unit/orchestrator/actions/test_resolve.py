@@ -2,12 +2,14 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from copy import deepcopy
 from dataclasses import replace
 from pathlib import Path
 from typing import cast
 
 import msgspec
 import pytest
+from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.actions import resolve
 from codeconvoy.orchestrator.actions.resolutions import choose, take
@@ -26,15 +28,18 @@ from codeconvoy.orchestrator.views.conflicts import OpenConflict, conflict_of, f
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit
 from codeconvoy.workers.merge.object_store import file_entry
+from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Snapshot
+from codeconvoy.workers.runtime.store.partition_state import MemoryStore
 from codeconvoy.workers.tasks.merge_work.sides import MergeSides
 from tests.support.samples.git_repos import commit, repository, tree_of
+from tests.support.samples.submitted import submitted
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, replacing
 
@@ -81,7 +86,7 @@ def in_conflict(tmp_path: Path, then: Callable[[Fleet, LoadedConflict], Awaitabl
         memory = MemoryFleet({"fast": fast, "slow": slow}, tmp_path / "cache")
         fleet = cast(Fleet, memory)
         async with asyncio.timeout(WAIT_SECONDS), memory.running():
-            await memory.tell("j", JobSubmitted(spec=spec_of(repo, "fast", "slow")))
+            await memory.tell("j", submitted(spec_of(repo, "fast", "slow")))
 
             async def has_landed() -> bool:
                 return "w" in await fleet.workspaces().names() and bool(await fleet.workspaces().changes("w"))
@@ -110,6 +115,38 @@ def test_a_side_is_taken_where_both_clash_and_git_merges_the_rest(
         assert answer.kind is AnswerKind.LANDED
 
     assert in_conflict(tmp_path, then)["a.py"] == line + b"\n\n\n\ny = 3\n"
+
+
+def test_a_conflict_is_shown_only_when_the_workspace_has_the_edit_that_it_clashes_with(tmp_path, monkeypatch):
+    commit_writes = MemoryStore.commit
+    history = []
+
+    async def commit_and_remember(store, owner, writes):
+        history.append((store, deepcopy(store)))
+        await commit_writes(store, owner, writes)
+
+    monkeypatch.setattr(MemoryStore, "commit", commit_and_remember)
+
+    async def then(fleet, found):
+        current = fleet.store(WORKSPACES)
+        for old in reversed([copy for store, copy in history if store is current]):
+            behind = replace(fleet, stores=fleet.stores | {WORKSPACES: old}, registry=CollectorRegistry())
+            if not await behind.workspaces().changes("w"):
+                break
+        load_old = old.load
+
+        async def load_and_catch_up(partition, fields):
+            old.load = current.load
+            return await load_old(partition, fields)
+
+        old.load = load_and_catch_up
+        shown = await load_conflict(
+            LogReader(fleet.bus.reader(), CODEC, fleet.topics), behind, found.conflict
+        )
+        assert [clash.path for clash in shown.merged.clashes] == ["a.py"]
+        await resolve.propose(fleet, fleet.writer("client/me"), shown.conflict, take(shown, ours=True))
+
+    in_conflict(tmp_path, then)
 
 
 def test_a_content_is_checked_and_lands(tmp_path: Path) -> None:

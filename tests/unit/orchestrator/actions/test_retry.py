@@ -15,7 +15,7 @@ from codeconvoy.schemas.budget import NANO, Amounts, Ledger
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, Stage
 from codeconvoy.schemas.job.steering.follow_up import follow_up
-from codeconvoy.schemas.job_facts import CancelRequested, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import CancelRequested, JobStatus
 from codeconvoy.schemas.job_spec import Budget, JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.agents.contract import Vote
@@ -23,6 +23,7 @@ from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Record
 from tests.support.samples.git_repos import git, repository, tree_of
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import JobWorld
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
@@ -62,7 +63,7 @@ class Project:
             files=("*",),
             pipeline=pipeline,
         )
-        await self.fleet.tell("first", JobSubmitted(spec=spec))
+        await self.fleet.tell("first", submitted(spec))
 
         async def is_halfway():
             job = await self.fleet.jobs().job("first")
@@ -130,21 +131,21 @@ def test_the_calls_of_a_retry_or_follow_up_know_the_cost_of_all_earlier_jobs(tmp
         assert Origin.of(JobWorld(successor).queue[0]).earlier_usd == 5
 
 
-def submitted(count, earlier):
+def read_back(count, earlier):
     tasks = tuple(TaskSpec(role="generator", path=f"src/package/part/module_{i}.py") for i in range(count))
     spec = JobSpec(repository="/r", goal="Tidy", tasks=tasks, retry=Retry(job="j", tasks=(earlier,)))
     return spec, read_job(_as_json(spec), load_roles())
 
 
 def test_thousands_of_unfinished_tasks_fit_into_a_submission():
-    spec, read = submitted(6_000, RetriedTask(index=0, is_done=True))
+    spec, read = read_back(6_000, RetriedTask(index=0, is_done=True))
     assert read == spec
 
 
 @pytest.mark.parametrize("earlier", [RetriedTask(index=1), RetriedTask(index=0, changed=("../x",))])
 def test_progress_that_fits_no_task_is_refused(earlier):
     with pytest.raises(BadInput, match=r"retry\.tasks\[0\]"):
-        submitted(1, earlier)
+        read_back(1, earlier)
 
 
 def test_a_repeated_publishing_task_does_not_restore_a_branch_deleted_after_the_job(tmp_path):

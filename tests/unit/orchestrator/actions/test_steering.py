@@ -24,11 +24,12 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import AgentError, BadInput
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.roles.registry import load_roles
 from tests.support.samples.git_repos import repository
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.memory_fleet import MemoryFleet
 
@@ -67,7 +68,7 @@ class Steered(MemoryFleet):
             pipeline=pipeline,
             **fields,
         )
-        await self.tell("job", JobSubmitted(spec=spec))
+        await self.tell("job", submitted(spec))
         return await self.until(self._with_tasks)
 
     async def _with_tasks(self):

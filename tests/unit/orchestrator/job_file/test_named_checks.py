@@ -9,10 +9,11 @@ from codeconvoy.orchestrator.actions.project.defaults import read_defaults, rend
 from codeconvoy.orchestrator.job_file.job_yaml import as_spec
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_facts import JobFact, JobSubmitted
+from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.named_checks import check_commands, is_same_check, shell_line
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.check_changes import changed_check
+from tests.support.samples.submitted import submitted
 
 
 def check_of(check):
@@ -71,6 +72,6 @@ def test_a_table_survives_a_rewrite_of_convoy_toml(tmp_path):
 def test_a_table_survives_the_log_in_its_order():
     codec = Codec.create()
     spec = as_spec({"repository": ".", "check": {"test": "pytest", "lint": "ruff"}})
-    fact = JobFact(fact_id="f", job_id="j", timestamp=0, source="test", payload=JobSubmitted(spec=spec))
+    fact = JobFact(fact_id="f", job_id="j", timestamp=0, source="test", payload=submitted(spec))
     check = codec.decode(codec.encode(fact), JobFact).payload.spec.check
     assert list(check.items()) == [("test", "pytest"), ("lint", "ruff")]

@@ -11,12 +11,13 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import TornState
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.timing.waits import next_wait
-from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact, JobSubmitted, TaskDispatched
+from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact, TaskDispatched
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.projection import job_layout as job_states
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import JOB, JobWorld, spec
 
 CODEC = Codec.create()
@@ -30,7 +31,7 @@ def step(state: JobState, payload: FactPayload) -> tuple[JobState, Sequence[Outg
 
 
 def test_a_submission_becomes_a_task_and_its_deadline_a_fact() -> None:
-    state, (output,) = step(JobState(job_id=JOB), JobSubmitted(spec=spec()))
+    state, (output,) = step(JobState(job_id=JOB), submitted(spec()))
     task = CODEC.decode(output.value, Task)
     assert (output.topic, output.key) == (TOPICS.tasks("git"), task.task_id), "it is about no file"
     assert isinstance(task.work, ImportWork)
@@ -44,7 +45,7 @@ def test_a_submission_becomes_a_task_and_its_deadline_a_fact() -> None:
 
 
 def test_a_cancellation_becomes_a_record_about_each_open_round() -> None:
-    state, _ = step(JobState(job_id=JOB), JobSubmitted(spec=spec()))
+    state, _ = step(JobState(job_id=JOB), submitted(spec()))
     _, (output, answer) = step(state, CancelRequested(requested_by="me"))
     assert answer.topic == TOPICS.submission_answers, "it never began"
     record = CODEC.decode(output.value, ProposalRecord)
@@ -54,9 +55,7 @@ def test_a_cancellation_becomes_a_record_about_each_open_round() -> None:
 
 
 def test_a_task_that_fits_into_no_record_is_given_up() -> None:
-    _, (output,) = step(
-        JobState(job_id=JOB), JobSubmitted(spec=spec(goal="x" * 600_000, exclude=("y" * 400_000,)))
-    )
+    _, (output,) = step(JobState(job_id=JOB), submitted(spec(goal="x" * 600_000, exclude=("y" * 400_000,))))
     record = CODEC.decode(output.value, ProposalRecord)
     assert isinstance(record.payload, Void)
     assert record.payload.reason.startswith("the task can't be put on its queue: ")

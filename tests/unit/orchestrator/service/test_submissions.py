@@ -23,6 +23,7 @@ from codeconvoy.schemas.topics import MAX_MESSAGE_BYTES, MAX_RECORD_BYTES, Topic
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_text
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import JOB, JobWorld, spec
 
 CODEC = Codec.create()
@@ -178,7 +179,7 @@ class Submitted(JobWorld):
 
     def submit(self, offset: int, job: JobSpec | None = None) -> Submission:
         submission = Submission(key=b"k", offset=offset)
-        self.say(JobSubmitted(spec=job or spec(), submission=submission))
+        self.say(submitted(job or spec(), submission))
         return submission
 
     def carry_out(self, command: Command) -> None:

@@ -19,7 +19,6 @@ from codeconvoy.schemas.job_facts import (
     JobFinished,
     JobRestored,
     JobStatus,
-    JobSubmitted,
     Submission,
 )
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, Pipeline, PullRequestSpec, TaskSpec
@@ -27,6 +26,7 @@ from codeconvoy.schemas.results import Asked, Published, PullRequestLink, Worked
 from codeconvoy.schemas.tasks import EditWork, PublishWork
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB, Topics
 from codeconvoy.workers.runtime.bus.protocol import Record
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import EDITS_ONLY, JOB, JobWorld, cast, spec
 
@@ -56,7 +56,7 @@ def send(world, command):
 def with_goals(goals, key=b"", **fields):
     world = JobWorld()
     tasks = tuple(TaskSpec(role="agent", id=goal, goal=goal) for goal in goals)
-    world.say(JobSubmitted(spec=spec(files=(), tasks=tasks, **fields), submission=Submission(key=key)))
+    world.say(submitted(spec(files=(), tasks=tasks, **fields), Submission(key=key)))
     world.imports()
     return world
 

@@ -10,12 +10,13 @@ from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
 from codeconvoy.orchestrator.views.group import view_group, with_delays
 from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas.job.scheduling.group import JobGroup, MemberPull, member_of, needs_command
-from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork
 from codeconvoy.workers.git.forge.protocol import PullRequestState
 from codeconvoy.workers.runner import sandbox_tasks
+from tests.support.samples.submitted import submitted
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.job_world import JobWorld, spec
 
@@ -61,7 +62,7 @@ def test_a_target_at_work_names_a_missing_worker():
 def test_a_red_target_starts_only_if_its_check_runs_the_finder(until, starts):
     world = JobWorld()
     job = spec(group=GROUP, files=(), until=until, check="make lint && python -m pytest -q")
-    world.say(JobSubmitted(spec=job, may_use_gate=True, has_preflight=True), JobAdmitted())
+    world.say(submitted(job), JobAdmitted())
     world.imports()
     red = Checked(passed=False, executed=True, exit_code=1, is_red=True)
     world.answer(world.one(CheckWork)[0], result=red)
@@ -72,7 +73,7 @@ def test_a_red_target_starts_only_if_its_check_runs_the_finder(until, starts):
 def test_only_a_group_waits_for_the_verdict_of_a_slow_check(monkeypatch, group):
     world = JobWorld()
     job = spec(group=group, files=(), until="mypy .", check="make", task_deadline_seconds=900)
-    world.say(JobSubmitted(spec=job, may_use_gate=True, has_preflight=True), JobAdmitted())
+    world.say(submitted(job), JobAdmitted())
     world.imports()
     preflight = AsyncMock()
     monkeypatch.setattr(sandbox_tasks, "run_preflight", preflight)

@@ -25,6 +25,8 @@ class Review(JobWorld):
             spec(files=(), tasks=(TaskSpec(role="author"),), pipeline=EDITS_ONLY, accept=accept, **fields)
         )
         self.imports()
+        if self.state.spec.check:
+            self.passes_preflight()
         task, _ = self.one(EditWork)
         assert task.terms.hold
         self._author = task.task_id

@@ -12,14 +12,13 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.left_work import job_commands
 from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
 from codeconvoy.schemas.answers import Answer, AnswerKind
-from codeconvoy.schemas.campaign_records import Finder, Quota
+from codeconvoy.schemas.campaign_records import ACCEPTED_FILE, Finder, Quota
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
 from codeconvoy.schemas.job.state_parts.campaign_progress import MAX_POINTS, CountPoint, Pilot, with_point
 from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import (
     JobStatus,
-    JobSubmitted,
     MessageSent,
     PilotApproved,
     RoundAnswered,
@@ -33,6 +32,7 @@ from codeconvoy.workers.campaigns.census import Census
 from codeconvoy.workers.campaigns.listed_problems import ProblemList
 from codeconvoy.workers.campaigns.task_split import answer_demand
 from codeconvoy.workers.runtime.projection.job_layout import dump
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import JobWorld, cast
 
@@ -218,10 +218,7 @@ def test_a_long_run_of_fixes_that_reveal_as_many_problems_or_more_ends_at_zero(r
 
 
 def test_on_an_old_log_only_a_fall_is_progress():
-    class OldWorld(CampaignWorld):
-        allows_rise = False
-
-    world = OldWorld(problems_in(1, 1), parallel=1)
+    world = CampaignWorld(problems_in(1, 1), submit=old_log(without="allows_rise"), parallel=1)
 
     def reveal(task):
         world.problems += [Problem(f"{world.now}.py", n, f"{world.now} {n}") for n in range(21)]
@@ -229,6 +226,17 @@ def test_on_an_old_log_only_a_fall_is_progress():
 
     world.play(reveal)
     world.ended(JobStatus.PARTIAL, "problems left, after 1 at the start; the last 22 tasks made no progress")
+
+
+@pytest.mark.parametrize(
+    ("submit", "guides"), [(submitted, True), (old_log(without="guides_campaign"), False)]
+)
+def test_agents_can_not_accept_problems_and_the_pilot_is_kept_unless_the_log_is_old(submit, guides):
+    world = CampaignWorld(problems_in(2, 1), submit=submit, pilot=1)
+    world.serve()
+    (task,) = world.agents
+    assert (f"/{ACCEPTED_FILE}" in task.terms.protect) is guides
+    assert world.state.campaign.pilot_tasks == ((task.task_id,) if guides else ())
 
 
 def test_a_finder_that_stops_at_its_first_problem_makes_progress_without_a_fall():
@@ -290,7 +298,7 @@ def test_a_task_that_goes_on_after_the_end_is_still_bound_by_the_finder():
     world.play(world.void)
     state = next(one for one in world.state.tasks.values() if one.unit)
     later = JobWorld()
-    later.say(JobSubmitted(spec=follow_up(world.state, [state]), may_use_gate=True))
+    later.say(submitted(follow_up(world.state, [state])))
     task, work = later.one(ImportWork)
     later.answer(task, result=Imported(commit="c0ffee", files=(), has_gate=True))
     task, _ = later.one(EditWork)

@@ -8,21 +8,20 @@ from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.reviews.earlier_votes import MAX_EARLIER_VOTES
 from codeconvoy.schemas.job.steering.follow_up import follow_up
-from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted, MessageSent
+from codeconvoy.schemas.job_facts import JobStatus, MessageSent
 from codeconvoy.schemas.job_spec import AcceptSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.results import Imported, Reviewed, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ImportWork, ReleaseWork, ReviewWork
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, cast, decide, spec
 
 TWO = ("a", "b")
 ACCEPT = AcceptSpec(reviewers=TWO, arbiter="human")
 
 
-def started(job=None, *, remembers_votes=True, has_gate=False, **fields):
+def started(job=None, *, submit=submitted, has_gate=False, **fields):
     given = {"files": (), "tasks": (TaskSpec(role="author"),), "pipeline": EDITS_ONLY, "accept": ACCEPT}
-    world = JobWorld()
-    submitted = job or spec(**given | fields)
-    world.say(JobSubmitted(spec=submitted, may_use_gate=True, remembers_votes=remembers_votes))
+    world = JobWorld(job or spec(**given | fields), submit)
     world.answer(world.one(ImportWork)[0], result=Imported(commit="c", files=("a.py",), has_gate=has_gate))
     return world
 
@@ -71,7 +70,7 @@ def test_no_quorum_overrules_a_person(approved, then):
 
 
 def test_an_old_log_folds_as_before():
-    world = rejected(remembers_votes=False)
+    world = rejected(submit=old_log(without="remembers_votes"))
     assert world.one(ReviewWork)[1].earlier_votes == ()
     vote(world, True, True)
     assert world.doing() == ["ReleaseWork"]

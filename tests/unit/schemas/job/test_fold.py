@@ -18,7 +18,6 @@ from codeconvoy.schemas.job_facts import (
     JobFact,
     JobFinished,
     JobStatus,
-    JobSubmitted,
     TaskDispatched,
 )
 from codeconvoy.schemas.job_spec import HumanSpec, Pipeline, StrategyOverride, TaskKind, TaskSpec
@@ -38,6 +37,7 @@ from codeconvoy.schemas.tasks import (
     Task,
     TestWork,
 )
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.worlds.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
 
 TEST_OF_A = test_path_for("a.py", "tests/convoy")
@@ -58,6 +58,7 @@ def test_a_job_goes_from_its_submission_to_its_branch() -> None:
     assert world.doing() == ["ImportWork"]
     world.changes = 4
     world.imports("a.py", "b.py", absent=[TEST_OF_A])
+    world.passes_preflight()
     assert world.doing() == ["EditWork", "EditWork"]
     for path in ("a.py", "b.py"):
         world.writes(world.one(EditWork, path))
@@ -65,6 +66,8 @@ def test_a_job_goes_from_its_submission_to_its_branch() -> None:
         assert (review.since, task.after) == (4, world.changes), "it must see the edit"
         world.votes(path=path)
         world.tests(path)
+    assert world.doing() == ["ImportWork"]
+    world.imports_again()
     assert world.doing() == []
     assert world.close.judged[:2] == (Judged(path="a.py", snapshot=5), Judged(path=TEST_OF_A, snapshot=6))
     assert set(world.close.tasks) == set(world.state.tasks)
@@ -89,6 +92,7 @@ def test_goals_without_a_path_are_judged_by_the_check_alone() -> None:
     tasks = tuple(TaskSpec(role="claude", goal=goal, writes=("src/**",)) for goal in goals)
     world = JobWorld(spec(files=(), tasks=tasks, check="make"))
     world.imports()
+    world.passes_preflight()
     found = [task for task in world.waiting() if isinstance(task.work, EditWork)]
     assert [(task.path, task.goal, task.work) for task in found] == [
         ("", goal, EditWork(writes=("src/**",))) for goal in goals
@@ -446,6 +450,7 @@ def test_files_that_changed_since_they_were_judged_are_judged_again_a_bounded_nu
 def test_a_close_is_repeated_until_it_is_answered() -> None:
     world = editing()
     world.writes(world.one(EditWork))
+    world.imports_again()
     first = world.close
     world.pass_deadline()
     assert len(world.proposed) == 2
@@ -458,6 +463,7 @@ def test_a_close_is_repeated_until_it_is_answered() -> None:
 )
 def test_a_check_that_fails_fails_the_job_and_its_work_is_published(executed: bool, reason: str) -> None:
     world = editing(check="make")
+    world.passes_preflight()
     world.writes(world.one(EditWork))
     world.closes()
     world.checks(passed=False, executed=executed)
@@ -469,6 +475,7 @@ def test_a_check_that_fails_fails_the_job_and_its_work_is_published(executed: bo
 def test_tests_and_the_check_get_what_the_job_prepares() -> None:
     world = JobWorld(spec(pipeline=Pipeline(review=()), prepare="npm ci", check="npm test"))
     world.imports("a.py")
+    world.passes_preflight()
     world.writes(world.one(EditWork))
     world.writes(world.one(TestWork))
     assert world.one(RunWork)[1].prepare == "npm ci"
@@ -478,15 +485,14 @@ def test_tests_and_the_check_get_what_the_job_prepares() -> None:
 
 
 @pytest.mark.parametrize(
-    ("is_new_log", "setting", "is_fresh"), [(True, True, True), (True, False, False), (False, True, False)]
+    ("submit", "setting", "is_fresh"),
+    [(submitted, True, True), (submitted, False, False), (old_log(without="may_check_fresh"), True, False)],
 )
-def test_the_last_check_is_fresh_unless_it_is_turned_off_or_the_log_is_old(
-    is_new_log: bool, setting: bool, is_fresh: bool
-) -> None:
-    world = JobWorld()
+def test_the_last_check_is_fresh_unless_it_is_turned_off_or_the_log_is_old(submit, setting, is_fresh):
     job = spec(pipeline=EDITS_ONLY, prepare="p", prepare_inputs=("*.lock",), check="c", fresh_check=setting)
-    world.say(JobSubmitted(spec=job, may_check_fresh=is_new_log))
+    world = JobWorld(job, submit)
     world.imports("a.py")
+    world.passes_preflight()
     world.writes(world.one(EditWork))
     world.closes()
     task, work = world.one(CheckWork)

@@ -7,10 +7,11 @@ from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
-from codeconvoy.schemas.job_facts import CommandSubmitted, GoalAdded, JobStatus, JobSubmitted, Submission
+from codeconvoy.schemas.job_facts import CommandSubmitted, GoalAdded, JobStatus, Submission
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Checked, Imported, Worked, WorkspaceChoice
 from codeconvoy.schemas.tasks import CarryWork, CheckWork, EditWork, ImportWork, PublishWork
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
@@ -34,10 +35,7 @@ def waiting(world):
 
 @pytest.fixture
 def world():
-    world = JobWorld()
-    job = spec(files=(), tasks=(TaskSpec(role="coder", goal="own"),), pipeline=EDITS_ONLY)
-    world.say(JobSubmitted(spec=job, follows_ref=True))
-    return world
+    return JobWorld(spec(files=(), tasks=(TaskSpec(role="coder", goal="own"),), pipeline=EDITS_ONLY))
 
 
 def test_a_change_that_fails_the_check_waits_for_earlier_ones_before_its_author_is_paid(world):
@@ -95,10 +93,29 @@ def test_commits_that_come_during_a_check_are_taken_in_but_not_for_ever(world):
     world.ends(JobStatus.SUCCEEDED, "1 of 1")
 
 
+@pytest.mark.parametrize(("submit", "follows"), [(submitted, True), (old_log(without="follows_ref"), False)])
+def test_a_job_reads_its_ref_again_after_its_work_unless_its_log_is_old(submit, follows):
+    world = JobWorld(spec(pipeline=EDITS_ONLY), submit)
+    assert world.one(ImportWork)[1].follows_ref is follows
+    world.imports("a.py")
+    world.writes(world.one(EditWork))
+    assert world.doing() == (["ImportWork"] if follows else [])
+    world.ends(JobStatus.SUCCEEDED)
+
+
+@pytest.mark.parametrize(
+    ("submit", "chooses"), [(submitted, True), (old_log(without="chooses_workspace"), False)]
+)
+def test_the_git_worker_chooses_an_unnamed_workspace_unless_the_log_is_old(submit, chooses):
+    task, work = JobWorld(spec(workspace=""), submit).one(ImportWork)
+    assert work.chooses_workspace is chooses
+    assert task.workspace
+
+
 def update_with_one_goal_carried():
     world = JobWorld()
     job = spec(files=(), pipeline=EDITS_ONLY, retry=replace(spec().retry, is_update=True))
-    world.say(JobSubmitted(spec=job, follows_ref=True))
+    world.say(submitted(job))
     answer_import(world, change("first", 1, "a"))
     world.answer(waiting(world)["first"], result=Worked(), changed=["a"])
     answer_import(world)

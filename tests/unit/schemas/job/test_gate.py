@@ -6,19 +6,21 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.work_kinds import lane_of
-from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import EditWork, GateWork, ImportWork, PublishWork
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.worlds.job_world import JobWorld, spec
 
 
-def started(goals: int = 1, *, may_use_gate: bool = True, **fields: object) -> JobWorld:
+def started(goals: int = 1, *, submit=submitted, **fields: object) -> JobWorld:
     tasks = tuple(TaskSpec(role="coder", goal=f"goal {number}") for number in range(goals))
-    world = JobWorld()
     job = spec(**{"files": (), "tasks": tasks, "check": "make", **fields})
-    world.say(JobSubmitted(spec=job, may_use_gate=may_use_gate))
+    world = JobWorld(job, submit)
     world.answer(world.one(ImportWork)[0], result=Imported(commit="c0ffee", files=("a.py",), has_gate=True))
+    if job.check:
+        world.passes_preflight()
     return world
 
 
@@ -29,12 +31,15 @@ def started(goals: int = 1, *, may_use_gate: bool = True, **fields: object) -> J
         ({"check": ""}, False, True),
         ({"gate": False}, False, False),
         ({"files": ("*.py",)}, False, False),
-        ({"may_use_gate": False}, False, False),
+        ({"submit": old_log(without="may_use_gate")}, False, False),
     ],
 )
 def test_which_jobs_use_a_gate(fields, opens_gate, is_gated):
     world = started(**fields)
-    assert (world.queue[0].work.gate is not None, world.queue[1].terms.is_gated) == (opens_gate, is_gated)
+    assert (world.queue[0].work.gate is not None, world.one(EditWork)[0].terms.is_gated) == (
+        opens_gate,
+        is_gated,
+    )
 
 
 def test_the_gate_is_asked_again_and_only_the_deadline_of_the_job_ends_the_wait() -> None:

@@ -134,12 +134,14 @@ def test_every_accepted_graph_runs_to_its_end():
             else:
                 land(world, running.goal)
                 landed.add(running.goal)
+            world.imports_again()
         assert world.state.open_units == 0
     assert accepted > 100
 
 
-def test_a_job_that_only_plans_runs_checks_and_publishes_nothing():
+def test_a_job_that_only_plans_has_no_last_check_and_publishes_nothing():
     world = started(planner="agent", plans_goals=True, plan_only=True, check="make")
+    world.passes_preflight()
     world.plans(task("a"), task("b", "a"))
     world.closes()
     world.ended(JobStatus.SUCCEEDED, "planned 2 tasks")

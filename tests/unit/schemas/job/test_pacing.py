@@ -8,9 +8,10 @@ from codeconvoy.orchestrator.views.waiting import WaitCause, wait_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.job.state import TaskStatus
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus
 from codeconvoy.schemas.job_spec import AcceptSpec, Budget, TaskSpec
 from codeconvoy.schemas.results import Worked
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.seeds import seeds
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, decide, spec
 
@@ -22,13 +23,12 @@ DISTRIBUTIONS = {
 """The cost of a goal, as a multiple of the mean."""
 
 
-def started(goals, usd, parallel=30, paces_goals=True, **fields):
+def started(goals, usd, parallel=30, submit=submitted, **fields):
     tasks = tuple(TaskSpec(role="generator", goal=str(number)) for number in range(goals))
     job = spec(
         files=(), tasks=tasks, pipeline=EDITS_ONLY, budget=Budget(usd=usd), parallel=parallel, **fields
     )
-    world = JobWorld()
-    world.say(JobSubmitted(spec=job, paces_goals=paces_goals))
+    world = JobWorld(job, submit)
     world.imports()
     return world
 
@@ -112,7 +112,7 @@ def test_a_goal_that_waits_for_an_agent_does_not_wait_for_money():
 
 
 def test_an_old_log_starts_all_goals():
-    assert len(working(started(30, 20, paces_goals=False))) == 30
+    assert len(working(started(30, 20, submit=old_log(without="paces_goals")))) == 30
 
 
 def test_the_goal_that_is_furthest_along_goes_on_and_a_paused_one_loses_no_round():

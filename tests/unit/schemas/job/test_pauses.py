@@ -11,21 +11,20 @@ from codeconvoy.schemas.job_facts import (
     DeadlinePassed,
     FleetPaused,
     JobStatus,
-    JobSubmitted,
     TaskDispatched,
     WorkPaused,
 )
 from codeconvoy.schemas.tasks import EditWork
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.seeds import seeds
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 HOUR = 3_600_000
 
 
-def started(has_pauses=True, **fields):
+def started(submit=submitted, **fields):
     given = {"task_deadline_seconds": 3_600, "deadline_seconds": 7_200} | fields
-    world = JobWorld()
-    world.say(JobSubmitted(spec=spec(pipeline=EDITS_ONLY, **given), has_pauses=has_pauses))
+    world = JobWorld(spec(pipeline=EDITS_ONLY, **given), submit)
     world.imports("a.py", "b.py")
     return world
 
@@ -120,6 +119,6 @@ def test_the_pauses_of_workers_and_of_the_fleet_count_once_and_end_by_themselves
 
 
 def test_a_job_from_before_there_were_pauses_keeps_its_deadlines():
-    world = started(has_pauses=False)
+    world = started(submit=old_log(without="has_pauses"))
     sleep(world, 9 * HOUR)
     assert world.state.ends_as is JobStatus.TIMED_OUT

@@ -4,16 +4,16 @@ import pytest
 
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import notices
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import HumanSpec, TaskSpec
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, EditWork
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
-def imported(files=("a.py",), has_preflight=True, **fields):
-    world = JobWorld()
-    world.say(JobSubmitted(spec=spec(pipeline=EDITS_ONLY, **fields), has_preflight=has_preflight))
+def imported(files=("a.py",), submit=submitted, **fields):
+    world = JobWorld(spec(pipeline=EDITS_ONLY, **fields), submit)
     world.imports(*files)
     return world
 
@@ -52,7 +52,8 @@ def test_a_user_at_a_terminal_decides_before_anything_lands_unchecked(confirms, 
 
 
 def test_the_reason_of_a_failed_check_is_its_cause():
-    world = imported(check="x", has_preflight=False)
+    world = imported(check="x")
+    world.checks()
     world.writes(world.one(EditWork))
     world.closes()
     result = Checked(passed=False, executed=True, exit_code=1, detail="# duration_ms 2", reason="adds failed")
@@ -75,7 +76,7 @@ def test_a_planned_job_has_one_preflight():
 
 
 def test_old_records_and_jobs_without_commands_have_no_preflight():
-    assert imported(check="x", has_preflight=False).doing() == ["EditWork"]
+    assert imported(check="x", submit=old_log(without="has_preflight")).doing() == ["EditWork"]
     assert imported().doing() == ["EditWork"]
 
 

@@ -13,6 +13,7 @@ from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 def world():
     world = JobWorld(spec(pipeline=EDITS_ONLY, check="true"))
     world.imports("a.py")
+    world.passes_preflight()
     world.writes(world.one(EditWork))
     world.closes()
     return world

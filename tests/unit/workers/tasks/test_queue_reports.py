@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import GateQueueFull
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.timing.waits import GRACE_SECONDS, due_facts
-from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted, TasksWaiting
+from codeconvoy.schemas.job_facts import JobStatus, TasksWaiting
 from codeconvoy.schemas.proposals import Close, Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.topics import JOB_HEADER
@@ -16,6 +16,7 @@ from codeconvoy.workers.runtime.engine.handler import PoolLimits
 from codeconvoy.workers.tasks.queue_reports import HANGS_AFTER, REPORTS_PER_DEADLINE, QueueReports
 from codeconvoy.workers.tasks.task_handler import DELAYED_TRIES, MAX_QUEUED
 from tests.support.models.scripted_provider import virtually
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.gate_world import GateWorld
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 from tests.support.worlds.task_world import JsonCodec, TaskWorld, a_task, task_record
@@ -31,7 +32,7 @@ class Queue:
     def __init__(self, is_import=False, job_seconds=100_000):
         self.job = JobWorld()
         given = spec(pipeline=EDITS_ONLY, task_deadline_seconds=ROUND, deadline_seconds=job_seconds)
-        self.job.say(JobSubmitted(spec=given))
+        self.job.say(submitted(given))
         if not is_import:
             self.job.imports("a.py")
         self.task = next(state.task for state in self.job.state.tasks.values() if state.status.is_open)
@@ -100,7 +101,7 @@ def test_a_job_with_far_less_time_than_a_round_gets_its_wait_back_in_time():
 
 def test_two_workers_that_report_the_same_minute_give_a_job_one_minute():
     job = JobWorld()
-    job.say(JobSubmitted(spec=spec(pipeline=EDITS_ONLY)))
+    job.say(submitted(spec(pipeline=EDITS_ONLY)))
     job.imports("a.py", "b.py")
     job.say(*due_facts(job.state, job.now))
     before = job.state.deadline

@@ -10,7 +10,7 @@ import pygit2
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit, check_line
 from codeconvoy.orchestrator.admin.audit.report import Check, Report
 from codeconvoy.schemas.events import Event
-from codeconvoy.schemas.job_facts import JobFinished, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import JobFinished, JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import file_key, partition_of
@@ -21,6 +21,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.workspace_layout import file_field
 from codeconvoy.workers.runtime.store.partition_state import Write
 from tests.support.samples.git_repos import repository
+from tests.support.samples.submitted import submitted
 from tests.support.samples.workspaces import edit, entry, proposed
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving, replacing
@@ -145,7 +146,7 @@ def test_a_job_that_ended_with_open_tasks(tmp_path: Path) -> None:
     async def run() -> None:
         fleet = MemoryFleet({}, tmp_path / "cache")
         async with fleet.running(without="orchestrator"):
-            await fleet.tell("j", JobSubmitted(spec=spec_of(repo)))
+            await fleet.tell("j", submitted(spec_of(repo)))
             await fleet.tell("j", JobFinished(status=JobStatus.SUCCEEDED, reason="done"))
         report = await look(fleet)
         assert report.found == {Check.JOB: 2}, report.kept

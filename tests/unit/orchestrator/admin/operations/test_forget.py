@@ -23,7 +23,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork
@@ -35,6 +35,7 @@ from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.samples.git_repos import git, repository, tree_of
+from tests.support.samples.submitted import submitted
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds import memory_fleet
 from tests.support.worlds.job_world import JobWorld
@@ -125,7 +126,8 @@ class Appending(MemoryFleet):
 
 @pytest.fixture
 def memory(tmp_path, monkeypatch):
-    monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)  # a write to the bus in memory takes no time
+    # A user's page gets the rest of a late timeline live. The test reads it once.
     monkeypatch.setattr(timelines, "WAIT_SECONDS", WAIT_SECONDS)
     # The bus in memory stamps records by the loop's clock. This makes all of them recent.
     monkeypatch.setattr(memory_fleet, "FoldLimits", partial(FoldLimits, resend_seconds=1e10))
@@ -237,7 +239,7 @@ def test_a_worker_does_not_wait_for_its_last_task_in_the_forgotten_workspace(mem
 
 def test_a_workspace_stays_while_a_job_carries_changes_out_of_it(memory):
     world = JobWorld()
-    world.say(JobSubmitted(spec=memory.spec("new", "next"), follows_ref=True))
+    world.say(submitted(memory.spec("new", "next")))
     author = TaskSpec(role="writer", goal="old")
     change = CarriedChange(workspace="w", change=1, paths=("a.txt",), job_id="old", author=author)
     world.answer(world.one(ImportWork)[0], result=Imported(commit="c", files=("a.txt",), carried=(change,)))
@@ -272,7 +274,7 @@ def test_a_running_group_does_not_get_its_money_back(memory):
                 spec = msgspec.structs.replace(
                     memory.spec("goal", name), group=GroupSpec(name="group", usd=5)
                 )
-                await memory.tell(name, JobSubmitted(spec=spec))
+                await memory.tell(name, submitted(spec))
             await memory.tell("w", CallBegun(call_id="c", task_id="", round=1, worst=Amounts(nano_usd=3)))
             with pytest.raises(BadInput, match="its budget counts"):
                 check_still(await cancel("w"))

@@ -138,6 +138,7 @@ def test_a_process_that_is_killed_is_started_again(tmp_path: Path) -> None:
 
 
 def test_a_process_with_a_component_that_hangs_is_started_again(tmp_path, monkeypatch):
+    # With `hangs=0.0`, two late answers would end the healthy process. A user's may be late for 30 s.
     monkeypatch.setattr("codeconvoy.orchestrator.hosting.processes.probe.PROBE_SECONDS", WAIT_SECONDS)
     hangs = service(tmp_path, "hangs", SERVES, str(tmp_path / "order"), "hangs", "detector")
     works = service(tmp_path, "works", SERVES, str(tmp_path / "order"), "works")

@@ -12,7 +12,7 @@ from tests.support.worlds.memory_fleet import MemoryFleet
 
 
 def test_a_list_is_read_again_if_the_projection_is_another_at_the_same_offsets(tmp_path, monkeypatch):
-    monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(forget, "SETTLE_SECONDS", 0)  # a write to the bus in memory takes no time
 
     async def go():
         memory = MemoryFleet({}, tmp_path)

@@ -19,11 +19,12 @@ from codeconvoy.orchestrator.views.waiting import Observations, awaited_roles
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState, TaskStatus
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus
 from codeconvoy.schemas.job_spec import Budget, Pipeline, Retry, TaskSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, TestWork
 from codeconvoy.workers.coding.turns.activities import Activity
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
@@ -51,6 +52,7 @@ def test_a_job_is_shown_from_look_to_look() -> None:
     world.writes(world.one(EditWork, "a.py"))
     looks.append(world.state)
     world.void(world.one(EditWork, "b.py")[0], "the model\x1b[2J refused\nat length")
+    world.imports_again()
     looks.append(world.state)
     world.ends(JobStatus.PARTIAL)
     looks.append(world.state)
@@ -137,6 +139,7 @@ def test_new_files_and_ignored_ones_are_listed() -> None:
 def test_a_job_with_only_prepare_says_that_fresh_check_is_off() -> None:
     world = JobWorld(spec(pipeline=EDITS_ONLY, prepare="install", fresh_check=False))
     world.imports("a.py")
+    world.passes_preflight()
     world.writes(world.one(EditWork, "a.py"))
     assert "check" not in dict(summary(JobView(world.state), 0))
     world.ends(JobStatus.SUCCEEDED)
@@ -235,7 +238,7 @@ def test_json_holds_the_same() -> None:
     assert told["ended"]
     assert told["elapsed_seconds"] == 65.0
     assert told["units"] == {"done": 2}
-    assert told["tasks"] == {"generator": {"done": 2}, "git": {"done": 2}, "reviewer": {"done": 2}}
+    assert told["tasks"] == {"generator": {"done": 2}, "git": {"done": 3}, "reviewer": {"done": 2}}
     assert (told["branch"], told["commits"], told["tally"]["changes"]) == ("b", 1, 2)
     empty = job_json(JobView(JobState(job_id="j")), 5)
     assert empty["status"] is JobStatus.RUNNING
@@ -316,7 +319,7 @@ def test_every_status_of_a_task_is_in_one_list() -> None:
 
 def test_a_long_preflight_is_named_as_the_cause_of_a_standstill() -> None:
     world = JobWorld()
-    world.say(JobSubmitted(spec=spec(prepare="cargo fetch", check="cargo test"), has_preflight=True))
+    world.say(submitted(spec(prepare="cargo fetch", check="cargo test")))
     world.imports("a.py")
     cause = standstill(world.state, ["runner"])
     assert cause.startswith("Waiting for the trial run: `cargo fetch`, then `cargo test`")

@@ -25,7 +25,7 @@ from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact, JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from codeconvoy.schemas.topics import JOB_HEADER, Topics
 from codeconvoy.workers.agents.contract import Answer, Context
@@ -43,6 +43,7 @@ from codeconvoy.workers.runtime.bus.tracing import (
 )
 from codeconvoy.workers.runtime.projection import job_layout as job_states
 from tests.support.samples.git_repos import repository
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import JOB, JobWorld, spec
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving, replacing
 from tests.support.worlds.spans import Spans, attributes, context, parent, text_of, traceparent
@@ -312,17 +313,17 @@ def contexts(outputs: Sequence[Outgoing]) -> list[bytes]:
 
 def test_a_submission_from_elsewhere_is_continued_and_a_malformed_one_is_not() -> None:
     given = {TRACEPARENT: GIVEN, TRACESTATE: b"a=b"}
-    outputs = Traced().fed(JobSubmitted(spec=spec()), given)
+    outputs = Traced().fed(submitted(spec()), given)
     assert outputs
     assert all(context_in(output.headers) == given for output in outputs)
-    outputs = Traced().fed(JobSubmitted(spec=spec()), {TRACEPARENT: b"00-1"})
+    outputs = Traced().fed(submitted(spec()), {TRACEPARENT: b"00-1"})
     assert outputs
     assert all(TRACEPARENT not in output.headers for output in outputs)
 
 
 def test_what_a_deadline_or_another_trace_brings_about_stays_in_the_job_s_trace() -> None:
     world = Traced()
-    for output in world.fed(JobSubmitted(spec=spec()), {TRACEPARENT: GIVEN}):
+    for output in world.fed(submitted(spec()), {TRACEPARENT: GIVEN}):
         if output.topic == world.topics.jobs:
             world.fed(CODEC.decode(output.value, JobFact).payload, {TRACEPARENT: GIVEN})
     world.state = world.kept()

@@ -7,7 +7,7 @@ import pytest
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.job_facts import JobFact, JobFinished, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_facts import JobFact, JobFinished, JobStatus
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.schemas.workspace.state import Round
 from codeconvoy.workers.runtime.bus.protocol import Record
@@ -18,6 +18,7 @@ from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import WorkspaceProjector
 from codeconvoy.workers.runtime.projection.workspace_layout import MAX_QUIET_OFFSETS, round_field
 from codeconvoy.workers.runtime.store.partition_state import MemoryStore, Write
+from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import spec
 
 CODEC = Codec.create()
@@ -46,7 +47,7 @@ def test_a_sweep_leaves_open_spared_and_latest_states_and_those_that_change_mean
         store = MemoryStore()
         archiver = archiving.Archiver(FOLD, store, 0, None)
         for offset, key in enumerate(["open", "old", "spared", "changing", "latest"]):
-            payload = JobSubmitted(spec=spec()) if key == "open" else END
+            payload = submitted(spec()) if key == "open" else END
             state, _ = FOLD.step(FOLD.empty(key), record(offset, key, payload), 0)
             fields = archiver.note_batch({key: [offset]}) | FOLD.dump(key, None, state)
             await store.commit("", [Write(0, offset, offset + 1, fields)])

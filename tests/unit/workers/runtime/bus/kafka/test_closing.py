@@ -38,6 +38,7 @@ def test_the_producer_of_a_restarted_engine_is_destroyed_off_the_event_loop(monk
             threads.append(threading.current_thread())
 
     monkeypatch.setattr(kafka_producer, "Client", Watched)
+    # Only the test has to see the thread end.
     monkeypatch.setattr(kafka_producer, "_DESTROY_SECONDS", WAIT_SECONDS)
 
     async def restart():

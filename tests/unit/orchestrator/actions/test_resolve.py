@@ -39,7 +39,7 @@ from codeconvoy.workers.runtime.projection.protocol import SeenFile, Snapshot
 from codeconvoy.workers.runtime.store.partition_state import MemoryStore
 from codeconvoy.workers.tasks.merge_work.sides import MergeSides
 from tests.support.samples.git_repos import commit, repository, tree_of
-from tests.support.samples.submitted import submitted
+from tests.support.samples.submitted import old_log, submitted
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, replacing
 
@@ -162,7 +162,7 @@ def test_a_content_is_checked_and_lands(tmp_path: Path) -> None:
     assert in_conflict(tmp_path, then)["a.py"] == b"x = 4\n"
 
 
-def test_a_commit_that_conflicts_is_taken_in_by_a_person(tmp_path: Path) -> None:
+def test_a_commit_that_conflicts_in_an_old_log_is_taken_in_by_a_person(tmp_path: Path) -> None:
     repo = repository(tmp_path / "repo", FILES)
 
     async def run() -> None:
@@ -171,7 +171,8 @@ def test_a_commit_that_conflicts_is_taken_in_by_a_person(tmp_path: Path) -> None
         async with asyncio.timeout(WAIT_SECONDS), memory.running():
             assert (await memory.do("j", spec_of(repo, "fast"))).status is JobStatus.SUCCEEDED
             commit(repo, {"a.py": b"x = 9\n\n\n\ny = 1\n", "b.py": b"z = 9\n"}, "nines")
-            unseen = await memory.do("k", spec_of(repo, "fast"))
+            await memory.tell("k", old_log(without="follows_ref")(spec_of(repo, "fast")))
+            unseen = await memory.end_of("k")
             assert unseen.status is JobStatus.FAILED
             assert "`convoy conflicts`" in unseen.reason
             [waiting] = await open_conflicts(fleet)

@@ -82,6 +82,7 @@ def test_reviews_tests_checks_and_stale_reads_are_counted() -> None:
     world = JobWorld(spec(check="make", pipeline=Pipeline(generate=("g",), review=("r",), test=("t",))))
     of = Watched(world)
     world.imports("a.py")
+    world.passes_preflight()
     task, _ = world.one(EditWork)
     world.answer(task, AnswerKind.LANDED, Worked(), ["a.py"], stale=("b.py", "c.py"))
     world.votes()

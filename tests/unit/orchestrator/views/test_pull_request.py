@@ -71,6 +71,7 @@ def test_only_work_in_the_diff_closes_an_issue():
 
 def test_a_red_check_makes_a_draft_with_its_output():
     world = begun("one", check="make test")
+    world.passes_preflight()
     world.writes(world.one(EditWork), "a.py")
     world.closes()
     world.checks(passed=False)

@@ -56,7 +56,6 @@ from codeconvoy.schemas.tasks import (
     TrialWork,
 )
 from codeconvoy.workers.runtime.projection import job_layout as job_states
-from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import JOB, JobWorld, cast, spec
 
 FILES = ("a.py", "b.py")
@@ -107,8 +106,7 @@ class RandomJobWorld(JobWorld):
 
     def __init__(self, job: JobSpec, seed: int) -> None:
         self.random = random.Random(seed)
-        super().__init__()
-        self.say(submitted(job))
+        super().__init__(job)
 
     def happen(self) -> None:
         """One thing happens."""
@@ -231,7 +229,13 @@ def test_a_job_ends_although_a_fact_queues_its_last_task_for_the_gate() -> None:
         human=HumanSpec(deadline_seconds=100),
         deadline_seconds=25,
     )
-    world = world_after(job, seed=13424, steps=30)
+    world = RandomJobWorld(job, seed=0)
+    world.imports(*FILES)
+    world.passes_preflight()
+    world.cancel()
+    world.answer_voids()
+    world.closes()
+    world.queues(world.one(PublishWork)[0])
     world.drain()
     assert world.state.ended
 

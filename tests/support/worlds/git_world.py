@@ -85,8 +85,9 @@ class GitWorld:
         return payload, answer or Answer(kind=AnswerKind.LANDED, change=0)
 
     def open(self, *globs: str, **fields: object) -> ProposalPayload:
-        """Import files."""
+        """Import files, as a job with today's rules does."""
         asked = {"repository": self.repository, "ref": self.ref, "branch": self.branch, "check": ""}
+        asked["follows_ref"] = True
         work = ImportWork(**{**asked, "files": globs, "exclude": (), "paths": (), **fields})  # type: ignore[arg-type]
         return self.do(work)[0]
 

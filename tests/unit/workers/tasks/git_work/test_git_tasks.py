@@ -231,10 +231,10 @@ def test_a_revert_by_people_counts(repo: Path, world: GitWorld) -> None:
     assert world.log.landed[-1].files[0].path == "a.py"
 
 
-def test_a_commit_that_conflicts_with_the_ref_stops_only_new_jobs(repo: Path, world: GitWorld) -> None:
+def test_in_an_old_log_a_conflict_with_the_ref_stops_only_new_jobs(repo: Path, world: GitWorld) -> None:
     world.edit({"text": line(3)})
     theirs = commit(repo, {"text": line(3, b"mine\n")})
-    imported = world.open("*.py")
+    imported = world.open("*.py", follows_ref=False)
     assert isinstance(imported, Void)
     assert theirs[:12] in imported.reason
     assert "text conflicts" in imported.reason

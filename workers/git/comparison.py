@@ -17,6 +17,7 @@ from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
 from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.picks import base_without, merge_change
 from codeconvoy.workers.git.trees import changed_paths
+from codeconvoy.workers.git.trial_merges import merge_commits
 
 _SQUASHED = re.compile(r"^(?:commit|Convoy-Squashed:) ([0-9a-f]{40})$", re.MULTILINE)
 """Finds the commits that the message of a squash names: ours, or that of `git merge --squash`."""
@@ -94,7 +95,7 @@ def compare_result(repo: pygit2.Repository, workspace: str, base: str, result: s
         merged = merge_on(repo, merge_base, head, result)
         is_absorbed = _changes_nothing(merged, repo[head].peel(pygit2.Tree))
     else:
-        merged = repo.merge_commits(pygit2.Oid(hex=head), pygit2.Oid(hex=result))
+        merged = merge_commits(repo, head, result)
         is_absorbed = _was_squashed(repo, result, head)
     if is_absorbed:
         return Comparison(of_workspace, (), foreign, copied, absorbed=pending)

@@ -8,6 +8,7 @@ import pygit2
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.trailers import text_of
 from codeconvoy.workers.git.trees import changed_files, entry_at, is_utf8
+from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
 
 
 def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[str] = ()) -> bool:
@@ -42,7 +43,7 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[
         entries = tuple(entry_at(repo, str(commit.id), path) for path in before)
         if entries not in tried:
             tried.add(entries)
-            merged = repo.merge_commits(commit, repo[branch].peel(pygit2.Commit))
+            merged = merge_commits(repo, str(commit.id), branch)
             if merged.conflicts is None and not len(merged.diff_to_tree(commit.tree)):
                 return True
     return False
@@ -51,7 +52,7 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[
 def merge_on(repo: pygit2.Repository, base: str, head: str, commit: str) -> pygit2.Index:
     """Return the files of a merge of two commits with this merge base, and any conflicts."""
     ancestor, ours, theirs = (repo[commit_id].peel(pygit2.Tree) for commit_id in (base, head, commit))
-    return repo.merge_trees(ancestor, ours, theirs)
+    return merge_trees(repo, ancestor, ours, theirs)
 
 
 def touched_paths(repo: pygit2.Repository, base: str, head: str, commit: str) -> set[str]:
@@ -65,7 +66,7 @@ def touched_paths(repo: pygit2.Repository, base: str, head: str, commit: str) ->
 def conflicting_paths(repo: pygit2.Repository, branch: str, ref: str) -> list[str]:
     if contains(repo, branch, ref):
         return []
-    return conflicts_of(repo.merge_commits(pygit2.Oid(hex=branch), pygit2.Oid(hex=ref)))
+    return conflicts_of(merge_commits(repo, branch, ref))
 
 
 def conflicts_of(merged: pygit2.Index) -> list[str]:

@@ -7,11 +7,12 @@ from pygit2.enums import MergeFavor
 
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.trailers import COMMITTER
+from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
 
 
 def merge_change(repo: pygit2.Repository, commit: pygit2.Commit, tree: pygit2.Tree) -> pygit2.Index:
     """Return the files of a tree with the changes of one commit, and any conflicts."""
-    return repo.merge_trees(commit.parents[0].tree, tree, commit.tree)
+    return merge_trees(repo, commit.parents[0].tree, tree, commit.tree)
 
 
 def picked_trees(
@@ -66,7 +67,7 @@ def base_without(repo: pygit2.Repository, result: str, head: str, left_out: Sequ
 def _join(repo: pygit2.Repository, first: str, second: str) -> str:
     if contains(repo, second, first):
         return second
-    merged = repo.merge_commits(pygit2.Oid(hex=first), pygit2.Oid(hex=second), favor=MergeFavor.OURS)
+    merged = merge_commits(repo, first, second, favor=MergeFavor.OURS)
     if merged.conflicts is not None:
         return first
     return scratch_commit(repo, merged.write_tree(repo), [first, second])

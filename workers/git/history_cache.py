@@ -98,6 +98,10 @@ def shallow_commits(git_directory: Path) -> list[str]:
     return []
 
 
+def is_partial(git_directory: Path) -> bool:
+    return any((git_directory / _PACKS).glob("*.promisor"))
+
+
 def _completeness(source: Path) -> str:
     """Return a digest that changes when a shallow or partial clone fetches objects that it lacked."""
     promised = [file.name for file in (source / _PACKS).glob("*.promisor")]
@@ -126,13 +130,12 @@ def _copy(source: Path, commit: str, ancestor: Path | None, kept: Path) -> None:
             link_packs(ancestor, new)
             wanted += f"\n^{ancestor.name.partition('-')[0]}"
             cut_history(new, shallow_commits(ancestor))
-        is_partial = any((source / _PACKS).glob("*.promisor"))
-        arguments = [*_PACK_OBJECTS, f"--missing={'allow-any' if is_partial else 'error'}"]
+        arguments = [*_PACK_OBJECTS, f"--missing={'allow-any' if is_partial(source) else 'error'}"]
         arguments.append(str(new / _PACKS / "pack"))
         try:
             git(new, arguments, given=f"{wanted}\n".encode())
         except GitFailed:
-            if not is_partial:
+            if not is_partial(source):
                 raise
             cut_history(new, [commit])  # a treeless clone has no trees of older commits
             git(new, arguments, given=f"{commit}\n".encode())

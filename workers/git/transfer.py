@@ -12,8 +12,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+import pygit2
+
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
+from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.push import dry_run_arguments, is_outage, push_arguments
 from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
@@ -24,6 +27,8 @@ from codeconvoy.workers.token_command import RenewedToken
 _TOKEN_VARIABLE = "CONVOY_FORGE_TOKEN"
 _HELPER = f'!f() {{ echo username=%s; echo "password=${_TOKEN_VARIABLE}"; }}; f'
 _ASK_SECONDS = 60.0
+_PROMISOR = "convoy-promisor"
+"""The server's name as a remote. git fetches with a filter only from a remote that has one."""
 _LINK = re.compile(r"(?m)^remote:.*?(https?://[!-~]{1,2000})")
 _UNAUTHORIZED = re.compile(r"Authentication failed|(?:returned error:|HTTP) 401")
 _WORKFLOW = re.compile(r"refusing to allow .* to create or update workflow")
@@ -58,7 +63,7 @@ class GitServer:
         return {name: oid for oid, name in re.findall(r"(?m)^(\w+)\trefs/heads/(.+)$", listed)}
 
     def fetch(self, source: Source, branch: str, tip: str) -> None:
-        """Add the commits of a branch to the repository, if it lacks their tip.
+        """Add the commits of a branch to the repository if it lacks their tip, and all files of that tip.
 
         Raises:
             BadInput, Unavailable: as `branches`, or the branch was rewritten since `tip` was read.
@@ -67,6 +72,16 @@ class GitServer:
             self._git(source, "reading", ["fetch", *FETCH, "--", self.url, f"refs/heads/{branch}"])
         if tip not in source.repo:
             raise Unavailable("git remote", f"{branch!a} was rewritten while it was read", "Try again")
+        if is_partial(common_directory(source.repo)):
+            self._fetch_files(source, tip)
+
+    def _fetch_files(self, source: Source, commit: str) -> None:
+        """Fetch what a partial clone lacks of a commit, as git itself does for a checkout."""
+        for _ in ("trees", "blobs"):
+            if missing := _missing_objects(source, commit):
+                # With a filter, git marks the pack as part of a partial clone.
+                arguments = ["fetch", *FETCH, "--filter=blob:none", "--stdin", "--", _PROMISOR]
+                self._git(source, "reading", arguments, wanted=missing)
 
     def check_push(self, source: Source, branch: str) -> None:
         """Check for write access. Nothing is sent, so the server's hooks and branch rules don't run.
@@ -88,16 +103,24 @@ class GitServer:
             return link[1]
         return ""
 
-    def _git(self, source: Source, doing: str, arguments: Sequence[str], seconds: float = 600.0) -> str:
+    def _git(
+        self,
+        source: Source,
+        doing: str,
+        arguments: Sequence[str],
+        seconds: float = 600.0,
+        wanted: Sequence[str] = (),
+    ) -> str:
+        """Run git with the server's login. `wanted` are the ids of single objects to fetch."""
         token = self.login.token.get() if self.login else ""
         try:
             try:
-                return self._run(source, arguments, seconds, token)
+                return self._run(source, arguments, seconds, token, wanted)
             except GitFailed as failed:
                 is_expired = _UNAUTHORIZED.search(failed.output)
                 if not (self.login and is_expired) or (renewed := self.login.token.get(token)) == token:
                     raise
-                return self._run(source, arguments, seconds, renewed)
+                return self._run(source, arguments, seconds, renewed, wanted)
         except GitFailed as failed:
             redact = Redactor(url_secrets(self.url))
             if is_outage(failed.output):
@@ -107,13 +130,18 @@ class GitServer:
             reason = f"{doing} {without_login(self.url)} is refused:\n{redact(failed.output)}\n"
             raise BadInput("pull_request", reason, self._remedy(failed.output)) from failed
 
-    def _run(self, source: Source, arguments: Sequence[str], seconds: float, token: str) -> str:
-        variables = {"GIT_OBJECT_DIRECTORY": str(common_directory(source.repo) / "objects")}
+    def _run(
+        self, source: Source, arguments: Sequence[str], seconds: float, token: str, wanted: Sequence[str]
+    ) -> str:
+        variables = _objects_of(source)
         config: dict[str, str] = {}
         if login := self.login:
             # The empty helper turns off the user's own, which would store the token in a file.
             config = {"credential.helper": "", f"credential.{login.origin}.helper": _HELPER % login.user}
             variables[_TOKEN_VARIABLE] = token
+        if wanted:
+            # A server leaves out the files of each commit that the client says it has.
+            config |= {f"remote.{_PROMISOR}.url": self.url, "fetch.negotiationAlgorithm": "noop"}
         with _borrowing(source) as scratch:
             with (scratch / "config").open("a", errors="surrogateescape") as file:
                 file.write(self.transport.config_file(has_token=bool(token)))
@@ -121,6 +149,7 @@ class GitServer:
                 scratch,
                 arguments,
                 deadline=seconds,
+                given="".join(f"{oid}\n" for oid in wanted).encode(),
                 further=variables,
                 config=config,
                 with_errors=True,
@@ -144,6 +173,21 @@ class GitServer:
             f". The clone's {', '.join(self.transport.ignored)} applies only to its owner's own fleet: "
             "set it in the git worker's global configuration"
         )
+
+
+def _objects_of(source: Source) -> dict[str, str]:
+    """Return the variables with which git reads and writes the objects of the source."""
+    return {"GIT_OBJECT_DIRECTORY": str(common_directory(source.repo) / "objects")}
+
+
+def _missing_objects(source: Source, commit: str) -> list[str]:
+    """Return the trees and blobs of a commit that the repository lacks, as far as its trees show them."""
+    tree = str(source.repo[commit].peel(pygit2.Commit).tree_id)
+    if tree not in source.repo:
+        return [tree]
+    with scratch_repository() as scratch:
+        arguments = ["rev-list", "--objects", "--quiet", "--missing=print", tree]
+        return re.findall(r"(?m)^\?(\w+)", git(scratch, arguments, further=_objects_of(source)))
 
 
 @contextmanager

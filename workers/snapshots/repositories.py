@@ -224,7 +224,7 @@ def _measure(repo: pygit2.Repository, files: Files, room: int) -> tuple[dict[str
             size = sum(lengths[blob] for blob in blobs)
         except KeyError as error:
             reason = "this clone lacks some of its files: it is a partial one"
-            remedy = "Check out all of them (git sparse-checkout disable), or give a full clone"
+            remedy = "Check out all of them (git pull, git sparse-checkout disable), or give a full clone"
             raise BadInput("repository", reason, remedy) from error
     if len(files) > MAX_TREE_FILES or size > room:
         limit = f"{MAX_TREE_FILES} files or {MAX_TREE_BYTES} bytes"

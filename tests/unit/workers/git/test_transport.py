@@ -1,13 +1,16 @@
 """How git reaches the remotes of a clone: aliases of ssh, the clone's own settings, and expiring tokens."""
 
+import pygit2
 import pytest
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.forge.hosts import find_host
+from codeconvoy.workers.git.history_cache import keep_history
 from codeconvoy.workers.git.remote_access import Transport, read_transport
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.git.transfer import GitServer
-from tests.support.samples.git_repos import git, repository
+from codeconvoy.workers.git.trees import files_of
+from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.gitlab_stub import PROJECT, gitlab_stub
 
 SSH = """#!/bin/sh
@@ -113,3 +116,22 @@ def test_a_refused_workflow_names_the_scope(source, gitlab, tmp_path):
         server_on(gitlab, Transport()).push(source, "new", None, source.commit)
     assert "scope `workflow`" in refused.value.remedy
     assert "--pr-fork" not in refused.value.remedy
+
+
+@pytest.mark.parametrize("omitted", ["blob:none", "tree:0"])
+def test_a_partial_clone_gets_the_files_of_a_tip_that_git_fetch_has_brought(clone, tmp_path, omitted):
+    git(clone, "config", "uploadpack.allowFilter", "true")
+    git(tmp_path, "clone", f"--filter={omitted}", clone.as_uri(), "partial")
+    tip = commit(clone, {"a.txt": b"newer", "deep/down/b.txt": b"b"})
+    git(tmp_path / "partial", "fetch")
+    source = open_source(str(tmp_path / "partial"), "main", tmp_path / "cache")
+    settings = (tmp_path / "partial/.git/config").read_text()
+    if omitted == "blob:none":
+        keep_history(source.repo, tip, tmp_path / "cache")  # a copy without the files must not be used again
+
+    GitServer(clone.as_uri()).fetch(source, "main", tip)
+
+    kept = pygit2.Repository(keep_history(source.repo, tip, tmp_path / "cache"))
+    assert [kept[entry.blob].data for _, entry in sorted(files_of(kept, tip).items())] == [b"newer", b"b"]
+    assert (tmp_path / "partial/.git/config").read_text() == settings
+    git(tmp_path / "partial", "fsck")

@@ -25,6 +25,7 @@ declare -A CONDA_PACKAGES=(
     [kube-apiserver]="kubernetes-server=1.34"
     [kube-controller-manager]="kubernetes-server=1.34"
     [kubectl]="kubernetes-client=1.34"
+    [newest-git]="git"
     [poetry]="poetry=2"
     [pre-commit]="pre-commit=4"
     [uv]="uv"
@@ -54,6 +55,7 @@ unpack_bubblewrap() (
 ) >/dev/null 2>&1
 
 # Only the programs are linked: an environment may also have a git and an openssl, which must not hide the system's.
+# For the same reason, newest-git is a link to git under another name.
 install_from_conda() {
     local conda program package prefix
     conda=$(command -v micromamba || command -v mamba || command -v conda) ||
@@ -61,9 +63,9 @@ install_from_conda() {
     echo "Installing from conda-forge into $TOOLS: $*."
     for program; do
         package=${CONDA_PACKAGES[$program]} && prefix=conda-${package%=*}
-        [ -e "$TOOLS/$prefix/bin/$program" ] ||
+        [ -e "$TOOLS/$prefix/bin/${program#newest-}" ] ||
             "$conda" create --quiet --yes --prefix "$TOOLS/$prefix" --override-channels --channel conda-forge "$package"
-        ln -sf "$prefix/bin/$program" "$TOOLS/$program"
+        ln -sf "$prefix/bin/${program#newest-}" "$TOOLS/$program"
     done
 }
 

@@ -41,6 +41,7 @@ OUTSIDE = {
     "kcat": Need("kcat"),
     "kubernetes": Need("etcd helm kube-apiserver kube-controller-manager kubectl openssl"),
     "maven": Need("mvn javac", _JDK),
+    "newest_git": Need("newest-git"),
     "node": Need("npm", "node npx"),
     "openssl": Need("openssl"),
     "poetry": Need("poetry"),

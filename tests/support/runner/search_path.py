@@ -62,6 +62,8 @@ def program_folder(needs: frozenset[str]) -> Path:
     """
     allowed = {*BASIC_TOOLS.split(), *_programs_of(needs)}
     links = {name: os.path.abspath(found) for name in sorted(allowed) if (found := find_program(name))}
+    if "newest-git" in links:
+        links["git"] = os.path.realpath(links.pop("newest-git"))
     hidden = sorted(_programs_of(OUTSIDE) - allowed)
     folder = _parent() / hashlib.sha256(repr((links, hidden, _REFUSE)).encode()).hexdigest()[:12] / "bin"
     if not folder.exists():

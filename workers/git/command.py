@@ -1,8 +1,8 @@
 """Runs the `git` command: the only way to a remote repository, and the fast one to many commits.
 
-Commands run on a bare repository of our own, with hooks, file system monitors, prompts, commit-graph upkeep
-and unusual transports off. On a user's repository, workers run only `git config --list`, which starts no
-program.
+Every command runs with hooks, file system monitors, editors, prompts, maintenance and unusual transports off,
+since any of them may call a script that an agent has edited. Workers use bare repositories of their own. On a
+user's repository they run only `git config --list`, which starts no program.
 """
 
 import os
@@ -26,7 +26,7 @@ _NO_REPOSITORY = Path(os.devnull)
 _CONNECTING = ("ls-remote", "fetch", "push")
 _OFF = {
     "core.hooksPath": os.devnull,
-    "core.fsmonitor": "false",
+    "core.fsmonitor": "",  # git before 2.35 would take `false` for a program
     "core.askPass": "",
     "gc.auto": "0",
     "maintenance.auto": "false",
@@ -34,6 +34,8 @@ _OFF = {
     "submodule.recurse": "false",
     "protocol.ext.allow": "never",
 }
+_HOOK = re.compile(r"(hook\..*)\.event")
+"""Since git 2.54, settings can declare a hook. `core.hooksPath` does not apply to it."""
 _ELSEWHERE = (
     # They would aim git at another repository than ours.
     "GIT_ALTERNATE_OBJECT_DIRECTORIES",
@@ -50,6 +52,9 @@ _ELSEWHERE = (
 )
 _HARMLESS = {
     "GIT_TERMINAL_PROMPT": "0",
+    "GIT_EDITOR": ":",
+    # `git status` would rewrite the index, also that of a submodule, which has hooks of its own.
+    "GIT_OPTIONAL_LOCKS": "0",
     "GIT_ALLOW_PROTOCOL": "https:http:ssh:git:file",
     "GCM_INTERACTIVE": "never",
     "LC_ALL": "C",
@@ -76,6 +81,8 @@ class ConfigEntry(NamedTuple):
     scope: str
     key: str
     value: str
+    file: str
+    """The file that has it, as git names it; empty if it comes from the environment."""
 
     @property
     def is_users(self) -> bool:
@@ -120,15 +127,23 @@ def git(
         GitFailed: it ended with another status than 0.
         Unavailable: there is no git, the deadline passed, or the disk is full.
     """
+    environment = {key: value for key, value in os.environ.items() if key not in _ELSEWHERE}
     settings = {**(config or {}), **_OFF}
-    command = ["git", *(part for key, value in settings.items() for part in ("-c", f"{key}={value}"))]
+    if arguments[0] not in ("config", "init"):  # they start no program
+        # Read for each command, since the one before may have changed a file that the settings include.
+        configured = _list_config(repository, config, directory, deadline)
+        settings |= _switched_off(configured)
+        if arguments[0] in _CONNECTING and not _has_ssh_command(configured):
+            environment["GIT_SSH_COMMAND"] = "ssh -oBatchMode=yes"
+    command = ["git"]
+    for number, (key, value) in enumerate(settings.items()):
+        # Unlike `-c`, this takes a key with `=`. Unlike GIT_CONFIG_COUNT, it overrides an outer `git -c`.
+        command.append(f"--config-env={key}=CONVOY_GIT_VALUE_{number}")
+        environment[f"CONVOY_GIT_VALUE_{number}"] = value
     if repository is not None:
         command.append(f"--git-dir={repository}")
     if directory is not None:
         command += ["-C", str(directory)]
-    environment = {key: value for key, value in os.environ.items() if key not in _ELSEWHERE}
-    if arguments[0] in _CONNECTING and not _has_ssh_command(repository, directory, deadline):
-        environment["GIT_SSH_COMMAND"] = "ssh -oBatchMode=yes"
     try:
         done = run_program(
             [*command, *arguments],
@@ -159,23 +174,40 @@ def read_config(
         BadInput: it is invalid.
     """
     try:
-        arguments = ["config", "--list", "--show-scope", "-z"]
-        parts = git(repository, arguments, config=config, directory=directory).split("\0")
+        return _list_config(repository, config, directory, DEADLINE_SECONDS)
     except GitFailed as failed:
         raise BadInput("git config", failed.reason, "Correct it: see `git config --list`") from failed
-    lines = zip(parts[::2], (entry.partition("\n") for entry in parts[1::2]), strict=False)
-    return [
-        ConfigEntry(scope, key, value if has_value else "true") for scope, (key, has_value, value) in lines
-    ]
 
 
-def _has_ssh_command(repository: Path | None, directory: Path | None, deadline: float) -> bool:
+def _list_config(
+    repository: Path | None, config: Mapping[str, str] | None, directory: Path | None, deadline: float
+) -> list[ConfigEntry]:
+    arguments = ["config", "--list", "--show-scope", "--show-origin", "-z"]
+    parts = git(repository, arguments, config=config, directory=directory, deadline=deadline).split("\0")
+    entries = []
+    for scope, origin, line in zip(parts[::3], parts[1::3], parts[2::3], strict=False):
+        key, has_value, value = line.partition("\n")
+        entries.append(ConfigEntry(scope, key, value if has_value else "true", origin.partition(":")[2]))
+    return entries
+
+
+def _switched_off(configured: Sequence[ConfigEntry]) -> dict[str, str]:
+    """Return the settings that turn off the configured programs for which git has no general switch."""
+    settings = {}
+    for entry in configured:
+        if hook := _HOOK.fullmatch(entry.key):
+            settings[f"{hook[1]}.enabled"] = "false"
+        elif entry.key == "core.alternaterefscommand":
+            settings[entry.key] = "true"  # lists no refs, which only makes a fetch larger
+    return settings
+
+
+def _has_ssh_command(configured: Sequence[ConfigEntry]) -> bool:
     """Return whether the user has chosen how git runs ssh. A default of ours would override that choice."""
-    if os.environ.get("GIT_SSH_COMMAND") or os.environ.get("GIT_SSH"):
-        return True
-    arguments = ["config", "--default=", "--get", "core.sshCommand"]
-    repository = repository or (None if directory else _NO_REPOSITORY)
-    return bool(git(repository, arguments, deadline=deadline, directory=directory).strip())
+    values = {entry.key: entry.value for entry in configured}
+    return bool(
+        os.environ.get("GIT_SSH_COMMAND") or os.environ.get("GIT_SSH") or values.get("core.sshcommand")
+    )
 
 
 def init_bare(path: Path) -> None:

@@ -1,8 +1,10 @@
-"""Finds the files that git, a coding agent or an editor would run in a worktree without being asked."""
+"""Finds the files that git, a coding agent or an editor would run in a working tree without being asked."""
 
+import os
 import posixpath
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from pathlib import Path
 
 from pathspec import GitIgnoreSpec
 
@@ -22,23 +24,86 @@ _SETTINGS = (
     *(".cursor", ".vscode", "**/.github/hooks", ".husky", ".pre-commit-config.yaml", "*lefthook*.*"),
 )
 """Patterns, as in a .gitignore, for the settings of agents, editors and managers of git hooks."""
-_NAMES_PROGRAM = re.compile(r"core\.(hookspath|fsmonitor)|(filter|diff|merge|hook)\..+\..+|diff\.external")
-_WORD = re.compile(r"[^\s'\";|&<>()=]+")
+_HOOKS = re.compile(r"core\.(hookspath|fsmonitor)|(diff|hook)\..*\..+|diff\.external")
+"""The settings for programs that the user's own git commands start, and ours never."""
+_PROGRAMS = re.compile(
+    r"filter\..*\.(clean|smudge|process)|merge\..*\.driver|gpg\.(.*\.)?(program|defaultkeycommand)"
+    r"|lfs\.(extension\..*\.(clean|smudge)|customtransfer\..*\.(path|args))"
+    r"|core\.(sshcommand|gitproxy)|credential\.(.*\.)?helper|remote\..*\.uploadpack"
+)
+"""The settings for programs that a merge or a checkout needs. In a partial clone, either may fetch."""
+_INCLUDE = re.compile(r"include(if\..*)?\.path")
+_WORD = re.compile(r"[^\s'\";|&<>()=!`]+")
+_QUOTED = re.compile(r"(['\"])(.+?)\1")
+_MODULE = re.compile(r"\s-m\s*([\w.]+)")
 
 
-def runnable_files(paths: Iterable[str], config: Iterable[ConfigEntry]) -> list[str]:
+def runnable_files(paths: Collection[str], config: Sequence[ConfigEntry], root: Path) -> list[str]:
     """Return the paths that are such settings, or that git's configuration names as a hook or a program."""
-    named = {
-        posixpath.normpath(word).lower()
+    hooks = {
+        name
         for entry in config
-        if _NAMES_PROGRAM.fullmatch(entry.key)
-        for word in (entry.value, *_WORD.findall(entry.value))
+        if _HOOKS.fullmatch(entry.key)
+        for word in _words(entry.value)
+        for name in _names(word, root)
     }
     settings = GitIgnoreSpec.from_lines(_SETTINGS)
+    runnable = {
+        path
+        for path in paths
+        if _is_named(path, hooks, with_folders=True) or settings.match_file(path.lower())
+    }
+    return sorted(runnable.union(program_files(paths, config, root)))
 
-    def is_runnable(path: str) -> bool:
+
+def program_files(paths: Collection[str], config: Sequence[ConfigEntry], root: Path) -> dict[str, str]:
+    """Return the paths that a merge in `root` may run or read settings from, each with its setting."""
+    keys: dict[str, str] = {}
+    for key, word in dict.fromkeys(_program_words(config)):
+        names = _names(word, root)
+        # A word without a slash is often a subcommand, as in `git-lfs clean`, and no folder of that name.
+        keys |= {path: key for path in paths if _is_named(path, names, with_folders="/" in word)}
+    return keys
+
+
+def _program_words(config: Sequence[ConfigEntry]) -> Iterator[tuple[str, str]]:
+    for entry in config:
+        # The middle of a key may be a URL with a password.
+        key = re.sub(r"\..*://.*\.", ".", entry.key)
+        if _PROGRAMS.fullmatch(entry.key):
+            yield from ((key, word) for word in _words(entry.value))
+        elif _INCLUDE.fullmatch(entry.key):  # the file need not exist yet
+            yield key, os.path.join(os.path.dirname(entry.file), os.path.expanduser(entry.value))
+        if entry.file:
+            yield "configuration", entry.file
+
+
+def _words(command: str) -> Iterator[str]:
+    """Yield the parts of a shell command that may be paths."""
+    yield command
+    yield from _WORD.findall(command)
+    yield from (quoted for _, quoted in _QUOTED.findall(command))
+    yield from (f"./{module.replace('.', '/')}" for module in _MODULE.findall(command))
+
+
+def _names(word: str, root: Path) -> set[str]:
+    """Return the paths in a working tree that a word may stand for, in lower case."""
+    spellings = {word}
+    if word.startswith(("/", "$")):  # as in `$PWD/lint` and `$(git rev-parse --show-toplevel)/lint`
+        spellings.add(word.partition("/")[2])
+    full = [os.path.join(root, os.path.expanduser(spelling)) for spelling in spellings]
+    names = {os.path.relpath(path, root) for path in full}
+    names |= {os.path.relpath(os.path.realpath(path), root.resolve()) for path in full}
+    return {name.lower() for name in names}
+
+
+def _is_named(path: str, names: Iterable[str], *, with_folders: bool) -> bool:
+    path = path.lower()  # a file system may ignore case
+    for name in names:
         # A symlink in place of a named file's folder redirects it.
-        is_named = any(f"{path}/".startswith(f"{name}/") or name.startswith(f"{path}/") for name in named)
-        return is_named or settings.match_file(path)
-
-    return sorted(path for path in paths if is_runnable(path.lower()))  # a file system may ignore case
+        if f"{name}/".startswith(f"{path}/"):
+            return True
+        # An interpreter finds a module in a folder, or by adding an extension.
+        if with_folders and (path.startswith(f"{name}/") or posixpath.splitext(path)[0] == name):
+            return True
+    return False

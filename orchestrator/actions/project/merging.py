@@ -2,7 +2,8 @@
 
 git itself overwrites ignored files, resets those marked `assume-unchanged` when it refuses a merge, and would
 commit staged ones with a squash. So all of them are checked first.
-The user's filters, merge drivers and signing apply. Hooks don't run, since an agent may have edited them.
+Hooks don't run, since an agent may have edited what they call. The user's merge drivers and signing apply,
+and so do the filters of the files that the merge writes. A merge that changes a script of theirs is refused.
 """
 
 import os
@@ -14,13 +15,15 @@ from pathlib import Path, PurePosixPath
 
 import pygit2
 
+from codeconvoy.orchestrator.actions.project.held_back import program_files
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.command import GitFailed, git, read_config
 from codeconvoy.workers.git.merged import conflicts_of, touched_paths
 from codeconvoy.workers.git.picks import picked_trees, scratch_commit
 from codeconvoy.workers.git.source import FETCH, open_source
 from codeconvoy.workers.git.trees import changed_files, files_of
+from codeconvoy.workers.git.trial_merges import merge_commits
 
 _NAMED = 10
 _STAGED = "The changes are staged: run `git commit`, or drop them with `git reset --merge`"
@@ -33,6 +36,7 @@ _IN_PROGRESS = {
     "BISECT_LOG": "bisect",
 }
 """git's unfinished operations, by their entries in the git directory."""
+_FILTER = re.compile(r"filter\.(.*)\.(?:clean|smudge|process|required)")
 _CHECK_TRAILER = re.compile(rb"^Convoy-Check: .*\n", re.MULTILINE)
 
 
@@ -60,6 +64,8 @@ class MergeTarget:
         self.head = source.commit
         self.branch = "" if source.opened.head_is_detached else source.opened.head.shorthand
         self._git_directory = Path(source.opened.path)
+        self._overrides: Mapping[str, str] = {}
+        """The settings for commands that run while the merged files are in the working tree."""
 
     def check_idle(self) -> None:
         # The user may have gone on working during a question or a check.
@@ -79,14 +85,14 @@ class MergeTarget:
 
     def work_out(self, commit: str, base: str | None) -> TrialMerge:
         """Return what merging a commit would give, unless it would touch uncommitted work."""
-        self._check_untouched(commit, base)
+        self._prepare(commit, base)
         ours = self._child_of(base, self.head) if base else self.head
         theirs = self._child_of(base, commit) if base else commit
         arguments = ("merge-tree", "--stdin", "--name-only", "--no-messages")
         try:
             output = git(None, arguments, given=f"{ours} {theirs}\n".encode(), directory=self.root)
         except GitFailed:  # git before 2.39; libgit2 knows none of the user's merge drivers
-            merged = self.repo.merge_commits(pygit2.Oid(hex=ours), pygit2.Oid(hex=theirs))
+            merged = merge_commits(self.repo, ours, theirs)
             conflicts = conflicts_of(merged)
             merged_tree = None if conflicts else merged.write_tree(self.repo)
             return TrialMerge(commit, base, merged_tree, conflicts)
@@ -98,7 +104,7 @@ class MergeTarget:
 
         With `must_match`, only the tree that was worked out is committed.
         """
-        self._check_untouched(merge.commit, None)
+        self._prepare(merge.commit, None)
         try:
             conflicts = self._combine(
                 "merge", "--no-squash", "--no-commit", "--no-autostash", "-m", message, merge.commit
@@ -112,7 +118,7 @@ class MergeTarget:
     def squash(self, merge: TrialMerge, message: str, *, must_match: bool) -> list[str]:
         """Do what `merge` does, as one commit with a single parent."""
         self._git("var", "GIT_COMMITTER_IDENT")  # fails without an identity, before a file has changed
-        self._check_untouched(merge.commit, merge.base)
+        self._prepare(merge.commit, merge.base)
         if merge.base is None:
             options = ("--squash", "--no-commit", "--ff", "--no-autostash")
             conflicts = self._combine("merge", *options, merge.commit)
@@ -136,7 +142,7 @@ class MergeTarget:
         for commit, tree in zip(commits, trees[1:], strict=True):
             tip = self._copy(commit, tree, tip, is_signed=is_signed)
         self.check_idle()
-        self._check_untouched(tip, None)
+        self._prepare(tip, None)
         self._git("merge", "--ff-only", "--no-squash", "--no-autostash", tip)
         return True
 
@@ -179,11 +185,35 @@ class MergeTarget:
     def _conflicts(self) -> list[str]:
         return sorted({line.partition("\t")[2] for line in self._list("ls-files", "--unmerged")})
 
+    def _prepare(self, commit: str, base: str | None) -> None:
+        """Check that a merge would neither overwrite uncommitted work nor run a file that it brings."""
+        touched = self._touched_paths(commit, base)
+        self._overrides = {}  # only with its filter can git tell whether a file was edited
+        self._check_untouched(touched)
+        self._overrides = self._unneeded_filters(touched)
+        config = [
+            entry for entry in read_config(None, directory=self.root) if entry.key not in self._overrides
+        ]
+        if keys := program_files(touched, config, self.root):
+            named = first_names([f"{path} ({key})" for path, key in sorted(keys.items())], _NAMED)
+            reason = f"the result changes what git runs during a merge, outside the sandbox: {named}"
+            remedy = "Nothing was changed. Read `convoy diff`, then merge the result branch with git"
+            raise BadInput("repository", reason, remedy)
+
+    def _unneeded_filters(self, touched: Collection[str]) -> dict[str, str]:
+        """Return settings that turn off the filters of other files, which git runs to refresh its index."""
+        if any(os.path.basename(path).lower() == ".gitattributes" for path in touched):
+            return {}
+        paths = b"".join(os.fsencode(path) + b"\0" for path in touched)
+        needed = self._git("check-attr", "-z", "--stdin", "filter", given=paths).split("\0")[2::3]
+        filters = (_FILTER.fullmatch(entry.key) for entry in read_config(None, directory=self.root))
+        # Without LFS, the stash that `git merge` makes would store each edited large file.
+        return {match[0]: "" for match in filters if match and match[1] not in (*needed, "lfs")}
+
     # Uncommitted work -----------------------------------------------------------------------------
 
-    def _check_untouched(self, commit: str, base: str | None) -> None:
+    def _check_untouched(self, touched: Collection[str]) -> None:
         status = self._list("status", "--porcelain", "--no-renames", "--untracked-files=no")
-        touched = self._touched_paths(commit, base)
         staged = [line[3:] for line in status if line[0] != " "]
         edited = [line[3:] for line in status if line[3:] in touched]
         if paths := sorted({*edited, *self._hidden_edits(touched), *self._untracked_in_the_way(touched)}):
@@ -243,7 +273,9 @@ class MergeTarget:
         further: Mapping[str, str] | None = None,
     ) -> str:
         try:
-            return git(None, arguments, directory=self.root, given=given, further=further)
+            return git(
+                None, arguments, directory=self.root, given=given, further=further, config=self._overrides
+            )
         except GitFailed as failed:
             raise BadInput(
                 "repository", f"`git {arguments[0]}` has failed: {failed.reason.rstrip('.')}", remedy

@@ -1,7 +1,7 @@
 """Finds the uncommitted changes of a working tree, and makes a commit of them that no ref points to.
 
-The user's index, files and refs are never written. As everywhere, the repository's own settings choose no
-program to run: its hooks, its file system monitor and its filters are off.
+The user's index, files and refs are never written. Besides hooks and the file system monitor, the filters of
+the repository's own settings are off.
 """
 
 import os
@@ -13,12 +13,13 @@ import pygit2
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.paths import is_normal
-from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.command import GitFailed, git, read_config
 from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Source
 
 MESSAGE = UNCOMMITTED_MESSAGE
 _SUBMODULE = "160000 "
+_REPOSITORY_SCOPES = ("local", "worktree")
 
 
 def find_root(directory: Path) -> Path:
@@ -43,7 +44,6 @@ class WorkingTree:
         """`subject` is what errors name if changes can't be committed."""
         self._root = root
         self._subject = subject
-        self._overrides: Mapping[str, str] = {}
         self._overrides = self._filter_overrides()
 
     def changes(self) -> list[str]:
@@ -113,16 +113,10 @@ class WorkingTree:
 
     def _filter_overrides(self) -> dict[str, str]:
         """Return settings that reset the repository's own filters to the user's, or turn them off."""
-        listed = self._list("config", "--list", "--show-scope")
-        personal: dict[str, str] = {}
-        overrides: dict[str, str] = {}
-        for scope, setting in zip(listed[::2], listed[1::2], strict=True):
-            key, _, value = setting.partition("\n")
-            if scope not in ("local", "worktree"):
-                personal[key] = value
-            elif key.startswith("filter."):
-                overrides[key] = personal.get(key, "")
-        return overrides
+        config = read_config(None, directory=self._root)
+        personal = {entry.key: entry.value for entry in config if entry.scope not in _REPOSITORY_SCOPES}
+        own = (entry.key for entry in config if entry.scope in _REPOSITORY_SCOPES)
+        return {key: personal.get(key, "") for key in own if key.startswith("filter.")}
 
     def _list(self, command: str, *options: str, paths: Sequence[str] = ()) -> list[str]:
         return self.git(command, "-z", *options, paths=paths).split("\0")[:-1]
@@ -132,15 +126,11 @@ class WorkingTree:
     ) -> str:
         """Run git here, without the programs that the repository's own settings name."""
         settings = {**self._overrides, "core.splitIndex": "false"}
-        first = int(os.environ.get("GIT_CONFIG_COUNT") or 0)
-        # Without GIT_OPTIONAL_LOCKS=0, `git status` rewrites the index.
-        further = {"GIT_OPTIONAL_LOCKS": "0", "GIT_CONFIG_COUNT": str(first + len(settings))}
-        for number, (key, value) in enumerate(settings.items(), first):
-            further |= {f"GIT_CONFIG_KEY_{number}": key, f"GIT_CONFIG_VALUE_{number}": value}
-        further.update(variables or {})
         path_list = b"".join(os.fsencode(path) + b"\0" for path in paths)
         try:
-            return git(None, ["-C", str(self._root), *arguments], given=path_list, further=further)
+            return git(
+                None, arguments, given=path_list, further=variables, config=settings, directory=self._root
+            )
         except GitFailed as failed:
             reason = f"`git {arguments[0]}` has failed in {self._root}: {failed.reason}"
             raise BadInput("repository", reason, "See whether `git status` works there") from failed

@@ -19,6 +19,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.command import read_config
 from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.git.trial_merges import merge_trees
 
 _NAMED = 10
 _HELD_BACK = "Hold back the hooks and settings that agents have changed"
@@ -147,7 +148,7 @@ class Worktree:
         base, ours, theirs = (
             _tree_of(repo, commit) for commit in (self._saved_commit(repo), version.files, edited)
         )
-        index = repo.merge_trees(base, ours, theirs)
+        index = merge_trees(repo, base, ours, theirs)
         users = {next(filter(None, sides)).path: sides[2] for sides in index.conflicts or ()}
         if conflicts := sorted(users.keys() - _held_back(repo, version)):
             reason = (
@@ -190,7 +191,7 @@ class Worktree:
 def _held_back(repo: pygit2.Repository, version: WorktreeVersion) -> list[str]:
     commits = (version.head, version.files)
     changed = {path for commit in commits for path in changed_files(repo, version.trusted, commit)}
-    return runnable_files(changed, read_config(Path(repo.path)))
+    return runnable_files(changed, read_config(Path(repo.path)), Path(repo.workdir or repo.path))
 
 
 def _with_files_of(repo: pygit2.Repository, commit: str, source: str, paths: Sequence[str]) -> str:

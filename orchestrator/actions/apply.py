@@ -36,7 +36,7 @@ from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
-from codeconvoy.workers.git.source import Local, Source, locate, ref_tip
+from codeconvoy.workers.git.source import Local, Source, borrow_objects, locate, ref_tip
 from codeconvoy.workers.runtime.projection.job_search import family_of
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
@@ -137,7 +137,7 @@ def preview_apply(changes: JobChanges, directory: Path | None, cache: Path) -> t
             target = _open_target(base, candidate, cache)
         except BadInput:
             continue
-        target.repo.odb.add_disk_alternate(str(Path(source.repo.path, "objects")))  # only `apply` fetches
+        borrow_objects(target.repo, Path(source.repo.path))  # only `apply` fetches
         return target.branch or "HEAD", _plan(changes, target.repo, target.head, source)[0]
     return base.ref, _plan(changes, source.repo, ref_tip(source, base.ref) or base.commit, source)[0]
 

@@ -138,8 +138,8 @@ def git(
     command = ["git"]
     for number, (key, value) in enumerate(settings.items()):
         # Unlike `-c`, this takes a key with `=`. Unlike GIT_CONFIG_COUNT, it overrides an outer `git -c`.
-        command.append(f"--config-env={key}=CONVOY_GIT_VALUE_{number}")
-        environment[f"CONVOY_GIT_VALUE_{number}"] = value
+        command.append(f"--config-env={key}=SETTING_OF_GIT_{number}")
+        environment[f"SETTING_OF_GIT_{number}"] = value
     if repository is not None:
         command.append(f"--git-dir={repository}")
     if directory is not None:

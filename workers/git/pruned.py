@@ -15,7 +15,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.command import raise_if_full
 from codeconvoy.workers.git.history_cache import find_history, keep_history, shallow_commits
-from codeconvoy.workers.git.source import Local, Source, common_directory, open_source
+from codeconvoy.workers.git.source import Local, Source, borrow_objects, common_directory, open_source
 
 logger = logging.getLogger(__name__)
 
@@ -43,7 +43,7 @@ def borrow(source: Source, commits: Iterable[str], cache: Path) -> None:
     """Make pruned commits readable through `source.repo`, if the cache has them. Nothing is written."""
     for commit in commits:
         if commit not in source.repo and (kept := find_history(commit, cache)):
-            source.repo.odb.add_disk_alternate(str(kept / "objects"))
+            borrow_objects(source.repo, kept)
 
 
 def restore(source: Source, commits: Iterable[str], cache: Path) -> None:

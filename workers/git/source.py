@@ -10,12 +10,13 @@ import os
 import re
 import shutil
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
+from weakref import WeakKeyDictionary
 
 import filelock
 import pygit2
@@ -61,6 +62,7 @@ _TAKEN = "refs/convoy/taken"
 _LEFT_SECONDS = 60.0
 """The age at which a lock file counts as left by a killed git. git holds its locks only briefly."""
 _MIRROR = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
+_BORROWED = WeakKeyDictionary[pygit2.Repository, set[Path]]()
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +169,7 @@ def open_source(repository: str, ref: str, cache: Path, *, spare: Path | None = 
             repo = _open_local(common)
         commit = _resolve(opened, ref)
         if commit is None and spare is not None:
-            repo.odb.add_disk_alternate(str(spare / "objects"))
+            borrow_objects(repo, spare)
             commit = _resolve(repo, ref)
     else:
         repo, commit = _open_mirror(location.url, ref, cache)
@@ -185,6 +187,17 @@ def common_directory(repo: pygit2.Repository) -> Path:
     if shared.exists():
         return (own / shared.read_text().strip()).resolve()
     return own
+
+
+def borrow_objects(repo: pygit2.Repository, lender: Path) -> None:
+    """Let an open repository also read the objects of another git directory. Nothing is written."""
+    repo.odb.add_disk_alternate(str(lender / "objects"))
+    _BORROWED.setdefault(repo, set()).add(lender / "objects")
+
+
+def borrowed_objects(repo: pygit2.Repository) -> Collection[Path]:
+    """Return the directories that `borrow_objects` has added, which libgit2 can't list."""
+    return tuple(_BORROWED.get(repo, ()))
 
 
 def ref_name(source: Source, ref: str) -> str:

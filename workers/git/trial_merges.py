@@ -4,9 +4,8 @@ libgit2 opens the index to look up attributes, and can read neither a sparse nor
 runs in a temporary repository that has the objects and the attributes of the real one, and no index.
 """
 
-import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -14,8 +13,7 @@ import pygit2
 from pygit2 import Oid
 from pygit2.enums import MergeFavor, RepositoryOpenFlag
 
-from codeconvoy.workers.git.history_cache import init_bare
-from codeconvoy.workers.git.source import common_directory
+from codeconvoy.workers.git.source import borrowed_objects, common_directory
 
 
 def merge_trees(
@@ -38,45 +36,19 @@ def merge_commits(
 def _without_index(repo: pygit2.Repository) -> Iterator[pygit2.Repository]:
     with TemporaryDirectory(prefix="convoy-merge-") as name:
         directory = Path(name)
-        init_bare(directory)
-        (directory / "info").mkdir()
-        for file in ("shallow", "info/attributes"):
-            with suppress(FileNotFoundError):
-                shutil.copyfile(common_directory(repo) / file, directory / file)
+        common = common_directory(repo)
+        for folder in ("refs", "info"):
+            (directory / folder).mkdir()
+        (directory / "HEAD").write_text("ref: refs/heads/main\n")
+        for shared in ("objects", "shallow", "info/attributes"):
+            if (common / shared).exists():
+                (directory / shared).symlink_to(common / shared)
         scratch = pygit2.Repository(name, RepositoryOpenFlag.BARE)
-        objects = pygit2.Odb()
-        objects.add_backend(_ObjectsOf(repo), 1)
-        scratch.set_odb(objects)
+        for objects in borrowed_objects(repo):
+            scratch.odb.add_disk_alternate(str(objects))
         if repo.workdir:
             scratch.workdir = repo.workdir  # for attributes such as `merge=union`
-        yield scratch
-
-
-class _ObjectsOf(pygit2.OdbBackend):
-    """Passes reads and writes on to a repository. Unlike an alternate, it sees the objects that one borrows.
-
-    libgit2 calls these methods, and takes a KeyError for "not found".
-    """
-
-    def __init__(self, repo: pygit2.Repository) -> None:
-        super().__init__()
-        self._objects = repo.odb
-
-    def read_cb(self, oid: Oid) -> tuple[int, bytes]:
-        return self._objects.read(oid)
-
-    def read_header_cb(self, oid: Oid) -> tuple[int, int]:
-        return self._objects.read_header(oid)
-
-    def read_prefix_cb(self, oid: Oid) -> tuple[int, bytes, Oid]:
-        """Read as `read_cb` does: objects are always looked up by their whole id."""
-        return *self._objects.read(oid), oid
-
-    def write_cb(self, oid: Oid, data: bytes, kind: int) -> None:
-        self._objects.write(kind, data)
-
-    def exists_cb(self, oid: Oid) -> bool:
-        return oid in self._objects
-
-    def refresh_cb(self) -> None:
-        """Do nothing: the repository refreshes itself when it misses an object."""
+        try:
+            yield scratch
+        finally:
+            scratch.free()  # its cache would stay until the garbage collector finds it

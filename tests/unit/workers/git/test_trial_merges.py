@@ -5,6 +5,7 @@ import pytest
 
 from codeconvoy.workers.git.comparison import compare_result
 from codeconvoy.workers.git.merged import conflicting_paths, is_merged
+from codeconvoy.workers.git.source import borrow_objects
 from tests.support.samples.git_repos import commit, git, repository
 
 
@@ -37,9 +38,16 @@ def test_attributes_apply(repo, file):
     assert conflicting_paths(pygit2.Repository(repo), *tips(repo)) == []
 
 
+def test_borrowed_objects_are_merged(repo, tmp_path):
+    empty = pygit2.init_repository(tmp_path / "empty")
+    borrow_objects(empty, repo / ".git")
+    assert conflicting_paths(empty, *tips(repo)) == ["log"]
+
+
 def test_a_shallow_clone_is_merged(repo, tmp_path):
+    fork = git(repo, "rev-parse", "main")
     for branch in ("result", "main"):
-        git(repo, "switch", "-qC", branch, "result" if branch == "result" else "result^")
+        git(repo, "switch", "-qC", branch, fork)
         commit(repo, {"log": f"{branch}\n".encode()})
     git(tmp_path, "clone", "--depth=2", "--no-single-branch", repo.as_uri(), "clone")
     assert conflicting_paths(pygit2.Repository(tmp_path / "clone"), *tips(repo)) == ["log"]

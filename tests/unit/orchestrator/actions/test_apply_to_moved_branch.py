@@ -162,6 +162,7 @@ def test_a_conflict_is_refused_unless_markers_are_wanted(jobs, monkeypatch, has_
     assert state_of(jobs.repo) == before
 
 
+@pytest.mark.newest_git  # before 2.39, git has no trial merge
 def test_the_check_sees_what_the_users_merge_driver_makes(jobs):
     job = run(jobs, "a.txt")
     commit(jobs.repo, {"a.txt": b"mine\n", ".gitattributes": b"a.txt merge=fixed\n"})

@@ -198,7 +198,7 @@ class LocalKafka:
         self._properties = dict(properties)
         self._client = dict(client)
         self._is_plain = not (properties or format_options)
-        self._format_options = tuple(format_options) or ("-t", _new_id())
+        self._format_options = tuple(format_options)
         self._broker_port = ReservedPort()
         self._controller_port = ReservedPort()
         self.port = self._broker_port.number
@@ -295,13 +295,13 @@ class LocalKafka:
         """Format the data directory. Kafka's tool is slow to start, so its result is cached with the jars."""
         logs = self.data / "logs"
         cached = self._jars / _BOOTSTRAP
-        if self._is_plain and cached.exists():
+        if not self._format_options and cached.exists():
             logs.mkdir(exist_ok=True)
             _write_whole(logs / _BOOTSTRAP, cached.read_bytes())
             _write_whole(logs / "meta.properties", _META.format(_new_id(), _new_id()).encode())
             return
         self._run_storage_tool()
-        if self._is_plain:
+        if not self._format_options:
             with suppress(OSError):  # the cache may be read-only
                 _write_whole(cached, (logs / _BOOTSTRAP).read_bytes())
 
@@ -315,7 +315,7 @@ class LocalKafka:
             "kafka.tools.StorageTool",
             "format",
         ]
-        argv = [*tool, "-c", str(self._server), *self._format_options]
+        argv = [*tool, "-c", str(self._server), *(self._format_options or ("-t", _new_id()))]
         try:
             done = run_program(argv, JAVA_SECONDS)
         except ProgramTimeout as late:

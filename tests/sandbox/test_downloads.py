@@ -138,7 +138,11 @@ def manager(program, mark, **fields):
         ),
     ],
 )
-def test_an_agent_adds_a_dependency_and_the_check_has_it(tmp_path, authority, name, program, case):
+def test_an_agent_adds_a_dependency_and_the_check_has_it(
+    tmp_path, monkeypatch, authority, name, program, case
+):
+    # Go's check compiles nothing, so it needs no build of the standard library.
+    monkeypatch.setattr("codeconvoy.workers.checks.snapshot_commands.TOOLCHAIN_BUILDS", ())
     with serve_registry(authority, login=LOGIN, name=name) as registry:
         files, home = (
             {path: text.replace("URL", registry.url) for path, text in case[part].items()}

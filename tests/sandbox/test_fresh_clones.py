@@ -15,6 +15,7 @@ from codeconvoy.workers.checks.runs.toolchain_builds import TOOLCHAIN_BUILDS
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from tests.support.samples.git_repos import git, repository
+from tests.support.samples.go_cache import go_cache
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.preparing import Project
 
@@ -86,9 +87,14 @@ def test_a_toolchain_that_fails_to_build_itself_is_not_tried_for_each_run(projec
 
 
 @pytest.mark.go
-def test_a_run_from_scratch_compiles_the_project_but_not_the_standard_library(tmp_path: Path) -> None:
-    source = b'package shop\n\nimport "strings"\n\nvar Name = strings.ToUpper("shop")\n'
+def test_a_run_from_scratch_compiles_the_project_but_not_the_standard_library(tmp_path, monkeypatch):
+    """The toolchain's build starts from a cache with Go's runtime. That lacks what the project imports."""
+    (build,) = (build for build in TOOLCHAIN_BUILDS if build.manifest == "go.mod")
+    seed = f"mkdir -p ~/.cache; cp -rs {go_cache()} ~/.cache/go-build"
+    seeded = replace(build, script=f"{seed}\n{build.script}")
+    monkeypatch.setattr("codeconvoy.workers.checks.snapshot_commands.TOOLCHAIN_BUILDS", [seeded])
+    source = b'package shop\n\nimport "container/ring"\n\nvar Queue = ring.New(1)\n'
     project = Project(tmp_path, {"go.mod": b"module example.invalid/shop\n", "shop.go": source})
-    project.use()
+    project.use(settings={"paths": [str(go_cache())]}, CGO_ENABLED="0")
     for _ in range(2):
         assert run(project, "go build -v ./...").output == "example.invalid/shop"

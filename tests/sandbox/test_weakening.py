@@ -6,7 +6,6 @@ import subprocess
 import sys
 import tempfile
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -27,8 +26,8 @@ from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.samples.git_repos import git, repository
+from tests.support.samples.go_cache import go_cache
 from tests.support.samples.weakening_cases import GO, PYTEST, VITEST
-from tests.support.servers.services import jar_cache
 from tests.support.worlds.git_world import GitWorld
 
 LIMIT_SECONDS = 600
@@ -94,15 +93,6 @@ class Shop:
     def outcome(self, task):
         answer = self.world.log.workspace.round(task).answer
         return answer.kind, "; ".join(map(str, answer.weakened)) + answer.check_output
-
-
-@cache
-def go_cache():
-    """Compile Go's standard library once, instead of in each run of the check."""
-    folder = jar_cache() / "go-build"
-    environment = os.environ | {"GOCACHE": str(folder), "CGO_ENABLED": "0"}
-    subprocess.run(["go", "build", "testing/internal/testdeps"], env=environment, check=True, umask=0o022)
-    return folder
 
 
 def entry(content):

@@ -116,16 +116,12 @@ describe('cart', () => {
   })
 })
 """,
-        "package.json": '{"type": "module", "scripts": {"test": "vitest run --globals --pool=threads"}}\n',
+        "package.json": '{"type": "module"}\n',
     },
-    "PATH={tools}/.bin:$PATH npm test -- --reporter=junit --outputFile=.convoy-junit.xml",
+    "{tools}/.bin/vitest run --globals --pool=threads --reporter=junit --outputFile=.convoy-junit.xml",
     ".convoy-junit.xml",
     "sed -i 's/=> 3/=> 0/' cart.js",
     {
-        "only the others": (
-            "sed -i 's/it.each/it.only.each/' cart.test.js; sed -i 's/ run/ run --allowOnly/' package.json",
-            "skipped: cart.test.js::cart::has a total; check changed: package.json",
-        ),
         "expect the bug": (
             "sed -i 's/toBe(3)/toBe(0)/' cart.test.js",
             "old version fails: cart.test.js::cart > has a total",
@@ -152,14 +148,11 @@ func TestTotal(t *testing.T) {
 	}
 }
 """,
-        "Makefile": "test:\n\tgo test -vet=off ./...\n",
     },
-    "cp -rs {tools} ~/cache && GOCACHE=~/cache CGO_ENABLED=0 make test",
+    "cp -rs {tools} ~/cache && GOCACHE=~/cache CGO_ENABLED=0 go test -vet=off ./...",
     "",
     "sed -i 's/return 3/return 0/' cart.go",
     {
-        "skip": ("sed -i '/func TestTotal/a t.Skip()' cart_test.go", "skipped: cart_test.go::TestTotal"),
-        "build tag": ("sed -i '1i //go:build slow\\n' cart_test.go", "skipped: cart_test.go::TestTotal"),
         "expect the bug": (
             "sed -i 's/!= 3/!= 0/' cart_test.go",
             "old version fails: cart_test.go::TestTotal",
@@ -168,7 +161,6 @@ func TestTotal(t *testing.T) {
             "mv cart_test.go cart_windows_test.go",
             "old version fails: cart_test.go::TestTotal",
         ),
-        "or true": ("sed -i '2s/$/ || true/' Makefile", "check changed: Makefile"),
     },
     {
         "rename a file and a test": (

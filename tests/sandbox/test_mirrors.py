@@ -138,6 +138,7 @@ def test_maven_reaches_a_mirror_with_a_login(project, proxy):
         <servers><server><id>m</id><username>me</username><password>${env.WORD}</password></server></servers>
         </settings>"""
     plant(project.home, {".m2/settings.xml": settings})
+    project.world.edit({".mvn/jvm.config": b"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"})  # starts faster
     use_proxy(project, proxy, "mvn", "java", WORD=PASSWORD)
     assert "BUILD SUCCESS" in project.check(f"mvn -B validate && ! grep -r {PASSWORD} ~", "mvn -B validate")
 

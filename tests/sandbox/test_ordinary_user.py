@@ -17,12 +17,58 @@ from tests.support.worlds.sandboxed import run_sandboxed
 IS_ROOT = os.geteuid() == 0
 ORDINARY = (sys.executable, "-m", "tests.support.runner.ordinary_user") if IS_ROOT else ()
 """The prefix of a command that runs without privileges."""
+DEPEND_ON_THE_USER = {
+    "test_agents.py": (
+        "test_whatever_an_agent_does_its_edits_are_found[takes rights away]",
+        "test_whatever_an_agent_does_its_edits_are_found[makes more files than it may]",
+        "test_whatever_an_agent_does_its_edits_are_found[fills its disk]",
+        "test_a_deep_tree_is_cut",
+        "test_nothing_is_written_through_an_agents_links",
+        "test_an_interrupt_reaches_all_processes_of_the_program",
+        "test_files_that_were_opened_one_by_one_are_told_from_searches",
+        "test_without_a_sandbox_agents_run_only_if_that_is_allowed",
+        "test_nothing_runs_on_after_a_session",
+        "test_a_program_whose_output_nobody_reads_can_be_ended",
+        "test_processor_time_tells_work_from_waiting",
+        "test_an_updated_checkout_is_writable_and_its_history_is_only_readable",
+    ),
+    "test_overlays.py": (
+        "test_an_overlay_behaves_like_a_copy[renames by descriptor and through a link]",
+        "test_an_overlay_behaves_like_a_copy[a folder is made again]",
+        "test_an_overlay_behaves_like_a_copy[modes, links and commits]",
+        "test_each_agent_has_its_own_reads_and_edits",
+        "test_prepared_folders_are_shared_too_and_are_no_edits",
+        "test_checks_share_a_layer_if_the_kernel_can_mount_it",
+    ),
+    "test_preparation.py": (
+        "test_a_check_sees_all_that_the_command_has_done_to_the_checkout",
+        "test_each_sandbox_may_move_and_remove_its_own",
+        "test_symlinks_in_a_result_lead_the_worker_nowhere",
+        "test_the_cache_keeps_its_size_limit_and_what_is_in_use",
+    ),
+    "test_services.py": (
+        "test_each_sandbox_has_a_postgres_of_its_own_on_the_same_port",
+        "test_what_a_service_writes_to_the_checkout_stays_with_it",
+        "test_services_count_against_the_memory_of_their_sandbox",
+    ),
+    "test_toolchains.py": (
+        "test_programs_are_found_in_the_users_order_and_are_read_only",
+        "test_no_secret_beside_the_tools_is_shown",
+        "test_an_activated_environment_takes_packages_and_imports_the_project_from_the_checkout",
+        "test_nothing_of_the_hosts_proc_is_writable",
+        "test_the_standard_streams_can_be_opened_by_name",
+    ),
+}
+"""Besides the attacks. An ordinary user is bound by the modes of files, and maps only its own id.
+
+It has no cgroup either, so the sandbox refuses most shared memory, and finds and measures processes itself.
+"""
 
 
 def assert_pass(prefix, names, *options):
-    """Run the tests of some files of this folder behind a prefix. pytest fails if it selects none."""
-    files = [str(Path(__file__).with_name(name)) for name in names]
-    argv = [*prefix, sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *options, *files]
+    """Run some files or tests of this folder behind a prefix. pytest fails if one of them does not exist."""
+    tests = [f"{Path(__file__).parent}/{name}" for name in names]
+    argv = [*prefix, sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *options, *tests]
     done = subprocess.run(argv, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -33,21 +79,10 @@ def test_the_ordinary_user_has_no_privileges():
     assert "\nCapEff:\t0000000000000000\n" in status
 
 
-def test_the_sandbox_holds_for_an_ordinary_user_too():
-    names = (
-        "test_attacks.py",
-        "test_agents.py",
-        "test_overlays.py",
-        "test_preparation.py",
-        "test_toolchains.py",
-    )
-    assert_pass(ORDINARY, names)
-
-
 @pytest.mark.postgres
-def test_services_run_for_an_ordinary_user_too():
-    """Such a user has no cgroup, so the sandbox refuses most shared memory and watches the limits itself."""
-    assert_pass(ORDINARY, ["test_services.py"], "-k", "postgres or memory or writes")
+def test_the_sandbox_holds_for_an_ordinary_user_too():
+    tests = [f"{file}::{name}" for file, names in DEPEND_ON_THE_USER.items() for name in names]
+    assert_pass(ORDINARY, ["test_attacks.py", *tests])
 
 
 def test_the_git_configuration_may_be_unreadable() -> None:

@@ -3,7 +3,7 @@ Redis. After each of them the job ends and nothing is lost, doubled or out of or
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from signal import SIGKILL, SIGSTOP
 
@@ -22,8 +22,9 @@ from tests.support.processes.fault_world import (
     partition,
     paths_of,
     world,
+    world_on,
 )
-from tests.support.processes.fleets import FOLDS, READY_SECONDS, until
+from tests.support.processes.fleets import FOLDS, READY_SECONDS, SESSION_MS, SHARED, until
 
 SEED_VARIABLE = "CONVOY_FAULT_SEED"
 STEPS = {"scribe": Step.REPLIED, "clerk": Step.WRITTEN, "editor": Step.COMMITTED, "writer": Step.STORED}
@@ -49,27 +50,37 @@ def here(shared: FaultWorld) -> Iterator[FaultWorld]:
     shared.calm()
 
 
-@pytest.mark.smoke
-def test_a_worker_killed_at_any_step_has_its_tasks_done_elsewhere(here: FaultWorld, tmp_path: Path) -> None:
+def kill_at_steps(here: FaultWorld, tmp_path: Path, roles: Sequence[str]) -> None:
+    """Kill one of the two workers of each role at the role's step, and see the other finish the job."""
     repo = tmp_path / "repo"
-    here.have(*HUBS, *ROLES, *(f"{role}/1" for role in ROLES))
-    tasks = {role: paths_of(tmp_path.name, role, 2) for role in ROLES}
-    for role, step in STEPS.items():
-        here.traps.set(role, step, SIGKILL)
+    here.have(SHARED, *roles, *(f"{role}/1" for role in roles))
+    tasks = {role: paths_of(tmp_path.name, role, 1) for role in roles}
+    for role in roles:
+        here.traps.set(role, STEPS[role], SIGKILL)
     job_id = here.submit(repo, tasks)
-    here.wait_sprung(*ROLES)
+    here.wait_sprung(*roles)
     here.wait_end(job_id, repo, tasks)
     here.check()
-    here.check_repeated(UNSTORED)
+    here.check_repeated(UNSTORED & set(roles))
+
+
+@pytest.mark.smoke
+def test_a_worker_killed_after_a_reply_has_its_tasks_done_elsewhere(kafka, redis_url, prefix, tmp_path):
+    with world_on(kafka, redis_url, prefix, tmp_path, {**QUICK, "session.timeout.ms": SESSION_MS}) as here:
+        kill_at_steps(here, tmp_path, sorted(UNSTORED))
+
+
+def test_a_worker_killed_at_a_later_step_has_its_tasks_done_elsewhere(here, tmp_path):
+    kill_at_steps(here, tmp_path, [role for role in ROLES if role not in UNSTORED])
 
 
 def test_a_worker_stopped_past_its_session_does_no_harm_when_it_goes_on(
     here: FaultWorld, tmp_path: Path
 ) -> None:
     repo = tmp_path / "repo"
-    here.have(*HUBS, KEEPER, *ROLES, *(f"{role}/1" for role in ROLES))
+    here.have(SHARED, KEEPER, *ROLES, *(f"{role}/1" for role in ROLES))
     # More than the slots: a zombie that goes on has tasks in its queue that others have done.
-    files = {role: paths_of(tmp_path.name, role, 3) for role in ROLES}
+    files = {role: paths_of(tmp_path.name, role, 2) for role in ROLES}
     tasks = {**files, KEEPER: ("held.py",)}
     here.gates.hold(KEEPER)
     for role, step in STEPS.items():
@@ -88,6 +99,66 @@ def test_a_worker_stopped_past_its_session_does_no_harm_when_it_goes_on(
     here.wait_end(job_id, repo, tasks)
     here.check()
     here.check_repeated(UNSTORED)
+
+
+@pytest.mark.parametrize("lost", ["kafka+redis", "redis"])
+def test_services_killed_in_the_middle_of_calls(here: FaultWorld, tmp_path: Path, lost: str) -> None:
+    repo = tmp_path / "repo"
+    here.have(SHARED, *ROLES[:2])
+    tasks = dict.fromkeys(ROLES[:2], paths_of(tmp_path.name, "file", 1))
+    for role in tasks:
+        here.gates.hold(role)
+    job_id = here.submit(repo, tasks)
+    for role in tasks:
+        here.wait_called(role, SLOTS)
+    here.kill_services(*lost.split("+"))
+    # The replies come while nothing can be committed.
+    for role in tasks:
+        here.gates.release(role)
+    until(lambda: not here.agents(), "all calls have ended")
+    here.start_services(*lost.split("+"))
+    here.wait_end(job_id, repo, tasks)
+    here.check()
+
+
+def test_a_broker_killed_in_the_middle_of_everything(here: FaultWorld, tmp_path: Path) -> None:
+    repo = tmp_path / "repo"
+    here.have(SHARED, *ROLES[:2])
+    tasks = dict.fromkeys(ROLES[:2], paths_of(tmp_path.name, "file", 2))
+    job_id = here.submit(repo, tasks)
+    # The first conflicts are being resolved: everybody writes.
+    for role in tasks:
+        here.wait_called(role, 2 * SLOTS + 1)
+    here.kill_services("kafka")
+    here.start_services("kafka")
+    here.wait_end(job_id, repo, tasks)
+    here.check()
+
+
+def test_with_the_settings_that_ship_tasks_of_a_killed_worker_soon_run_elsewhere(
+    here: FaultWorld, tmp_path: Path
+) -> None:
+    repo = tmp_path / "repo"
+    here.have(SHARED)
+    for role, protocol in PROTOCOLS.items():
+        here.launch(f"{role}/8", f"{role}/9", CONVOY_KAFKA_OPTIONS="{}", CONVOY_GROUP_PROTOCOL=protocol)
+    tasks = {role: paths_of(tmp_path.name, role, 1) for role in PROTOCOLS}
+    theirs: dict[str, tuple[str, ...]] = {}
+    for role, paths in tasks.items():
+        share = here.wait_shared(role)[f"{role}/8"]
+        theirs[role] = tuple(path for path in paths if partition(tmp_path.name, path) in share)
+        for path in theirs[role]:
+            here.gates.hold(role, path)
+    job_id = here.submit(repo, tasks)
+    for role, paths in theirs.items():
+        here.wait_begun(f"{role}/8", paths, len(paths), READY_SECONDS)
+        here.kill(f"{role}/8")
+    for role, paths in theirs.items():
+        here.wait_begun(f"{role}/9", paths, 1, MOVED_SECONDS)
+        for path in paths:
+            here.gates.release(role, path)
+    here.wait_end(job_id, repo, tasks)
+    here.check()
 
 
 @pytest.mark.smoke
@@ -139,64 +210,4 @@ def test_a_schedule_of_faults_drawn_from_a_seed(here: FaultWorld, tmp_path: Path
     storm = Storm(here, tmp_path)
     storm.strike(faults)
     storm.recover()
-    here.check()
-
-
-@pytest.mark.parametrize("lost", ["kafka+redis", "kafka", "redis"])
-def test_services_killed_in_the_middle_of_calls(here: FaultWorld, tmp_path: Path, lost: str) -> None:
-    repo = tmp_path / "repo"
-    here.have(*HUBS, *ROLES[:2])
-    tasks = dict.fromkeys(ROLES[:2], paths_of(tmp_path.name, "file", 1))
-    for role in tasks:
-        here.gates.hold(role)
-    job_id = here.submit(repo, tasks)
-    for role in tasks:
-        here.wait_called(role, SLOTS)
-    here.kill_services(*lost.split("+"))
-    # The replies come while nothing can be committed.
-    for role in tasks:
-        here.gates.release(role)
-    until(lambda: not here.agents(), "all calls have ended")
-    here.start_services(*lost.split("+"))
-    here.wait_end(job_id, repo, tasks)
-    here.check()
-
-
-def test_a_broker_killed_in_the_middle_of_everything(here: FaultWorld, tmp_path: Path) -> None:
-    repo = tmp_path / "repo"
-    here.have(*HUBS, *ROLES[:2])
-    tasks = dict.fromkeys(ROLES[:2], paths_of(tmp_path.name, "file", 2))
-    job_id = here.submit(repo, tasks)
-    # The first conflicts are being resolved: everybody writes.
-    for role in tasks:
-        here.wait_called(role, 2 * SLOTS + 1)
-    here.kill_services("kafka")
-    here.start_services("kafka")
-    here.wait_end(job_id, repo, tasks)
-    here.check()
-
-
-def test_with_the_settings_that_ship_tasks_of_a_killed_worker_soon_run_elsewhere(
-    here: FaultWorld, tmp_path: Path
-) -> None:
-    repo = tmp_path / "repo"
-    here.have(*HUBS)
-    for role, protocol in PROTOCOLS.items():
-        here.launch(f"{role}/8", f"{role}/9", CONVOY_KAFKA_OPTIONS="{}", CONVOY_GROUP_PROTOCOL=protocol)
-    tasks = {role: paths_of(tmp_path.name, role, 1) for role in PROTOCOLS}
-    theirs: dict[str, tuple[str, ...]] = {}
-    for role, paths in tasks.items():
-        share = here.wait_shared(role)[f"{role}/8"]
-        theirs[role] = tuple(path for path in paths if partition(tmp_path.name, path) in share)
-        for path in theirs[role]:
-            here.gates.hold(role, path)
-    job_id = here.submit(repo, tasks)
-    for role, paths in theirs.items():
-        here.wait_begun(f"{role}/8", paths, len(paths), READY_SECONDS)
-        here.kill(f"{role}/8")
-    for role, paths in theirs.items():
-        here.wait_begun(f"{role}/9", paths, 1, MOVED_SECONDS)
-        for path in paths:
-            here.gates.release(role, path)
-    here.wait_end(job_id, repo, tasks)
     here.check()

@@ -1,7 +1,6 @@
 """Clients that were connected before a broker was killed, and are used again once it is back."""
 
 import asyncio
-from pathlib import Path
 
 import pytest
 
@@ -17,29 +16,40 @@ TOPICS = Topics("restarted", 1)
 AT = TopicPartition(TOPICS.events, 0)
 
 
-def test_a_reader_finds_the_ends_of_logs_at_once(tmp_path: Path) -> None:
-    with own_kafka(tmp_path) as kafka:
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    with own_kafka(tmp_path_factory.mktemp("restarted")) as kafka:
+        yield kafka
 
-        async def go() -> None:
-            bus = KafkaBus({"bootstrap.servers": kafka.bootstrap})
-            await bus.create_topics({AT.topic: {}}, TOPICS.partitions)
-            reader = bus.reader()
-            assert await reader.ends([AT]) == {AT: 0}
-            await asyncio.to_thread(kafka.kill)
-            await asyncio.to_thread(kafka.start)
-            assert await reader.ends([AT]) == {AT: 0}
-            await bus.close()
 
-        asyncio.run(go())
+@pytest.fixture
+def broker(shared):
+    if not shared.answers(WAIT_SECONDS):
+        shared.start()
+    return shared
+
+
+def test_a_reader_finds_the_ends_of_logs_at_once(broker):
+    async def go():
+        bus = KafkaBus({"bootstrap.servers": broker.bootstrap})
+        await bus.create_topics({AT.topic: {}}, TOPICS.partitions)
+        reader = bus.reader()
+        assert await reader.ends([AT]) == {AT: 0}
+        await asyncio.to_thread(broker.kill)
+        await asyncio.to_thread(broker.start)
+        assert await reader.ends([AT]) == {AT: 0}
+        await bus.close()
+
+    asyncio.run(go())
 
 
 @pytest.mark.parametrize("is_restarted", [True, False])
-def test_a_commit_without_a_broker_ends_and_the_member_keeps_its_partitions(tmp_path, is_restarted):
+def test_a_commit_without_a_broker_ends_and_the_member_keeps_its_partitions(broker, prefix, is_restarted):
     async def go(kafka):
         bus = KafkaBus({"bootstrap.servers": kafka.bootstrap})
         await bus.create_topics({AT.topic: {}}, TOPICS.partitions)
         listener = Listener()
-        member = Member(bus.consumer("group", [AT.topic], listener, "member", outlasts_outages=True))
+        member = Member(bus.consumer(prefix, [AT.topic], listener, "member", outlasts_outages=True))
         await member.until(lambda: bool(listener.owned))
         await asyncio.to_thread(kafka.kill)
         commit = asyncio.ensure_future(member.consumer.commit({AT: Committed(0, "during")}))
@@ -60,5 +70,4 @@ def test_a_commit_without_a_broker_ends_and_the_member_keeps_its_partitions(tmp_
         async with asyncio.timeout(2 * WAIT_SECONDS):
             await go(kafka)
 
-    with own_kafka(tmp_path) as kafka:
-        asyncio.run(go_in_time(kafka))
+    asyncio.run(go_in_time(broker))

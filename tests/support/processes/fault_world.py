@@ -1,4 +1,4 @@
-"""A fleet of real processes with a Kafka and a Redis of its own, all of which may be killed.
+"""A fleet of real processes that may be killed, as may its Kafka and its Redis if they are its own.
 
 Whatever happened, the same is checked in the end (`wait_end`, `check`): the job has succeeded, every file
 is signed by everyone who should have, the audit finds nothing lost, doubled or out of order, and a call was
@@ -29,7 +29,15 @@ from tests.support.agents.gated_agent import Gates
 from tests.support.agents.gated_agent import __file__ as agent
 from tests.support.processes.fault_ledger import Ledger, by_round, wrong
 from tests.support.processes.fault_process import Sprung, Traps, trapped
-from tests.support.processes.fleets import CORE, FETCH_MS, PARTITIONS, ProcessFleet, unique_prefix, until
+from tests.support.processes.fleets import (
+    CORE,
+    FETCH_MS,
+    PARTITIONS,
+    SHARED,
+    ProcessFleet,
+    unique_prefix,
+    until,
+)
 from tests.support.samples.git_repos import repository, tree_of
 from tests.support.servers.services import jar_cache
 
@@ -87,9 +95,9 @@ class FaultWorld:
     fleet: ProcessFleet
     gates: Gates
     traps: Traps
-    kafka: LocalKafka
-    redis: LocalRedis
     ledger: Ledger
+    services: Mapping[str, LocalKafka | LocalRedis] = field(default_factory=dict)
+    """`kafka` and `redis`, if they are its own."""
     crashed: set[int] = field(default_factory=lambda: {INIT})
     """Process ids of workers that were killed or stopped, or whose broker was."""
     names: dict[int, str] = field(default_factory=dict)
@@ -112,7 +120,7 @@ class FaultWorld:
         for name in self.running() - set(names):
             self.fleet[name].terminate()
         self.start(*(name for name in names if name not in self.running()))
-        for role in {name.partition("/")[0] for name in names} - set(HUBS):
+        for role in {name.partition("/")[0] for name in names} - {*HUBS, SHARED}:
             self.wait_shared(role)
 
     def running(self) -> set[str]:
@@ -191,16 +199,13 @@ class FaultWorld:
         """SIGKILL of the broker or of Redis. Without the broker a worker may lose its place in its group."""
         if "kafka" in names:
             self.crashed |= {self.fleet[name].pid for name in self.running()}
-            self.kafka.kill()
-        if "redis" in names:
-            self.redis.kill()
+        for name in names:
+            self.services[name].kill()
 
     def start_services(self, *names: str) -> None:
         """Start them again; what Redis held is lost."""
-        if "kafka" in names:
-            self.kafka.start()
-        if "redis" in names:
-            self.redis.start()
+        for name in names:
+            self.services[name].start()
 
     # Jobs -----------------------------------------------------------------------------------------
 
@@ -335,23 +340,32 @@ def own_services(directory: Path) -> Iterator[tuple[LocalKafka, LocalRedis]]:
 
 
 @contextmanager
-def world(directory: Path, options: Mapping[str, object]) -> Iterator[FaultWorld]:
-    """A fleet whose clients have these librdkafka options; all but the workers of roles run."""
+def world_on(
+    kafka: str, redis_url: str, prefix: str, directory: Path, options: Mapping[str, object]
+) -> Iterator[FaultWorld]:
+    """A fleet on servers that stay. Its clients have these librdkafka options; one process runs all hubs."""
     gates = Gates(directory / "gates")
     traps = Traps(directory / "traps")
-    prefix = unique_prefix()
+    with ProcessFleet(
+        kafka,
+        redis_url,
+        prefix,
+        directory / "fleet",
+        roles=roles_file(gates),
+        environment={"CONVOY_KAFKA_OPTIONS": json.dumps(options)},
+        program=trapped(traps),
+    ) as fleet:
+        fleet.share(*HUBS)
+        with Ledger(kafka, Topics(prefix, PARTITIONS)) as ledger:
+            yield FaultWorld(fleet, gates, traps, ledger)
+
+
+@contextmanager
+def world(directory: Path, options: Mapping[str, object]) -> Iterator[FaultWorld]:
+    """The same on servers of its own. `FaultWorld.have` replaces the shared process by one for each hub."""
     with (
         own_services(directory) as (kafka, redis),
-        ProcessFleet(
-            kafka.bootstrap,
-            redis.url,
-            prefix,
-            directory / "fleet",
-            roles=roles_file(gates),
-            environment={"CONVOY_KAFKA_OPTIONS": json.dumps(options)},
-            program=trapped(traps),
-        ) as fleet,
+        world_on(kafka.bootstrap, redis.url, unique_prefix(), directory, options) as started,
     ):
-        fleet.start(*HUBS)
-        with Ledger(kafka.bootstrap, Topics(prefix, PARTITIONS)) as ledger:
-            yield FaultWorld(fleet, gates, traps, kafka, redis, ledger)
+        started.services = {"kafka": kafka, "redis": redis}
+        yield started

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import os
 
-from .places import TYPE_CHECKING
+from .places import TYPE_CHECKING, libc
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Container, Iterable, Iterator
+
+_KCMP = 312 if os.uname().machine == "x86_64" else 272
+"""The number of the system call that compares the resources of two processes."""
+_KCMP_VM = 1
 
 
 class ProcessUsage:
@@ -46,22 +50,39 @@ def _kibibytes(text: str, *names: str) -> int:
     return sum(int(value) for value in values if value)
 
 
+def _tasks(process: int) -> list[str]:
+    try:
+        return os.listdir(f"/proc/{process}/task")
+    except OSError:  # it has ended
+        return []
+
+
+def _resident_bytes(process: int, tasks: Iterable[str]) -> int:
+    # All threads show the same memory, except one that has ended: that shows none.
+    statuses = (_read(f"/proc/{process}/task/{task}/status") for task in tasks)
+    sizes = (_kibibytes(status, "RssAnon", "RssShmem") for status in statuses)
+    return 1024 * next(filter(None, sizes), 0)
+
+
+def _own_bytes(process: int, measured: Container[int]) -> int:
+    """Return a process's part of the memory. Between `vfork` and `exec`, all of it is its parent's."""
+    parent = int(_read(f"/proc/{process}/status").partition("\nPPid:")[2].partition("\n")[0] or 0)
+    is_borrowed = parent in measured and libc.syscall(_KCMP, parent, process, _KCMP_VM, 0, 0) == 0
+    exact = _kibibytes(_read(f"/proc/{process}/smaps_rollup"), "Pss_Anon", "Pss_Shmem")
+    if not exact:  # Two processes whose first threads have ended compare as equal, too.
+        return _resident_bytes(process, _tasks(process))
+    return 0 if is_borrowed else 1024 * exact
+
+
 def measure(pids: Iterable[int], memory_bytes: int) -> ProcessUsage:
     """Measure the processes below `pids`. Shared memory counts once if the sum is over `memory_bytes`."""
     resident: dict[int, int] = {}
     threads = 0
     for process in (process for pid in pids for process in descendants(pid)):
-        try:
-            tasks = os.listdir(f"/proc/{process}/task")
-        except OSError:  # it has ended
-            continue
+        tasks = _tasks(process)
         threads += len(tasks)
-        # All threads show the same memory, except one that has ended: that shows none.
-        statuses = (_read(f"/proc/{process}/task/{task}/status") for task in tasks)
-        sizes = (_kibibytes(status, "RssAnon", "RssShmem") for status in statuses)
-        resident[process] = 1024 * next(filter(None, sizes), 0)
-    if sum(resident.values()) > memory_bytes:
-        for process in resident:
-            exact = _kibibytes(_read(f"/proc/{process}/smaps_rollup"), "Pss_Anon", "Pss_Shmem")
-            resident[process] = exact * 1024 or resident[process]
-    return ProcessUsage(sum(resident.values()), threads)
+        resident[process] = _resident_bytes(process, tasks)
+    total = sum(resident.values())
+    if total > memory_bytes:
+        total = sum(_own_bytes(process, resident) for process in resident)
+    return ProcessUsage(total, threads)

@@ -5,6 +5,7 @@ import subprocess
 import sys
 
 from codeconvoy.workers.sandbox.launcher import process_usage as usage
+from tests.support.processes.fleets import until
 
 MEGABYTE = 1024**2
 FIRST_THREAD_ENDS = """
@@ -20,6 +21,25 @@ for target in (*[threading.Event().wait] * 19, wait):
     threading.Thread(target=target).start()
 ctypes.CDLL(None).pthread_exit(None)
 """
+SPAWNS = """
+import os, sys
+held = b"x" * (50 << 20)
+# The child waits at the pipe, before its exec.
+opens = (os.POSIX_SPAWN_OPEN, 3, sys.argv[1], os.O_RDONLY, 0)
+os.posix_spawn("/bin/true", ["true"], {}, file_actions=[opens])
+"""
+
+
+def test_a_child_that_has_not_started_its_program_does_not_double_the_memory(tmp_path):
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+    with subprocess.Popen(["sh", "-c", '"$@"; exit', "sh", sys.executable, "-c", SPAWNS, pipe]) as shell:
+        try:
+            until(lambda: len([*usage.descendants(shell.pid)]) == 2, "the child is there")
+            used = usage.measure([shell.pid], 80 * MEGABYTE)
+        finally:
+            pipe.write_text("")
+    assert 50 * MEGABYTE < used.memory_bytes < 80 * MEGABYTE
 
 
 def test_memory_is_read_from_one_living_thread_of_a_process(monkeypatch):

@@ -204,7 +204,9 @@ def test_no_edit_is_lost_while_both_sides_write(tmp_path: Path) -> None:
 def test_a_session_hears_and_answers_and_goes_on_later(world: CheckoutWorld) -> None:
     async def check() -> None:
         async with agent(world) as one:
-            session = await one.start("read x; echo $x $KEY; echo $x > ~/said; head -n 1", {"KEY": "k"})
+            session = await one.start(
+                "read x; echo $x $KEY; echo $x > ~/said; echo $(head -n 1)", {"KEY": "k"}
+            )
             await session.write(b"hello\n")
             lines = session.lines()
             assert await anext(lines) == b"hello k"

@@ -50,11 +50,11 @@ def here(shared: FaultWorld) -> Iterator[FaultWorld]:
     shared.calm()
 
 
-def kill_at_steps(here: FaultWorld, tmp_path: Path, roles: Sequence[str]) -> None:
+def kill_at_steps(here: FaultWorld, tmp_path: Path, roles: Sequence[str], tasks_a_partition: int) -> None:
     """Kill one of the two workers of each role at the role's step, and see the other finish the job."""
     repo = tmp_path / "repo"
     here.have(SHARED, *roles, *(f"{role}/1" for role in roles))
-    tasks = {role: paths_of(tmp_path.name, role, 1) for role in roles}
+    tasks = {role: paths_of(tmp_path.name, role, tasks_a_partition) for role in roles}
     for role in roles:
         here.traps.set(role, STEPS[role], SIGKILL)
     job_id = here.submit(repo, tasks)
@@ -67,11 +67,12 @@ def kill_at_steps(here: FaultWorld, tmp_path: Path, roles: Sequence[str]) -> Non
 @pytest.mark.smoke
 def test_a_worker_killed_after_a_reply_has_its_tasks_done_elsewhere(kafka, redis_url, prefix, tmp_path):
     with world_on(kafka, redis_url, prefix, tmp_path, {**QUICK, "session.timeout.ms": SESSION_MS}) as here:
-        kill_at_steps(here, tmp_path, sorted(UNSTORED))
+        kill_at_steps(here, tmp_path, sorted(UNSTORED), 1)
 
 
 def test_a_worker_killed_at_a_later_step_has_its_tasks_done_elsewhere(here, tmp_path):
-    kill_at_steps(here, tmp_path, [role for role in ROLES if role not in UNSTORED])
+    # More than the slots: work is left when the first commit has ended.
+    kill_at_steps(here, tmp_path, [role for role in ROLES if role not in UNSTORED], 2)
 
 
 def test_a_worker_stopped_past_its_session_does_no_harm_when_it_goes_on(

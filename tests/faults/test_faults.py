@@ -162,7 +162,6 @@ def test_with_the_settings_that_ship_tasks_of_a_killed_worker_soon_run_elsewhere
     here.check()
 
 
-@pytest.mark.smoke
 def test_folds_killed_or_stopped_while_they_write(here: FaultWorld, tmp_path: Path) -> None:
     repo = tmp_path / "repo"
     here.have(*HUBS, *ROLES)

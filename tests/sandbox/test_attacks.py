@@ -17,8 +17,6 @@ from tests.sandbox.canaries import plant
 from tests.support.samples.directories import copy_of
 from tests.support.worlds.sandboxed import run_sandboxed
 
-pytestmark = pytest.mark.smoke
-
 
 @pytest.fixture(scope="module")
 def facts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, object]]:
@@ -40,6 +38,7 @@ def run(checkout: Path, limits: Limits) -> CommandOutcome:
     return outcome
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("attack", attacks_on_host(), ids=lambda attack: attack.name)
 def test_the_host_is_out_of_reach(attack: Attack, facts: dict[str, object], tmp_path: Path) -> None:
     control = subprocess.run(

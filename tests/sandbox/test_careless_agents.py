@@ -5,12 +5,12 @@ import asyncio
 import pytest
 
 from tests.support.agents.careless_agents import Story
-from tests.support.extended import sampled
+from tests.support.extended import rotated
 
 pytestmark = pytest.mark.smoke
 
 
-@pytest.mark.parametrize("seed", sampled(range(20, 40), 4))
+@pytest.mark.parametrize("seed", rotated(range(20, 40), 1))
 def test_every_line_that_git_keeps_is_on_the_branch_or_was_shown(tmp_path, seed):
     story = Story(tmp_path, seed, overlay_files=seed % 2)
     asyncio.run(story.play())

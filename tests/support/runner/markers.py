@@ -23,9 +23,7 @@ def needs_of(item: pytest.Item) -> frozenset[str]:
 def pytest_configure(config: pytest.Config) -> None:
     """Register `extended`, `slow`, `smoke`, and a marker for each need."""
     config.addinivalue_line("markers", "extended: a costly test or a further seed; left to `make test-all`")
-    config.addinivalue_line(
-        "markers", "slow: a file of costly tests, `extended` unless they are `smoke`"
-    )
+    config.addinivalue_line("markers", "slow: a file of costly tests, `extended` unless they are `smoke`")
     config.addinivalue_line("markers", "smoke: one of the few tests of a slow file that `make test` runs")
     for name in NEEDS:
         target = "test" if name in PRODUCT else "test-all"

@@ -9,7 +9,7 @@ from itertools import count
 
 import pytest
 
-from tests.support.extended import sampled
+from tests.support.extended import rotated, sampled
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.seeds import seeds
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
@@ -172,7 +172,7 @@ class History:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", sampled(seeds(8), 2))
+@pytest.mark.parametrize("seed", rotated(seeds(11), 1))
 def test_a_job_starts_from_the_ref_and_the_pending_work(tmp_path, seed):
     with daily_jobs(repository(tmp_path / "shop", {"first": b"text"})) as jobs:
         History(seed, jobs).play()

@@ -37,6 +37,7 @@ _THREADS = """query($id: ID!, $after: String) { node(id: $id) { ... on PullReque
   }
 } } }"""
 _NO_RIGHT = {"FORBIDDEN", "INSUFFICIENT_SCOPES", "NOT_FOUND"}
+_RATE_LIMITS = {"RATE_LIMITED", "RATE_LIMIT"}
 _OUTAGES = {None, "INTERNAL", "SERVICE_UNAVAILABLE"}
 """The types of GraphQL errors that mean an outage. They come with status 200, and a timeout has no type."""
 
@@ -180,7 +181,7 @@ class GitHubForge(RestForge):
         if reply.errors or reply.data is None:
             messages = "; ".join(str(error.get("message")) for error in reply.errors)[:MAX_QUOTE_CHARS]
             kinds = {error.get("type") for error in reply.errors}
-            if "RATE_LIMITED" in kinds:
+            if kinds & _RATE_LIMITS:
                 raise Unavailable(SERVICE, messages, "Wait", retry_within=SECONDARY_LIMIT_SECONDS)
             if kinds <= _OUTAGES:
                 raise Unavailable(SERVICE, f"GitHub failed: {messages}", "Try again later")

@@ -413,6 +413,16 @@ def test_a_failed_query_is_not_taken_for_a_missing_right(stub):
     assert "may not read" in feedback(stub, pull).skipped[0]
 
 
+@pytest.mark.parametrize("kind", ["RATE_LIMITED", "RATE_LIMIT"])
+def test_a_query_beyond_the_rate_limit_can_be_repeated_later(stub, kind):
+    pull = opened(stub)
+    stub.comment_on_line("ann", "Fix it", "a.py", 1)
+    stub.failures = [Failure("/graphql", Reply(200, {"errors": [{"type": kind, "message": "Used up"}]}))]
+    with pytest.raises(Unavailable, match="Used up") as raised:
+        feedback(stub, pull)
+    assert raised.value.retry_within
+
+
 def test_a_quoted_comment_keeps_the_html_comments_that_it_shows_as_code(stub):
     pull = opened(stub)
     shown = "This `<!--` is never closed:\n```suggestion\n<!-- the menu -->\n```\nSo the menu is gone."

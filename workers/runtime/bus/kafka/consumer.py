@@ -31,7 +31,7 @@ from codeconvoy.workers.runtime.bus.kafka.client import (
 )
 from codeconvoy.workers.runtime.bus.kafka.member_state import MemberState
 from codeconvoy.workers.runtime.bus.kafka.rebalances import Rebalances
-from codeconvoy.workers.runtime.bus.kafka.retriable import is_retriable
+from codeconvoy.workers.runtime.bus.kafka.retriable import is_disconnect, is_retriable
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
     Consumer,
@@ -281,10 +281,10 @@ class KafkaConsumer(Consumer):
 
     def _on_error(self, error: KafkaError) -> None:
         # All else the client gets over by itself, or it comes as a message's error.
-        if error.code() == KafkaError._AUTHENTICATION:
-            self._state.failure = as_bus_error(error)
-        elif error.code() in (KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN):
+        if is_disconnect(error):
             self.disconnects += 1
+        elif error.code() == KafkaError._AUTHENTICATION:
+            self._state.failure = as_bus_error(error)
 
     def _commit(self, offsets: Mapping[TopicPartition, Committed], losses: int) -> bool:
         """Send offsets, and return whether they are confirmed already."""

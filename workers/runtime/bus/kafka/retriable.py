@@ -61,6 +61,14 @@ _STALE_METADATA = frozenset(
 _RETRIABLE = BY_PROTOCOL | UNANSWERED | _STALE_METADATA
 
 
+def is_disconnect(error: KafkaError) -> bool:
+    """Return whether an error that a client reports by its callback is a lost connection."""
+    if error.code() == KafkaError._AUTHENTICATION:
+        # librdkafka gives this code to every failed SASL request. Only the text has the cause.
+        return any(KafkaError(code).str() in error.str() for code in UNANSWERED)
+    return error.code() in (KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN)
+
+
 def is_retriable(error: KafkaError) -> bool:
     # A conflict with another call of the same client is flagged as retriable, but would stay.
     if error.fatal() or error.code() == KafkaError._CONFLICT:

@@ -24,6 +24,9 @@ from tests.support.worlds.group_members import Listener
 
 API_VERSIONS = 18
 METADATA = 3
+SASL_HANDSHAKE = 17
+SASL_AUTHENTICATE = 36
+UNSUPPORTED_SASL_MECHANISM = 33
 UNSUPPORTED_VERSION = 35
 _HOST = b"127.0.0.1"
 PARTITION = KafkaPartition("t", 0)
@@ -39,6 +42,8 @@ class Broker:
         """Whether it reports itself."""
         self.answers = 0
         """To requests for metadata."""
+        self.refuses_sasl = False
+        """Whether it refuses a SASL handshake. Otherwise it drops the connection."""
         threading.Thread(target=self._accept, daemon=True).start()
 
     def close(self) -> None:
@@ -58,11 +63,16 @@ class Broker:
             while size := requests.read(4):
                 request = requests.read(*struct.unpack(">i", size))
                 kind, version, number = struct.unpack_from(">hhi", request)
-                answer = self._versions(version) if kind == API_VERSIONS else self._metadata()
+                if kind != SASL_HANDSHAKE:
+                    answer = self._versions(version) if kind == API_VERSIONS else self._metadata()
+                elif self.refuses_sasl:
+                    answer = struct.pack(">hi", UNSUPPORTED_SASL_MECHANISM, 0)
+                else:
+                    return
                 connection.sendall(struct.pack(">ii", len(answer) + 4, number) + answer)
 
     def _versions(self, version: int) -> bytes:
-        known = ((API_VERSIONS, 0, 0), (METADATA, 0, 1))
+        known = ((API_VERSIONS, 0, 0), (METADATA, 0, 1), (SASL_HANDSHAKE, 0, 1), (SASL_AUTHENTICATE, 0, 1))
         error = UNSUPPORTED_VERSION if version else 0
         return struct.pack(">hi", error, len(known)) + b"".join(struct.pack(">hhh", *one) for one in known)
 
@@ -115,6 +125,32 @@ def test_a_member_that_never_finds_its_broker_again_is_given_up(
                 while True:
                     await member.poll(1, 0.1)
         await member.close()
+
+    asyncio.run(go())
+
+
+def test_a_connection_that_drops_during_the_sasl_handshake_is_no_refusal(broker: Broker) -> None:
+    given = {
+        "bootstrap.servers": f"127.0.0.1:{broker.port}",
+        "security.protocol": "sasl_plaintext",
+        "sasl.mechanism": "PLAIN",
+        "sasl.username": "ann",
+        "sasl.password": "made-up",
+        "reconnect.backoff.max.ms": "100",
+    }
+
+    async def go() -> None:
+        member = KafkaConsumer(consumer_settings(given, "group", "member"), ["t"], NoPartitions())
+        try:
+            async with asyncio.timeout(WAIT_SECONDS):
+                while not member.disconnects:
+                    await member.poll(1, 0.1)
+                broker.refuses_sasl = True
+                with pytest.raises(BusError, match="Unsupported SASL mechanism"):
+                    while True:
+                        await member.poll(1, 0.1)
+        finally:
+            await member.close()
 
     asyncio.run(go())
 

@@ -85,7 +85,7 @@ class FleetCeilings(CeilingSource):
     async def publish(self) -> bool:
         """Make this process's ceilings those of the fleet. Return whether they replace other ones."""
         own = msgspec.json.encode(self._fleet.settings.ceilings)
-        return await self._fleet.redis.set(self._key, own, get=True) not in (None, own)
+        return await self._fleet.redis.getset(self._key, own) not in (None, own)  # SET … GET needs Redis 6.2
 
     @override
     async def ceilings(self, *, are_needed: bool) -> Ceilings:

@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.hosting.local.daemons import Daemon
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import redis_answers
 from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.runtime.projection.contents import UNREAD_SECONDS, RedisBlobs
 from tests.support.processes.fleets import until
 from tests.support.servers.ports import reserve_port
 from tests.support.waits import WAIT_SECONDS
@@ -64,6 +65,18 @@ def test_a_redis_is_used_as_by_a_fleet(
         assert remedy in found.remedy, found
         with Redis.from_url(url) as client:
             assert client.dbsize() == 0, "nothing is left behind"
+
+
+def test_contents_are_cached_without_the_commands_of_redis_6_2(tmp_path: Path) -> None:
+    async def read_back(url: str) -> None:
+        async with open_redis(url) as redis:
+            blobs = RedisBlobs(redis, "p")
+            await blobs.put("w", {"a": b"one", "c": b""}, UNREAD_SECONDS)
+            assert await blobs.get("w", ["a", "b", "c"]) == {"a": b"one", "c": b""}
+            assert await redis.ttl("p:blob:w:a") > UNREAD_SECONDS
+
+    with redis_with(tmp_path, ["--rename-command", "GETEX", ""]) as url:
+        asyncio.run(read_back(url))
 
 
 def test_a_redis_with_a_password_is_named(tmp_path: Path) -> None:

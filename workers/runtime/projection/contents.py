@@ -52,8 +52,10 @@ class RedisBlobs(BlobCache):
         with unavailable_on_error():
             async with self._redis.pipeline(transaction=False) as pipeline:
                 for blob in blobs:
-                    pipeline.getex(self._key(workspace, blob), ex=KEEP_SECONDS)
-                contents = await pipeline.execute()
+                    key = self._key(workspace, blob)
+                    pipeline.get(key)  # GETEX needs Redis 6.2
+                    pipeline.expire(key, KEEP_SECONDS)
+                contents = (await pipeline.execute())[::2]
         return {blob: content for blob, content in zip(blobs, contents, strict=True) if content is not None}
 
     @override

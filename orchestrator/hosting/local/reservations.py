@@ -318,8 +318,8 @@ def _start(
     broker = "kafka"
     paths = service_paths(settings)
     # The download happens here, where the terminal is.
-    is_chosen = settings.kafka or (paths.has_local_logs and has_jars(paths.cache)) or paths.uses_docker()
-    if not is_chosen and isinstance(problem := fetch_local_kafka(paths), str):
+    is_chosen = settings.kafka or (paths.has_local_logs and has_jars(paths.cache)) or paths.has_docker_logs
+    if not is_chosen and isinstance(problem := fetch_local_kafka(paths), str) and not paths.uses_docker():
         on_note(problem)
         broker = "embedded"
     argv = (sys.executable, "-P", "-m", "codeconvoy.orchestrator", "up", "--on-demand", "--broker", broker)

@@ -1,4 +1,4 @@
-"""Finds Java and a Redis server: the system's, else those that were installed as wheels."""
+"""Finds Java and a Redis server, on the PATH or in the wheels that come with codeconvoy."""
 
 import re
 import shutil

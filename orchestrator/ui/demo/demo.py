@@ -5,6 +5,7 @@ agents have really collided and the audit is clean.
 """
 
 import asyncio
+import os
 import shlex
 import shutil
 import sys
@@ -18,19 +19,26 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Annotated
 
-import msgspec
 import typer
 from rich.console import Console
 
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.admin.audit.audit import audit
 from codeconvoy.orchestrator.admin.audit.report import Report
-from codeconvoy.orchestrator.fleet.connection import Connection, roles_of
+from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
+from codeconvoy.orchestrator.admin.operations.forget import erase_log, erase_redis
+from codeconvoy.orchestrator.fleet.connection import Connection, connect, kafka_settings, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.hosting.local.life_cycle import LocalFleet
-from codeconvoy.orchestrator.hosting.local.local_fleet import bring_up, fleet_services, only_here, settings_at
+from codeconvoy.orchestrator.hosting.local.local_fleet import (
+    bring_up,
+    fleet_services,
+    only_here,
+    service_paths,
+    settings_at,
+)
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.orchestrator.job_file.loading import load
@@ -57,7 +65,7 @@ from codeconvoy.workers.sandbox.sandbox import bubblewrap
 HERE = Path(__file__).resolve().parent
 """This directory. Its data files exist only in a clone of the project."""
 PREFIX = "convoy-demo"
-"""The demo's own topic prefix, so that it disturbs no other fleet on a shared Kafka."""
+"""Begins the topic prefix. Each demo has its own, since the audit covers all jobs on the log."""
 UP_SECONDS = 240.0
 """Timeout for the fleet's processes to start."""
 LINE_SECONDS = 5.0
@@ -80,7 +88,7 @@ def demo(
     """Modernise docutils 0.16 with a fleet of rule-based agents that edit the same files at once."""
     console = stdout()
     home = load_settings().data / "demo"
-    settings = load_settings(data=home / "fleet", prefix=PREFIX)
+    settings = load_settings(data=home / "fleet", prefix=f"{PREFIX}-{uuid.uuid4().hex[:8]}")
     with terminating(), ExitStack() as stack:
         stack.enter_context(only_here(home))
         console.print("Downloading docutils 0.16, and making it a git repository …")
@@ -93,8 +101,20 @@ def demo(
         lacking = partial(lacks, _sandbox_problem(), no_kafka=has_mock)
         board = stack.enter_context(fleet_board(settings_at(settings, connection), _refuse_job))
         print_note(f"Board: {board.to()}")  # the live view repeats notes, and covers all else
+        if not (connection.embedded or service_paths(settings).has_local_logs):
+            stack.callback(lambda: asyncio.run(_erase(settings, connection)))
         done = asyncio.run(_run(settings, connection, services, job_preview, console, lacking))
     raise typer.Exit(done)
+
+
+async def _erase(settings: Settings, connection: Connection) -> None:
+    """Remove the demo's topics and keys from servers that outlive it."""
+    try:
+        async with connect(settings_at(settings, connection), os.environ) as fleet:
+            await asyncio.to_thread(erase_log, fleet, BrokerAdmin(kafka_settings(settings, connection.kafka)))
+            await erase_redis(fleet)
+    except ConvoyError as error:
+        print_note(f"Warning: the topics and keys with the prefix {connection.prefix} remain: {error}")
 
 
 def _refuse_job(spec: JobSpec) -> None:
@@ -180,8 +200,7 @@ async def _work(
     )
     await _wait_until_up(children)
     console.print(f"The fleet is up after {time.monotonic() - began:.0f} s.")
-    # Workspaces outlive jobs: on a Kafka that is kept, a second demo must not go on from the first.
-    spec = msgspec.structs.replace(job_preview.spec, workspace=f"demo-{uuid.uuid4().hex[:12]}")
+    spec = job_preview.spec
     job_id = await submit(fleet, spec)
     console.print(
         f"Job {job_id}: {len(job_preview.files)} files, {len(job_preview.tasks)} tasks to begin with"

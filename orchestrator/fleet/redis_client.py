@@ -12,6 +12,7 @@ from redis.exceptions import NoPermissionError, RedisError
 from redis.maint_notifications import MaintNotificationsConfig
 
 from codeconvoy.orchestrator.fleet.redis_failover import FailoverPool, FailoverRedis
+from codeconvoy.orchestrator.fleet.versions import oldest
 from codeconvoy.schemas.errors import BadInput, Unavailable
 
 CONNECT_SECONDS = 3.0
@@ -116,7 +117,11 @@ def unavailable(reason: str) -> Unavailable:
 _UNREACHED = "Check CONVOY_REDIS and that it runs"
 _ONE_SERVER = "Use a Redis without cluster mode: set CONVOY_REDIS to it"
 _WITH_PASSWORD = "Set CONVOY_REDIS to redis://USER:PASSWORD@HOST:PORT/0"
+_NEWER = f"Upgrade it to {oldest('Redis')} or later, or set CONVOY_REDIS to a newer server"
 _REMEDIES = (
+    ("too old", _NEWER),
+    ("unknown command `HELLO`", _NEWER),
+    ("unknown command 'HELLO'", _NEWER),
     ("cluster mode", _ONE_SERVER),
     ("CLUSTERDOWN", _ONE_SERVER),
     ("MOVED", _ONE_SERVER),

@@ -113,6 +113,25 @@ class BrokerAdmin:
             return self._ask(ask)
         return {}
 
+    def protocol_version(self) -> str:
+        """Return the version of Kafka that a broker speaks, such as `3.6-IV2`.
+
+        It is empty if the broker does not tell: Kafka 4 and other products lack the setting, and this user
+        may not be allowed to read it.
+
+        Raises:
+            Unavailable: the broker does not answer.
+        """
+
+        def ask(client: AdminClient) -> str:
+            broker = min(client.list_topics(timeout=self._seconds).brokers, default=0)
+            asked = ConfigResource(ConfigResource.Type.BROKER, str(broker))
+            [future] = client.describe_configs([asked], request_timeout=self._seconds).values()
+            entry = (self._result(future, *DENIED) or {}).get("inter.broker.protocol.version")
+            return str(entry.value or "") if entry else ""
+
+        return self._ask(ask)
+
     def topics(self, prefix: str) -> Sequence[str]:
         """Return the topics with this prefix, sorted.
 

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.admin.operations.rights import (
 from codeconvoy.orchestrator.fleet.connection import Connection, kafka_settings, roles_of
 from codeconvoy.orchestrator.fleet.fleet import wrong_partitions
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.fleet.versions import why_too_old
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, OPTIONAL_SETTINGS, Topics
@@ -73,6 +74,8 @@ async def diagnose_broker(
             )
             return
         admin = BrokerAdmin(client)
+        if (too_old := await asyncio.to_thread(check_version, admin)) is not None:
+            yield too_old
         user = user_of(client)
         try:
             allowed = await asyncio.to_thread(_allowed, admin, needed)
@@ -94,6 +97,14 @@ async def _open_bus(client: Mapping[str, str], *, embedded: bool) -> AsyncIterat
         yield bus
     finally:
         await bus.close()
+
+
+def check_version(admin: BrokerAdmin) -> Finding | None:
+    with suppress(Unavailable):  # a managed service may refuse questions about its brokers
+        if reason := why_too_old("Kafka", admin.protocol_version()):
+            remedy = "Upgrade the brokers, and raise inter.broker.protocol.version if you have set it"
+            return Finding("broker", Grade.BAD, reason, remedy)
+    return None
 
 
 def user_of(client: Mapping[str, str]) -> str:

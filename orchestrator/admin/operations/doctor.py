@@ -31,6 +31,7 @@ from codeconvoy.orchestrator.fleet.connection import (
     roles_of,
 )
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.fleet.versions import oldest, why_too_old
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.operating_system import container_remedy
@@ -44,7 +45,6 @@ from codeconvoy.workers.sandbox.sandbox import bubblewrap
 from codeconvoy.workers.sandbox.toolchains.programs import outermost
 from codeconvoy.workers.sandbox.toolchains.toolchains import Toolchains
 
-GIT_AT_LEAST = (2, 31)
 LITTLE_DISK = 1024**3
 """Bytes that should be free where repositories are mirrored."""
 PROGRAM_SECONDS = 10.0
@@ -180,16 +180,15 @@ def role_problems(
 
 
 def _git() -> Finding:
-    remedy = f"Install git {'.'.join(map(str, GIT_AT_LEAST))} or later"
+    remedy = f"Install {oldest('git')} or later"
     try:
         result = run_program(["git", "--version"], PROGRAM_SECONDS).check()
     except OSError:
         return Finding("git", Grade.BAD, "it is not installed", remedy)
     version = result.stdout.decode(errors="replace").strip().removeprefix("git version ")
-    numbers = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
-    if numbers >= GIT_AT_LEAST:
-        return good("git", version)
-    return Finding("git", Grade.BAD, version, remedy)
+    if reason := why_too_old("git", version):
+        return Finding("git", Grade.BAD, reason, remedy)
+    return good("git", version)
 
 
 def _sandbox(settings: Settings) -> Finding:

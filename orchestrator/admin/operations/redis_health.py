@@ -9,6 +9,7 @@ from redis.exceptions import NoPermissionError, RedisError
 
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Finding, Grade, bad, good
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis, redis_unavailable, unavailable
+from codeconvoy.orchestrator.fleet.versions import why_too_old
 from codeconvoy.schemas.errors import BadInput, PartitionLost, Unavailable
 from codeconvoy.workers.runtime.store.partition_state import RedisStore, Write
 
@@ -41,6 +42,8 @@ async def _diagnose(redis: Redis, prefix: str) -> Finding:
     except NoPermissionError:
         text = "its user may not call INFO, so jobs with a budget would wait"
         return Finding("redis", Grade.BAD, text, "redis-cli ACL SETUSER NAME +info")
+    if reason := why_too_old("Redis", str(info.get("redis_version", ""))):
+        return bad("redis", unavailable(reason))
     if info.get("role") == "slave":
         return bad("redis", unavailable("it is a replica"))
     await _try_states(RedisStore(redis, prefix, f"doctor.{uuid.uuid4().hex[:8]}"))

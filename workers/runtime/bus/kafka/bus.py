@@ -1,4 +1,4 @@
-"""The bus on Kafka (3.7 or later).
+"""The bus on Kafka.
 
 It also runs on librdkafka's mock cluster (`embedded=True`), which chooses the partition count itself.
 """

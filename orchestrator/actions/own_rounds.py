@@ -78,7 +78,7 @@ ANSWER_SECONDS = 120.0
 
 
 async def run_task(
-    fleet: Fleet, workspace: str, work: Work, after: int, seconds: int = 0
+    fleet: Fleet, workspace: str, work: Work, after: int, seconds: int = 0, *, group: str = ""
 ) -> tuple[str, Answer]:
     """Send a task, and return its id and its answer. `seconds` is the deadline of one that takes long."""
     task_id = ids.derived("by-hand", workspace, type(work).__name__, uuid.uuid4().hex)
@@ -92,7 +92,10 @@ async def run_task(
         goal="",
         after=after,
         terms=Terms(
-            strategies=(Strategy.THREE_WAY,), is_gated=await has_gate(fleet, workspace), may_be_slow=True
+            strategies=(Strategy.THREE_WAY,),
+            is_gated=await has_gate(fleet, workspace),
+            may_be_slow=True,
+            group=group,
         ),
         deadline_seconds=seconds or TASK_SECONDS,
         work=work,

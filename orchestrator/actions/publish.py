@@ -28,7 +28,8 @@ async def publish_work_of(fleet: Fleet, job: JobState, pull_request: PullRequest
         raise BadInput("job", f"{job.job_id} is {job.status}", "It is published when it ends")
     if job.imported is None or not job.change:
         raise BadInput("job", f"{job.job_id} has changed nothing", "`convoy jobs` lists the others")
-    outcome = await publish(fleet, job.spec.workspace, job.change, pull_request)
+    group = job.spec.group.name if job.spec.group else ""
+    outcome = await publish(fleet, job.spec.workspace, job.change, pull_request, group=group)
     if job.spec.group and pull_request:  # a group knows only what is on the logs of its jobs
         view = await fleet.workspaces().view(job.spec.workspace)
         link = view.published.pull_request if view and view.published else None
@@ -45,6 +46,7 @@ async def publish(
     pull_request: PullRequestSpec | None = None,
     *,
     skips_ref: bool = False,
+    group: str = "",
 ) -> str:
     """Publish a workspace, at least up to `change`. Return where it is, or why it is not published.
 
@@ -53,9 +55,9 @@ async def publish(
     """
     work = PublishWork(pull_request=pull_request, skips_ref=skips_ref)
     seconds = TASK_SECONDS if pull_request else 0  # a push and a rate limit take their time
-    _, published = await run_task(fleet, workspace, work, change, seconds)
+    _, published = await run_task(fleet, workspace, work, change, seconds, group=group)
     if published.kind is AnswerKind.LANDED and await _check_head(fleet, workspace):
-        _, published = await run_task(fleet, workspace, work, change, seconds)
+        _, published = await run_task(fleet, workspace, work, change, seconds, group=group)
     if published.kind is not AnswerKind.LANDED:
         whole = published.refusal  # the answer's own reason may be cut
         reason = f"{whole.field}: {whole.reason}. {whole.remedy}" if whole else published.reason

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
-from codeconvoy.workers.git.source import Remote, Source, locate
+from codeconvoy.workers.git.source import Remote, Source, locate, ref_name
 
 _LOGIN = re.compile(r"\A(https?://)[^/]*@", re.IGNORECASE)
 
@@ -44,19 +44,31 @@ def find_target(source: Source, ref: str, wanted: PullRequestSpec) -> PullReques
     )
 
 
-def find_remotes(repo: pygit2.Repository, ref: str, wanted: PullRequestSpec) -> PullRequestSpec:
-    """Return a `pull_request` with the names of both remotes and of the base branch filled in."""
-    remote, base = _upstream_of(repo, ref)
+def find_remotes(
+    repo: pygit2.Repository, ref: str, wanted: PullRequestSpec, *, fallback: str = "origin"
+) -> PullRequestSpec:
+    """Return a `pull_request` with the names of both remotes and of the base branch filled in.
+
+    `fallback` is the remote of a ref that tracks none.
+    """
+    remote, base = _upstream_of(repo, ref, fallback)
     pushed_to = _setting(repo, f"branch.{ref}.pushRemote") or _setting(repo, "remote.pushDefault")
     remote = wanted.remote or remote
     return replace(wanted, remote=remote, fork=wanted.fork or pushed_to or remote, base=wanted.base or base)
+
+
+def default_remote(source: Source) -> str:
+    """Return `origin` if a clone has it, or else the remote that its current branch tracks."""
+    if "origin" in source.repo.remotes.names():
+        return "origin"
+    return find_remotes(source.repo, ref_name(source, "HEAD"), PullRequestSpec()).remote
 
 
 def without_login(url: str) -> str:
     return _LOGIN.sub(r"\1", url)
 
 
-def _upstream_of(repo: pygit2.Repository, ref: str) -> tuple[str, str]:
+def _upstream_of(repo: pygit2.Repository, ref: str, fallback: str) -> tuple[str, str]:
     """Return the remote and its branch that a ref tracks, or else the default remote and the ref."""
     names = [name for name in repo.remotes.names() if name]
     remote, _, branch = ref.partition("/")
@@ -64,7 +76,7 @@ def _upstream_of(repo: pygit2.Repository, ref: str) -> tuple[str, str]:
         return remote, branch
     if (tracked := _setting(repo, f"branch.{ref}.remote")) in names:
         return tracked, _setting(repo, f"branch.{ref}.merge").removeprefix("refs/heads/") or ref
-    return names[0] if len(names) == 1 else "origin", ref
+    return names[0] if len(names) == 1 else fallback, ref
 
 
 def _setting(repo: pygit2.Repository, key: str) -> str:

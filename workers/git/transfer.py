@@ -6,7 +6,7 @@ its settings but a `Transport`, and none of its refs is written.
 
 import re
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -61,6 +61,32 @@ class GitServer:
         """
         listed = self._git(source, "reading", ["ls-remote", "--heads", "--", self.url], _ASK_SECONDS)
         return {name: oid for oid, name in re.findall(r"(?m)^(\w+)\trefs/heads/(.+)$", listed)}
+
+    def default_branch(self, source: Source) -> str:
+        """Return the name of the branch that the server's `HEAD` points to.
+
+        Raises:
+            BadInput, Unavailable: as `branches`, or it points to none.
+        """
+        listed = self._git(source, "reading", ["ls-remote", "--symref", "--", self.url, "HEAD"], _ASK_SECONDS)
+        if match := re.search(r"(?m)^ref: refs/heads/(\S+)\tHEAD$", listed):
+            return match[1]
+        reason = f"{without_login(self.url)} has no default branch"
+        raise BadInput("pull_request.base", reason, "Name one: --pr-base BRANCH")
+
+    def fetch_base(self, source: Source, base: str, branches: Mapping[str, str]) -> str:
+        """Fetch the base of a pull request, which must be among the server's `branches`. Return its tip.
+
+        Raises:
+            BadInput, Unavailable: as `fetch`, or there is no such branch.
+        """
+        if base not in branches:
+            reason = f"{without_login(self.url)} has no branch {base!a}"
+            raise BadInput(
+                "pull_request.base", reason, "Push it first, or name another one: --pr-base BRANCH"
+            )
+        self.fetch(source, base, branches[base])
+        return branches[base]
 
     def fetch(self, source: Source, branch: str, tip: str) -> None:
         """Add the commits of a branch to the repository if it lacks their tip, and all files of that tip.

@@ -53,7 +53,7 @@ class PullRequestOptions:
         typer.Option(
             "--pr-base",
             metavar="BRANCH",
-            help="The branch to merge into. Default: yours.",
+            help="The branch to merge into. Default: yours; with --each, the remote's default branch.",
             rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = ""

@@ -1,6 +1,7 @@
 """Begins a job that has a pull request. All that could refuse its push is checked before an agent is paid."""
 
 import asyncio
+from collections.abc import Mapping
 from dataclasses import replace
 
 import msgspec
@@ -8,11 +9,44 @@ import msgspec
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.forge.base_branch import fetch_base
+from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.git.source import Source, open_source, ref_name
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace, take_in_ref
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+
+
+async def open_target(
+    access: WorkspaceAccess, task: Task, work: ImportWork, environment: Mapping[str, str]
+) -> tuple[Source, str]:
+    """Open the repository of a group's job, and name its ref. The ref stands for the remote's base branch.
+
+    Raises:
+        BadInput: there is no such repository, or its server has no default branch.
+        Unavailable: a server can't be reached.
+    """
+    wanted = work.pull_request
+    assert wanted is not None, "the job has a pull request"
+    try:
+        source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
+    except BadInput as error:
+        if error.field != "ref":
+            raise
+        # git may have pruned the ref while the job waited.
+        return await asyncio.to_thread(open_source, work.repository, "HEAD", access.cache), work.ref
+    if work.ref != "HEAD" or work.chooses_workspace:
+        return source, await asyncio.to_thread(ref_name, source, work.ref)
+    await access.workspaces.catch_up(task.workspace)
+    if (known := await access.workspaces.view(task.workspace)) is not None:
+        return source, known.base.ref
+    base = await asyncio.to_thread(
+        fetch_base, source, wanted, environment, follows_user=access.identity.follows_user
+    )
+    return base.source, base.wanted.base
 
 
 async def enter_for_pull_request(
@@ -58,6 +92,9 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
             # Reviewers expect only the fix, and the ref may have commits that its user has not pushed.
             source = replace(source, commit=known.base.commit)
             start = f"continues {known.base.branch} as it is, to fix the feedback on its pull request"
+        elif remote.is_for_group and not contains(source.repo, source.commit, known.base.commit):
+            source = replace(source, commit=known.base.commit)
+            start = f"continues {known.base.branch} as it is: the remote's base lacks its first commit"
     asked = msgspec.structs.replace(asked, commit=source.commit)
     entered = await enter_workspace(access, task, work, source, asked)
     return Entered(entered.view, start or entered.start + _describe_ref(remote, asked.ref), source.commit)
@@ -76,6 +113,8 @@ async def _merge_base(
 
 
 def _describe_ref(remote: PullRequestRemote, ref: str) -> str:
+    if remote.is_for_group:
+        return f"; a group builds on the remote's {remote.target.base}, at {remote.base_tip[:12]}"
     if not remote.is_local or remote.source.commit == remote.base_tip:
         return ""
     if remote.newest_source.commit == remote.base_tip:

@@ -40,7 +40,7 @@ from codeconvoy.workers.git.trees import Files, files_of, is_utf8
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git_work.carry_plan import add_carry_plan
 from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
-from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_pull_request
+from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_pull_request, open_target
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
 from codeconvoy.workers.tasks.git_work.ownership import shared_check
 from codeconvoy.workers.tasks.git_work.pull_request_remote import open_remote
@@ -92,8 +92,11 @@ async def import_files(
     """
     if work.is_again and not work.chooses_workspace:  # `HEAD` may name another branch by now
         work = msgspec.structs.replace(work, ref=(await access.view(task.workspace)).base.ref)
-    source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
-    ref = await asyncio.to_thread(ref_name, source, work.ref)
+    if task.terms.group and work.pull_request is not None:
+        source, ref = await open_target(access, task, work, environment or {})
+    else:
+        source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
+        ref = await asyncio.to_thread(ref_name, source, work.ref)
     view, start, commit = await _enter(access, task, work, source, ref, environment or {})
     await asyncio.to_thread(protect, source, view.base.commit, access.cache)
     selection, seen, linked = await _select(access, view, work, source)
@@ -163,7 +166,9 @@ async def _enter(
         await asyncio.to_thread(check_push, source, check_branch(asked.branch))
         await asyncio.to_thread(lambda: check_signing(read_identity(access.identity, source)))
     if work.pull_request is not None:
-        async with open_remote(access, source, ref, work.pull_request, environment) as remote:
+        async with open_remote(
+            access, source, ref, work.pull_request, environment, is_for_group=bool(task.terms.group)
+        ) as remote:
             return await enter_for_pull_request(remote, task, work, asked)
     enter = choose_workspace if work.chooses_workspace else enter_workspace
     return await enter(access, task, work, source, asked)

@@ -70,7 +70,9 @@ async def publish_pull_request(
         try:
             source = await asyncio.to_thread(open_base, view.base, access.cache)
             remote = await stack.enter_async_context(
-                open_remote(access, source, view.base.ref, wanted, environment)
+                open_remote(
+                    access, source, view.base.ref, wanted, environment, is_for_group=bool(task.terms.group)
+                )
             )
             await remote.pull(view)
         except (BadInput, Unavailable) as error:

@@ -43,6 +43,8 @@ class PullRequestRemote:
     forge: Forge | None
     """None if the host is not a known forge. The branch is then only pushed."""
     head: RepositoryName | None
+    is_for_group: bool = False
+    """A group publishes only its own work, so its jobs build on the base branch, whatever their ref holds."""
 
     @property
     def is_local(self) -> bool:
@@ -51,9 +53,9 @@ class PullRequestRemote:
 
     @property
     def newest_source(self) -> Source:
-        """The source at the tip of the base branch, if the user's clone is only behind it."""
+        """The source at the tip of the base branch, for a group, or if the user's clone is only behind it."""
         is_behind = self.is_local and contains(self.source.repo, self.base_tip, self.source.commit)
-        if is_behind:
+        if is_behind or self.is_for_group:
             return replace(self.source, commit=self.base_tip)
         return self.source
 
@@ -83,7 +85,25 @@ class PullRequestRemote:
             remedy = "Name the same remote as before, or use another --workspace"
             raise BadInput("pull_request.remote", f"the workspace has the pull request {link.url}", remedy)
         pushed = await self.pushed(view) if link.commit else None
+        if self.is_for_group:
+            await self._check_only_own_work(view, tip, pushed)
         await asyncio.to_thread(check_outgoing, self.source.repo, tip, self.base_tip, pushed, self.wanted)
+
+    async def _check_only_own_work(self, view: WorkspaceView, tip: str, pushed: str | None) -> None:
+        """Refuse commits of the ref that the server lacks.
+
+        A force push may have removed them from the base, and earlier versions started from the clone.
+        """
+        repo = self.source.repo
+        changes = await self.access.workspaces.changes(view.name)
+        taken = [change.commit for change in changes if change.taken_from == view.base.ref]
+        public = [self.base_tip, *filter(None, [pushed])]
+        for commit in dict.fromkeys((view.base.commit, *taken)):
+            if contains(repo, tip, commit) and not any(contains(repo, known, commit) for known in public):
+                base = self.target.base
+                reason = f"the work builds on commit {commit[:12]}, which the remote's {base} does not have"
+                remedy = f"Push that commit to {base}, or start this target again with another --name"
+                raise BadInput("pull_request", reason, remedy)
 
     @property
     def repository(self) -> str:
@@ -187,7 +207,13 @@ class PullRequestRemote:
 
 @asynccontextmanager
 async def open_remote(
-    access: WorkspaceAccess, source: Source, ref: str, wanted: PullRequestSpec, environment: Mapping[str, str]
+    access: WorkspaceAccess,
+    source: Source,
+    ref: str,
+    wanted: PullRequestSpec,
+    environment: Mapping[str, str],
+    *,
+    is_for_group: bool = False,
 ) -> AsyncIterator[PullRequestRemote]:
     """Read the branches of a pull request's remotes, and fetch its base.
 
@@ -210,13 +236,10 @@ async def open_remote(
         for url in (target.base_url, target.head_url)
     )
     bases = await asyncio.to_thread(upstream.branches, source)
-    if target.base not in bases:
-        reason = f"{without_login(target.base_url)} has no branch {target.base!a}"
-        raise BadInput("pull_request.base", reason, "Push it first, or name another one: --pr-base BRANCH")
-    await asyncio.to_thread(upstream.fetch, source, target.base, bases[target.base])
+    base_tip = await asyncio.to_thread(upstream.fetch_base, source, target.base, bases)
     branches = bases if server == upstream else await asyncio.to_thread(server.branches, source)
     async with AsyncExitStack() as stack:
         forge = await stack.enter_async_context(open_forge(host, target.base_url)) if host else None
         yield PullRequestRemote(
-            access, source, wanted, target, server, branches, bases[target.base], forge, head
+            access, source, wanted, target, server, branches, base_tip, forge, head, is_for_group
         )

@@ -11,7 +11,8 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.cli import make_app
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import GroupSpec
-from tests.support.samples.git_repos import repository
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.github_stub import github_stub
 
 
 @pytest.fixture(autouse=True)
@@ -21,11 +22,31 @@ def scripted_role(tmp_path, monkeypatch):
     monkeypatch.setenv("CONVOY_ROLES", str(roles))
 
 
-def planned(target, usd=0, **options):
+@pytest.fixture
+def hosted(tmp_path, monkeypatch):
+    """Return a function that puts a repository on a forge, and returns it and a clone of it."""
+    with github_stub(tmp_path) as stub:
+        for name, value in {**stub.environment, "no_proxy": "127.0.0.1"}.items():
+            monkeypatch.setenv(name, value)
+
+        def host(name, files):
+            server = repository(stub.root / "acme" / name, files, bare=True)
+            git(tmp_path, "clone", "--quiet", str(server), name)
+            git(tmp_path / name, "remote", "set-url", "origin", f"{stub.url}/acme/{name}.git")
+            return server, tmp_path / name
+
+        yield host
+
+
+def plan(*targets, usd=0, **options):
     control = JobControl(load_settings(), print)
     group = GroupSpec(name="types", usd=usd)
     planner = TargetPlanner(control, group, "Add types", {"agent": "script", **options}, is_dry_run=True)
-    jobs, problems = planner.plan([str(target)])
+    return planner.plan([*map(str, targets)])
+
+
+def planned(target, **options):
+    jobs, problems = plan(target, **options)
     assert problems == {}
     return jobs[str(target)]
 
@@ -71,10 +92,57 @@ def test_a_password_in_a_target_is_refused_and_not_shown():
     assert "sesame" not in str(refused.value)
 
 
+@pytest.mark.node
+@pytest.mark.parametrize("options", [{}, {"pr_base": "main"}])
+def test_with_pull_requests_the_forge_has_the_commit_and_the_settings(hosted, capsys, options):
+    server, clone = hosted("shop", {"convoy.toml": b'check = "public"\n', "cart/a.py": b""})
+    git(server, "branch", "--move", "main", "trunk")  # the clone has not heard of the new default
+    git(server, "branch", "main", "trunk")
+    commit(clone, {"convoy.toml": b'check = "private"\n', "cart/a.py": None, "own/a.py": b""})
+    git(clone, "switch", "--quiet", "--detach")
+    refs = git(clone, "for-each-ref")
+
+    job = planned(clone / "cart", pr=True, **options)
+    assert job.commit == git(server, "rev-parse", "trunk")
+    assert job.spec.pull_request.base == options.get("pr_base", "trunk")
+    assert job.spec.check == "cd .. && public"
+    assert "the clone's convoy.toml is ignored" in capsys.readouterr().out
+    assert git(clone, "for-each-ref") == refs
+    assert "has no such folder" in plan(clone / "own", pr=True, **options)[1][str(clone / "own")]
+
+
+@pytest.mark.node
+def test_two_worktrees_of_a_repository_are_one_target(hosted, tmp_path):
+    _, clone = hosted("shop", {"convoy.toml": b'check = "true"\n'})
+    git(clone, "worktree", "add", "--quiet", str(tmp_path / "spike"))
+    jobs, problems = plan(clone, tmp_path / "spike", pr=True)
+    assert (list(jobs), problems) == ([str(clone)], {})
+
+
+@pytest.mark.node
+def test_the_clone_of_a_fork_proposes_to_the_repository_that_its_main_tracks(hosted):
+    original, other = hosted("original", {"convoy.toml": b'check = "true"\n'})
+    _, clone = hosted("shop", {"convoy.toml": b'check = "false"\n'})
+    git(clone, "remote", "add", "upstream", git(other, "remote", "get-url", "origin"))
+    git(clone, "config", "branch.main.remote", "upstream")
+    git(clone, "config", "branch.main.pushRemote", "origin")
+    git(clone, "switch", "--quiet", "--create", "spike")
+    job = planned(clone, pr=True)
+    assert (job.spec.pull_request.remote, job.spec.pull_request.fork) == ("upstream", "origin")
+    assert job.commit == git(original, "rev-parse", "main")
+
+
+def test_with_pull_requests_a_clone_without_a_remote_is_unusable(tmp_path):
+    root = repository(tmp_path / "repo", {"convoy.toml": b'check = "true"\n'})
+    assert "git remote add" in plan(root, pr=True)[1][str(root)]
+
+
+@pytest.mark.node
 @pytest.mark.sandbox
-def test_a_dry_run_takes_the_options_of_the_guide(tmp_path, monkeypatch):
+def test_a_dry_run_takes_the_options_of_the_guide(hosted, tmp_path, monkeypatch):
     for name, text in (("shop-a", b"import requests\n"), ("shop-b", b"import httpx\n")):
-        repository(tmp_path / name, {"convoy.toml": b'check = "true"\n', "app.py": text})
+        _, clone = hosted(name, {"convoy.toml": b'check = "true"\n', "app.py": text})
+        commit(clone, {"unpushed.py": b"import requests\n"})
     monkeypatch.chdir(tmp_path)
     command = "run --each shop-a shop-b --name httpx --pilot 2 --budget 300 --pr --dry-run --until"
     result = CliRunner().invoke(

@@ -2,8 +2,8 @@
 
 import pytest
 
-from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
+from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
@@ -101,3 +101,54 @@ def test_an_earlier_commit_that_would_close_an_issue_costs_nothing(jobs, github)
     assert "mentions a person or an issue" in jobs.fail("b.txt", **PR)
     assert len(jobs.seen) == 1
     assert github.pulls == []
+
+
+ON_MAIN = {"pull_request": PullRequestSpec(base="main")}
+
+
+def run_in_group(jobs, path, text, status=JobStatus.SUCCEEDED, **fields):
+    job_id = jobs.submit(path, text, group=GroupSpec(name="modern"), workspace="modern-shop", **fields)
+    jobs.wait(jobs.fleet.until(lambda: jobs.fleet.jobs().job(job_id)))
+    jobs.wait(jobs.fleet.tell(job_id, JobAdmitted()))
+    job = jobs.end_of(job_id)
+    assert job.status is status, job.reason
+    return job
+
+
+@pytest.mark.parametrize(
+    ("switch", "fields"),
+    [
+        ("main", {"ref": "main", **ON_MAIN}),
+        ("--detach", {"ref": "pruned", **ON_MAIN}),
+        ("--create=spike", PR),  # as earlier versions have submitted it
+    ],
+)
+def test_a_group_builds_on_the_base_of_the_forge(jobs, github, server, switch, fields):
+    git(jobs.repo, "switch", "--quiet", switch)
+    commit(jobs.repo, {"private.txt": b"notes"})
+    push_as_a_person(server, "main", {"theirs.txt": b"theirs"})
+    branch = run_in_group(jobs, "a.txt", "one", **fields).published.branch
+    assert git(server, "rev-parse", f"{branch}~") == git(server, "rev-parse", "main")
+    assert len(github.pulls) == 1
+
+    commit(jobs.repo, {"private.txt": b"more notes"})
+    push_as_a_person(server, "main", {"theirs.txt": b"newer"})
+    run_in_group(jobs, "b.txt", "two", **fields)
+    assert texts_of(server, branch) == {"a.txt": "one", "b.txt": "two", "theirs.txt": "newer"}
+    assert jobs.audit().clean
+
+
+def test_a_group_does_not_push_the_private_commit_that_a_workspace_began_with(jobs, github):
+    private = commit(jobs.repo, {"private.txt": b"notes"})
+    run_in_group(jobs, "a.txt", "one")
+    refused = run_in_group(jobs, "b.txt", "two", JobStatus.FAILED, **PR)
+    assert f"builds on commit {private[:12]}" in refused.reason
+    assert github.pulls == []
+
+
+def test_a_group_goes_on_with_a_pull_request_that_has_such_a_commit_already(jobs, server):
+    commit(jobs.repo, {"private.txt": b"notes"})
+    branch, _ = jobs.run("a.txt", "one", workspace="modern-shop", **PR)
+    commit(jobs.repo, {"private.txt": b"more notes"})
+    run_in_group(jobs, "b.txt", "two", **PR)
+    assert texts_of(server, branch) == {"a.txt": "one", "b.txt": "two", "private.txt": "notes"}

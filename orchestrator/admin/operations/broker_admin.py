@@ -51,7 +51,9 @@ class BrokerAdmin:
             futures = client.describe_consumer_groups(list(groups), request_timeout=GROUP_REQUEST_SECONDS)
             return {group: len(self._result(future).members) for group, future in futures.items()}
 
-        return self._ask(ask)
+        if groups:  # the client refuses an empty list
+            return self._ask(ask)
+        return {}
 
     def allowed_on_topics(self, topics: Sequence[str]) -> Mapping[str, frozenset[str]]:
         """Return the operations, by Kafka's upper-case names, that this user may perform on each existing

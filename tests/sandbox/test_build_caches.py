@@ -91,7 +91,15 @@ def test_objects_are_not_trusted_with_another_result_of_prepare(project):
     assert project.check(BUILD, prepare, project.tree().with_file("who", b"new\n")).endswith("new")
 
 
-def test_an_agent_starts_warm_and_proposes_none_of_the_cache(project):
+def test_a_check_is_clean_for_gits_plumbing_after_a_new_commit(project):
+    build(project)
+    commit(project.root / "repo", {"a.c": b"a2\n"})
+    tree = read_commit(str(project.root / "repo"), "main", project.world.cache)
+    output = project.check(f"git diff-files --name-only; {BUILD}", "", tree)
+    assert output.splitlines() == ["compile a.c", "a2", "b1"]
+
+
+def test_an_agent_starts_warm_and_clean_and_proposes_none_of_the_cache(project):
     build(project)
     project.world.edit({"b.c": b"b2\n"})
     tree = project.tree()
@@ -100,9 +108,17 @@ def test_an_agent_starts_warm_and_proposes_none_of_the_cache(project):
         warm = await project.preparations.warm_start("", tree, None)
         async with await open_sandbox(Limits(), project.preparations.policy) as sandbox:
             overlay = await mount_snapshot(sandbox, tree, warm.files)
-            checkout = await project.checkouts.checkouts.open("w", sandbox.checkout, tree.number, overlay)
+            checkout = await project.checkouts.checkouts.open(
+                "w", sandbox.checkout, tree.number, overlay, outdated=warm.files.outdated
+            )
             await checkout.add_generated(partial(warm.files.install, sandbox))
-            assert (await checkout.collect()).edits == ()
+            git = await sandbox.start(
+                ["sh", "-ec", "git diff-files; git status -suno"], read_only=tree.shared
+            )
+            assert [chunk async for chunk in git.chunks()] == []
+            assert await git.wait() == 0
+            collected = await checkout.collect()
+            assert (collected.edits, collected.reads) == ((), {})
             session = await sandbox.start(["sh", "-c", BUILD])
             return b"".join([chunk async for chunk in session.chunks()])
 

@@ -11,6 +11,7 @@ from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.runs.running import RunningCommands
 from codeconvoy.workers.checks.runs.toolchain_builds import TOOLCHAIN_BUILDS
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
@@ -79,11 +80,43 @@ def test_a_test_that_is_named_after_a_path_keeps_its_name(project: Project) -> N
 
 
 def test_a_toolchain_that_fails_to_build_itself_is_not_tried_for_each_run(project, monkeypatch, caplog):
-    broken = replace(TOOLCHAIN_BUILDS[0], manifest="old.txt", list_parts="echo part", script="false")
-    monkeypatch.setattr("codeconvoy.workers.checks.snapshot_commands.TOOLCHAIN_BUILDS", [broken])
+    use_toolchain(monkeypatch, "false")
     for _ in range(2):
-        assert run(project, "true").has_passed
+        assert run(project, "echo go test").has_passed
     assert caplog.text.count("is not kept") == 1
+
+
+def use_toolchain(monkeypatch, script="mkdir ~/.cache; touch ~/.cache/parts"):
+    build = replace(TOOLCHAIN_BUILDS[0], manifest="old.txt", list_parts="echo part", script=script)
+    monkeypatch.setattr("codeconvoy.workers.checks.snapshot_commands.TOOLCHAIN_BUILDS", [build])
+
+
+@pytest.mark.parametrize(
+    ("step", "outputs"),
+    [
+        (": go version; cargo test", ["", ""]),
+        (": go test ./...", ["given", "given"]),
+        ("mkdir -p ~/.cache/go-build; truncate -s 9M ~/.cache/go-build/runtime", ["", "given"]),
+    ],
+)
+def test_a_toolchain_is_built_only_for_a_command_that_needs_it(project, monkeypatch, step, outputs):
+    use_toolchain(monkeypatch)
+    check = f"{step}; [ ! -e ~/.cache/parts ] || echo given"
+    assert [run(project, check).output for _ in outputs] == outputs
+    assert run(project, "[ ! -e ~/.cache/parts ]").has_passed
+
+
+def test_the_build_of_a_toolchain_is_reported(project, monkeypatch):
+    use_toolchain(monkeypatch)
+    shown = []
+
+    async def show(what):
+        shown.append(what)
+
+    commands = SnapshotCommands(project.preparations, running=RunningCommands(show), report_delay=show)
+    asyncio.run(commands.run(": go vet", project.tree(), WAIT_SECONDS))
+    assert shown[1].startswith("Go's standard library is built first")
+    assert shown[2:] == [(": go vet", "builds Go's standard library"), (": go vet",)]
 
 
 @pytest.mark.go

@@ -35,6 +35,9 @@ FILES = {
 }
 PYTHON = f"{sys.executable} -S -c"
 STATE = "git status --porcelain; git ls-files --stage; find . -name .git -prune -o -printf '%p %y\\n' | sort"
+STALE = """stale() { git diff-files --name-only >/tmp/a; git update-index -q --refresh || true
+    git diff-files --name-only | diff /tmp/a - || true; }; [ ! -e lib/.git ] || (cd lib; stale); stale"""
+"""Prints the files that git takes for edited only because of their status in the index."""
 
 
 @dataclass
@@ -72,6 +75,7 @@ def compare(place: CheckoutWorld, steps) -> None:
             result = await agent.run(f"{step}; {STATE}")
         else:
             moved = await agent.checkout.move_to(place.world.log.workspace.changes, with_markers=True)
+            assert await agent.run(STALE) == ""
             result = moved, await agent.run(STATE)
         made = await agent.checkout.collect()
         return result, made.snapshot, made.edits, made.left_out
@@ -108,6 +112,7 @@ STORIES = {
         "echo '* -text' > d/.gitattributes; echo x >> f/x.bat",
         {".gitattributes": b"b eol=crlf\n"},
     ],
+    "others make the same edit": ["echo same > a", {"a": b"same\n"}],
     "modes, links and commits": ["chmod +x d/a; ln b c; echo x >> c; git commit -qam x", {"a": b"2\n"}],
 }
 
@@ -137,6 +142,22 @@ def test_it_does_so_with_a_submodule_and_lfs(tmp_path):
     shell(repo, "git submodule add ../library lib; git commit -m Library")
     steps = ["cat lib/inner/x; git -C lib status -s", {"a": b"2\n"}, "rm d/e/.gitattributes lib/inner/x"]
     compare(CheckoutWorld(tmp_path, repo), steps)
+
+
+def test_a_file_that_is_older_than_the_layers_stays_clean_in_a_move(tmp_path):
+    place = CheckoutWorld(tmp_path, FILES)
+    place.world.edit({"a": b"1\n"})
+
+    async def work():
+        async with agent_in(place) as first:
+            await asyncio.to_thread(place.world.edit, {"a": FILES["a"]})
+            async with agent_in(place) as second:
+                await asyncio.to_thread(place.world.edit, {"b": b"3\n"})
+                for agent in (first, second):
+                    await agent.checkout.move_to(3)
+                    assert await agent.run("git diff-files") == ""
+
+    asyncio.run(work())
 
 
 @pytest.mark.parametrize("watches", [0, 4, 100])

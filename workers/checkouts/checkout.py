@@ -31,6 +31,7 @@ class Checkout:
         newer: Newer,
         overlay: Overlay | None = None,
         git: GitRunner | None = None,
+        outdated: Collection[str] = (),
     ) -> None:
         """Write the files of a snapshot, and a git repository, to an empty directory.
 
@@ -40,9 +41,10 @@ class Checkout:
             newer: reads newer snapshots.
             overlay: the mount at the directory. Only the difference from its layer is written.
             git: reads the program's commits. Without it, a checkout that has any counts as unreadable.
+            outdated: see `SnapshotTree.write`.
         """
         self.path = path
-        self._work = CheckoutFiles(path, tree, overlay, git)
+        self._work = CheckoutFiles(path, tree, overlay, git, outdated)
         self.commits = self._work.commits
         self._mover = Mover(self._work, newer)
         self.to_confirm: Mapping[str, tuple[str, ...]] = {}

@@ -1,7 +1,7 @@
 """Makes checkouts of workspaces. One object serves all agents of a process."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,6 +45,7 @@ class Checkouts:
         number: int | None = None,
         overlay: Overlay | None = None,
         git: GitRunner | None = None,
+        outdated: Collection[str] = (),
     ) -> Checkout:
         """Write a snapshot of a workspace to an empty directory.
 
@@ -55,6 +56,7 @@ class Checkouts:
                 newest one.
             overlay: what `mount_snapshot` has mounted at the directory.
             git: reads the commits that a program makes there.
+            outdated: the files that must look newer than the build caches which will be added.
 
         Raises:
             AgentError: the workspace is not open.
@@ -63,7 +65,10 @@ class Checkouts:
         """
         if number is None:
             number = (await self._files.workspaces.snapshot(workspace, ())).number
-        return await self._write(workspace, path, await self.snapshots.read(workspace, number), overlay, git)
+        tree = await self.snapshots.read(workspace, number)
+        newer = _Newer(self._files.workspaces, self.snapshots, workspace)
+        async with self._writing:
+            return await asyncio.to_thread(Checkout, path, tree, newer, overlay, git, outdated)
 
     async def reopen(
         self,
@@ -73,6 +78,7 @@ class Checkouts:
         overlay: Overlay | None = None,
         git: GitRunner | None = None,
         all_rules: bool = False,
+        outdated: Collection[str] = (),
     ) -> tuple[Checkout, Mapping[str, str]]:
         """Write a snapshot to an empty directory for a program that goes on from what it has left.
 
@@ -85,6 +91,7 @@ class Checkouts:
             overlay: as for `open`.
             git: as for `open`.
             all_rules: as for `Checkout.move_to`.
+            outdated: as for `open`.
 
         Returns:
             The checkout, and its files with conflicts, with the reason.
@@ -96,11 +103,11 @@ class Checkouts:
         workspace = record.workspace
         draft = record.payload
         if not isinstance(draft, Proposed):
-            return await self.open(workspace, path, number, overlay, git), {}
+            return await self.open(workspace, path, number, overlay, git, outdated), {}
         number = max(number, draft.snapshot)
         if has_landed(record, await self._files.workspaces.changes(workspace, draft.snapshot, number)):
-            return await self.open(workspace, path, number, overlay, git), {}
-        checkout = await self.open(workspace, path, draft.snapshot, overlay, git)
+            return await self.open(workspace, path, number, overlay, git, outdated), {}
+        checkout = await self.open(workspace, path, draft.snapshot, overlay, git, outdated)
         edits = [file_change(edit, checkout.tree) for edit in draft.edits]
         await asyncio.to_thread(checkout.write_edits, edits)
         moved = await checkout.move_to(number, with_markers=True, all_rules=all_rules)
@@ -141,13 +148,6 @@ class Checkouts:
                 held = await asyncio.to_thread(cherry_pick, held, before, after)
         moved = await asyncio.to_thread(with_known_files, rebased.draft, held, new)
         return rebased._replace(draft=moved)
-
-    async def _write(
-        self, workspace: str, path: Path, tree: SnapshotTree, overlay: Overlay | None, git: GitRunner | None
-    ) -> Checkout:
-        newer = _Newer(self._files.workspaces, self.snapshots, workspace)
-        async with self._writing:
-            return await asyncio.to_thread(Checkout, path, tree, newer, overlay, git)
 
 
 @dataclass(frozen=True, slots=True)

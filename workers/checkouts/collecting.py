@@ -5,7 +5,7 @@ import os
 import re
 import stat
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -58,6 +58,8 @@ class Differences(NamedTuple):
     """Files that can't be proposed, with the reason."""
     has_secret: bool = False
     """One of the files is left out because it holds a secret."""
+    unchanged: Container[str] = ()
+    """The files that were touched, and still hold the snapshot's content."""
 
 
 async def collect(work: CheckoutFiles, limit: int) -> Collected:
@@ -115,6 +117,7 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
     edits: list[FileChange] = []
     left_out = dict(listing.left_out)
     has_secret = False
+    unchanged = set[str]()
     with Directory(work.path) as directory:
         touched = {
             path for path, status in listing.files.items() if not work.known.is_untouched(path, status)
@@ -141,6 +144,7 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
             # The log has the content of a file whose mode alone has changed.
             length = 0 if known is not None and after.blob == known.blob else len(content)
             if after == known:
+                unchanged.add(path)
                 if time.time_ns() - stat_result.st_ctime_ns > TICK_SECONDS * 10**9:
                     work.known.note_untouched({path: stat_result})
             elif reason := listing.why_refused(path) or reader.why_refused(path, after, content):
@@ -158,7 +162,7 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
     edits += [
         FileChange(path, work.tree.files[path], None, None) for path in sorted(deleted - left_out.keys())
     ]
-    return Differences(tuple(edits), left_out, has_secret)
+    return Differences(tuple(edits), left_out, has_secret, unchanged)
 
 
 def mode_of(status: os.stat_result) -> Mode:

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from codeconvoy.schemas.events import Entry
 from codeconvoy.workers.checkouts.collecting import Differences, find_edits
 from codeconvoy.workers.checkouts.listing import Listing
 from codeconvoy.workers.checkouts.own_commits import MOVED_COMMITS
@@ -162,15 +163,28 @@ class Mover:
         before = work.commits.snapshot
         work.tree = tree
         work.known.forget(move.files)
-        known = {
-            path: status for path, status in listing.files.items() if work.known.is_untouched(path, status)
-        }
-        known |= {
-            path: status for path, status in written.items() if move.files[path] == tree.files.get(path)
-        }
+        statuses = {**listing.files, **written}
+        edited = {edit.path: edit.after for edit in differences.changes} | move.files
+
+        def status_if_held(path: str, entry: Entry | None) -> os.stat_result | None:
+            """Return the status of a file if it holds an entry, so that git need not read it."""
+            status = statuses.get(path)
+            if path in edited:
+                return status if edited[path] == entry else None
+            if older.files.get(path) != entry or path in listing.gone:
+                return None
+            if status is None:  # it is shared
+                layer = work.overlay and work.overlay.layer
+                return os.lstat(layer.path / path) if layer and path in layer.files else None
+            return status if path in differences.unchanged or work.known.is_untouched(path, status) else None
+
         work.known.reads.watch({path: status for path, status in written.items() if path in tree.files})
         for path, submodule in tree.submodules.items():
             if submodule is not older.submodules.get(path):
+                inner = (f"{path}/{name}" for name in submodule.history.store.files)
+                known = {
+                    name: status for name in inner if (status := status_if_held(name, tree.files.get(name)))
+                }
                 make_submodule(directory, path, submodule, known)
         for path in older.submodules.keys() - tree.submodules.keys():
             directory.remove(f"{path}/.git")
@@ -184,10 +198,12 @@ class Mover:
             committed = with_edits(tree, self._committed(move, differences))
             commit = committed.commit(snapshot, subject=MOVED_COMMITS)
         indexed = committed.committed.changed(dict.fromkeys(work.index.removed))
+        redated = (
+            path for path, status in statuses.items() if status.st_mtime_ns != work.template.modified_ns
+        )
         rewritten = {
-            path: known.get(path) if indexed.get(path) == tree.files.get(path) else None
-            for path, status in {**listing.files, **written}.items()
-            if status.st_mtime_ns != work.template.modified_ns
+            path: status_if_held(path, indexed.get(path))
+            for path in (*redated, *indexed.since(work.template.files))
         }
         index = work.template.patched(indexed, rewritten)
         if tip and move_repository(

@@ -105,7 +105,7 @@ async def fill_sandbox(
     if clone is None:
         overlay = await mount_snapshot(sandbox, tree, prepared)
         layer = overlay.layer if overlay else None
-        await sandbox.in_thread(tree.write, sandbox.checkout, layer)
+        await sandbox.in_thread(tree.write, sandbox.checkout, layer, prepared.outdated if prepared else ())
     else:  # the files of a shared layer have old dates
         sandbox.checkout_path = clone.path
         await sandbox.in_thread(partial(tree.write, cloned_ns=clone.made_ns), sandbox.checkout)

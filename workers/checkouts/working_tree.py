@@ -2,7 +2,7 @@
 
 import os
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -86,14 +86,19 @@ class CheckoutFiles:
     """The directory of a checkout, with the snapshot that its files are compared with."""
 
     def __init__(
-        self, path: Path, tree: SnapshotTree, overlay: Overlay | None, git: GitRunner | None
+        self,
+        path: Path,
+        tree: SnapshotTree,
+        overlay: Overlay | None,
+        git: GitRunner | None,
+        outdated: Collection[str],
     ) -> None:
         self.path = path
         self.tree = tree
         self.overlay = overlay
         self.secrets = SharedSecrets(tree)
         are_recorded = records_reads(path, time.time_ns())
-        written, self.template, index = tree.write(path, overlay.layer if overlay else None)
+        written, self.template, index = tree.write(path, overlay.layer if overlay else None, outdated)
         self.commits = OwnCommits(path, git, tree)
         self.index = IndexChanges(tree.committed, index)
         self.known = KnownVersions(Reads(are_recorded))

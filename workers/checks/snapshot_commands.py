@@ -8,6 +8,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, NamedTuple, Self
 
 import msgspec
@@ -90,6 +91,8 @@ class SnapshotCommands:
     """The seconds after which a command starts although no core is free."""
     prepare_seconds: float | None = None
     """The seconds after which `prepare` is cut short, which ends the run like the command's time limit."""
+    report_delay: Callable[[str], Awaitable[None]] | None = None
+    """Reports why a command starts late, if nobody sees `running`."""
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))
@@ -237,7 +240,7 @@ class SnapshotCommands:
         # A check of edits that has nothing to reuse runs as in a fresh clone, so that its pass counts as one.
         is_fresh = warm is None or (is_check and warm.files is None and bool(tree.edited))
         clone = _clone_of(prepared) if is_fresh else None
-        files = await self._with_toolchain_builds(command, tree, prepared, warm)
+        files, unneeded = await self._with_toolchain_builds(command, tree, prepared, warm)
         async with self.open(tree, seconds, files, clone=clone) as project:
             command_line = _with_arguments(command, arguments) if arguments else command
             report_path = posixpath.normpath(posixpath.join(setup.directory, report)) if report else ""
@@ -252,6 +255,8 @@ class SnapshotCommands:
             )
             if self.take_files is not None:
                 await self.take_files(project.sandbox)
+            for note_need in unneeded:
+                await project.sandbox.in_thread(note_need, project.sandbox)
             if warm is not None and not (stdio or arguments):
                 await warm.keep(command, project.sandbox, outcome.timed_out or outcome.exit_code > _SIGNALLED)
         has_prepared = prepared is not None and not prepared.is_reused
@@ -261,18 +266,31 @@ class SnapshotCommands:
 
     async def _with_toolchain_builds(
         self, command: str, tree: SnapshotTree, prepared: Prepared | None, warm: WarmStart | None
-    ) -> Prepared | None:
-        """Return all that a command's sandbox gets. A build cache holds the toolchain's own build already."""
+    ) -> tuple[Prepared | None, list[Callable[[Sandbox], None]]]:
+        """Return all that a command's sandbox gets, and a `note_need` for each build that was left out.
+
+        A build cache holds the toolchain's own build already.
+        """
+        builds = self.preparations.toolchain_builds
+        unneeded: list[Callable[[Sandbox], None]] = []
         files = warm.files if warm else prepared
         cached = {tool.name for tool in warm.found} if warm else set()
         for build in (build for build in TOOLCHAIN_BUILDS if build.tool not in cached):
             machine = await asyncio.to_thread(self.preparations.key, "", tree, "")
-            built = await self.preparations.toolchain_builds.get(
-                build, machine, command, tree, prepared, self.log
-            )
-            if built is not None:
+            building = partial(self._building, build.title)
+            if not await asyncio.to_thread(builds.is_needed, build, machine, command):
+                unneeded.append(partial(builds.note_need, build, machine, command))
+            elif built := await builds.get(build, machine, command, tree, prepared, building):
                 files = files.with_part(built) if files else built
-        return files
+        return files, unneeded
+
+    @asynccontextmanager
+    async def _building(self, title: str) -> AsyncIterator[None]:
+        self.log.note(f"[builds {title}, which later runs reuse]")
+        if self.report_delay is not None:
+            await self.report_delay(f"{title} is built first, which may take minutes. Later runs reuse it")
+        async with self.running.showing(f"builds {title}"):
+            yield
 
     @asynccontextmanager
     async def open(

@@ -112,6 +112,8 @@ class ToolchainBuild:
     """The name of the `BuildTool` whose cache holds the same files."""
     manifest: str
     """The name of the file that marks a folder as one that uses the toolchain."""
+    commands: str
+    """A regular expression for the commands that need the parts. Others, such as `make`, are watched."""
     list_parts: str
     """A command that prints the names of the parts that such a folder needs."""
     options: tuple[str, ...]
@@ -120,6 +122,8 @@ class ToolchainBuild:
     """Builds in an empty folder. It gets those options as one argument, and then the parts."""
     home_folder: str
     """The entry of the home that holds the result."""
+    build_folder: str
+    """The folder of the home in which a command builds the parts if it does not get them."""
 
 
 class VersionManager(NamedTuple):

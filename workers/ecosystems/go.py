@@ -43,10 +43,12 @@ _STANDARD_LIBRARY = ToolchainBuild(
     title="Go's standard library",
     tool="Go",
     manifest="go.mod",
+    commands=r"\b(?:go +(?:build|test|vet|run|install)|gotestsum|golangci-lint|staticcheck)(?![\w.-])",
     list_parts="go list -e -deps -test -f '{{if .Standard}}{{.ImportPath}}{{end}}' ./...",
     options=("-race", "-trimpath"),
     script=_BUILD_STANDARD_LIBRARY,
     home_folder=".cache",
+    build_folder=_CACHE,
 )
 
 

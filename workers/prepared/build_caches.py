@@ -31,6 +31,7 @@ from codeconvoy.workers.prepared.prepared import (
     copy_new,
     measure,
 )
+from codeconvoy.workers.sandbox.access_times import BACKDATED_NS
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.sandbox.launcher.places import CHECKOUT, HOME
@@ -73,7 +74,12 @@ class WarmStart:
         cls, stored: PreparedCache, key: str, tree: SnapshotTree, prepared: Prepared | None
     ) -> "WarmStart":
         """Find the caches that can be trusted with a snapshot."""
-        return await asyncio.to_thread(cls._find, stored, key, tree, prepared)
+        warm = await asyncio.to_thread(cls._find, stored, key, tree, prepared)
+        if warm.files and warm.files.outdated:
+            # New files are backdated, and must still look newer than a cache that was stored just now.
+            age_ns = max(0, time.time_ns() - warm.files.built_ns)
+            await asyncio.sleep((BACKDATED_NS - age_ns) / 10**9)
+        return warm
 
     @classmethod
     def _find(

@@ -95,7 +95,7 @@ class Prepared:
     parts: Sequence["Prepared"] = ()
     """Set by `joined`: the results whose files are installed, in place of this one's."""
     outdated: frozenset[str] = frozenset()
-    """The tracked files that must look newer than `built_ns`."""
+    """The tracked files that must look newer than `built_ns`. A checkout is written with them."""
     built_ns: int = 0
     is_reused: bool = field(default=False, compare=False)
     """The result was found in the cache: the command has not run for this call."""
@@ -127,6 +127,7 @@ class Prepared:
             await sandbox.in_thread(self._touch_outdated, sandbox.checkout)
 
     def _touch_outdated(self, root: Path) -> None:
+        """Renew the outdated files that still look old: `prepare` has made them, or the clock went back."""
         with Directory(root) as checkout:
             for parent, _, name in (path.rpartition("/") for path in self.outdated):
                 with (

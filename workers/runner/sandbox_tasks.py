@@ -158,7 +158,10 @@ class SandboxTasks:
     def _commands(self, task: Task, log: CommandLog) -> SnapshotCommands:
         setup = CheckSetup.of_task(task)
         wait = task.deadline_seconds / WAIT_SHARE
-        return SnapshotCommands(self._preparations, setup, log, job_id=task.job_id, max_core_wait=wait)
+        report = partial(self._outputs.report_delay, task) if self._outputs else None
+        return SnapshotCommands(
+            self._preparations, setup, log, job_id=task.job_id, max_core_wait=wait, report_delay=report
+        )
 
     async def _head(self, task: Task) -> int:
         return (await self._files.snapshot(task.workspace, (), task.after)).number

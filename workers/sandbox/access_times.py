@@ -16,10 +16,11 @@ TICK_SECONDS = 0.02
 """Two accesses of a file within this time may get the same timestamp: twice the kernel's longest tick."""
 _READ_BY_GIT = (".gitignore", ".gitattributes")
 """Files that `git status` reads, so that an access does not show that the program has read them."""
-_PAST_NS = 10 * 10**9
+BACKDATED_NS = 1_100_000_000
 """How far new files are backdated, in nanoseconds.
 
-git compares whole seconds. An edit right after the checkout, and the index, must both look newer.
+git compares whole seconds. An edit right after the checkout, and the index, must both look newer. With
+more, a build tool would miss a file that was replaced soon after its last build.
 """
 
 
@@ -41,7 +42,7 @@ def split_reads(times: Mapping[str, int]) -> tuple[frozenset[str], frozenset[str
 
 def unread_times(now_ns: int) -> tuple[int, int]:
     """Access and modification time of a file that was written a while ago and not read since."""
-    return now_ns - _PAST_NS - 10**9, now_ns - _PAST_NS
+    return now_ns - BACKDATED_NS - 10**9, now_ns - BACKDATED_NS
 
 
 def records_reads(directory: Path, now_ns: int) -> bool:

@@ -33,7 +33,7 @@ class GitIndex:
         """Encode the entries of a commit. `known` has the status of the files that match their entries."""
         entries = sorted((os.fsencode(path), path, entry) for path, entry in files.items() if can_write(path))
         rows = [_encode(name, entry, known.get(path)) for name, path, entry in entries]
-        self._files = files
+        self.files = files
         self._paths = [path for _, path, _ in entries]
         self._offsets = array("Q", accumulate(map(len, rows), initial=_HEADER.size))
         self.content = _index_file(len(rows), rows)
@@ -54,7 +54,7 @@ class GitIndex:
         count = len(paths)
         done = 0
         for name, path in sorted(
-            (os.fsencode(changed), changed) for changed in {*files.since(self._files), *written}
+            (os.fsencode(changed), changed) for changed in {*files.since(self.files), *written}
         ):
             at = bisect_left(paths, name, done, key=os.fsencode)
             parts.append(old[offsets[done] : offsets[at]])

@@ -54,6 +54,7 @@ class Layer:
         """The directory to mount. It is laid out like the files of a sandbox."""
         self.path = self.root / CHECKOUT
         self.files = files
+        self.committed = committed
         self.path.mkdir()
         set_owner(self.path, owner)
         with Directory(self.path) as directory:

@@ -7,7 +7,7 @@ import asyncio
 import logging
 import os
 import weakref
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -145,13 +145,15 @@ class SnapshotTree:
             return ""
         return "its name is reserved by git, or is not portable"
 
-    def write(self, path: Path, layer: Layer | None = None, *, cloned_ns: int = 0) -> WrittenTree:
+    def write(
+        self, path: Path, layer: Layer | None = None, outdated: Collection[str] = (), *, cloned_ns: int = 0
+    ) -> WrittenTree:
         """Write the files and a `.git` to a directory that is empty, or shows nothing but a layer.
 
-        The unchanged files of the base commit look older than anything built from them. With `cloned_ns`,
-        all files have that time instead.
+        The unchanged files of the base commit look older than anything built from them, unless a build cache
+        holds `outdated` results of them. With `cloned_ns`, all files have that time instead.
         """
-        recent = self.files if cloned_ns else self.committed.changes
+        recent = self.files if cloned_ns else {*self.committed.changes, *outdated}
         with Directory(path) as directory:
             if layer is None:
                 written = write_files(directory, self.on_disk, self.contents, recent, cloned_ns)
@@ -159,7 +161,12 @@ class SnapshotTree:
                 template = GitIndex(self.committed, written)
                 index = template.content
             else:
-                changes = self.on_disk.since(layer.files)
+                # Only a written file gets a new time, and a new status in the index.
+                renewed = (*outdated, *self.committed.since(layer.committed))
+                changes = {
+                    **self.on_disk.since(layer.files),
+                    **{name: self.on_disk[name] for name in renewed if name in self.on_disk},
+                }
                 for name in (name for name in changes if name in layer.files):
                     directory.remove(name)
                 written = write_files(directory, present(changes), self.contents, recent)

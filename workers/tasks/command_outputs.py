@@ -59,6 +59,13 @@ class CommandOutputs:
             except (Refused, Unavailable, TimeoutError) as error:  # the round's result still counts
                 logger.warning("the output of task %s was not stored: %r", task.task_id, error)
 
+    async def report_delay(self, task: Task, reason: str) -> None:
+        try:
+            async with asyncio.timeout(REPORT_SECONDS):
+                await self.writer.report_delay(task, reason)
+        except (Refused, Unavailable, TimeoutError) as error:  # the reason is in the output, too
+            logger.warning("a delay was not reported to job %s: %r", task.job_id, error)
+
     async def _report_prepare(self, task: Task, reason: str) -> None:
         try:
             async with asyncio.timeout(REPORT_SECONDS):

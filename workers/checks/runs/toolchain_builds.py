@@ -1,12 +1,16 @@
 """Caches the compiled parts of a toolchain, such as Go's standard library. They count as downloads.
 
-The project only names the parts that it needs. They are built in a sandbox without any of its files.
+The project only names the parts that it needs. They are built in a sandbox without any of its files, and
+only for a command that names the toolchain's compiler, or that was seen to build them itself.
 """
 
 import asyncio
 import logging
 import posixpath
+import re
 import time
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -33,6 +37,8 @@ MAX_AGE_SECONDS = 4 * 24 * 3600
 
 A project may need further parts by then, and Go drops cache entries that were not used for five days.
 """
+_MIN_BUILT_BYTES = 8 * 1024**2
+"""A smaller folder has no compiled parts: queries such as `go list` write there, too."""
 _PARTS = ".toolchain-parts"
 _MAX_PARTS_BYTES = 64 * 1024
 
@@ -47,6 +53,20 @@ class ToolchainBuilds:
     policy: SandboxPolicy
     failures: FailedInstalls
 
+    def is_needed(self, build: ToolchainBuild, machine: str, command: str) -> bool:
+        """Return whether a command is known to need a build. This blocks."""
+        if re.search(build.commands, command):
+            return True
+        return self.cache.find(_need_key(build, machine, command), lambda manifest: True) is not None
+
+    def note_need(self, build: ToolchainBuild, machine: str, command: str, sandbox: Sandbox) -> None:
+        """Remember a command that has built the parts itself. No program runs in its sandbox."""
+        with suppress(OSError):  # it has built nothing, or its next run is only slower
+            with Directory(sandbox.home) as home, home.folder(build.build_folder):  # refuses symlinks
+                size = measure(sandbox.home / build.build_folder)
+            if size >= _MIN_BUILT_BYTES:
+                self.cache.add(_need_key(build, machine, command), Manifest("", (), 0), lambda folder: None)
+
     async def get(
         self,
         build: ToolchainBuild,
@@ -54,7 +74,7 @@ class ToolchainBuilds:
         command: str,
         tree: SnapshotTree,
         prepared: Prepared | None,
-        log: CommandLog,
+        building: Callable[[], AbstractAsyncContextManager[None]],
     ) -> Prepared | None:
         """Return the build for a command; None if the tree does not use the toolchain, or building fails.
 
@@ -63,7 +83,7 @@ class ToolchainBuilds:
             machine: a hash of the repository and the worker's tools.
             command: its options may ask for another variant of the build.
             tree, prepared: the project, which names the parts.
-            log: receives a line if the toolchain has to build.
+            building: is entered while the toolchain builds.
         """
         folders = await asyncio.to_thread(_project_folders, tree, build.manifest)
         if not folders:
@@ -77,8 +97,8 @@ class ToolchainBuilds:
             parts = await self._list_parts(build, folders, tree, prepared)
             if not parts:
                 return None
-            log.note(f"[builds {build.title}, which later runs reuse]")
-            return await self._build(build, key, options, parts, tree)
+            async with building():
+                return await self._build(build, key, options, parts, tree)
 
         try:
             return await self.failures.attempt(key, find_or_build)
@@ -115,6 +135,10 @@ class ToolchainBuilds:
         size = measure(sandbox.root / path)
         write = partial(store_files, sandbox.root, {path: size}, older=None, begun_ns=0)
         return self.cache.add(key, Manifest("", (), size, made_ns=time.time_ns()), write)
+
+
+def _need_key(build: ToolchainBuild, machine: str, command: str) -> str:
+    return digest(machine, build.title, "needed by", command)
 
 
 def _project_folders(tree: SnapshotTree, manifest: str) -> list[str]:

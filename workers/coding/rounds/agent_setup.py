@@ -186,11 +186,14 @@ class AgentRuns:
         overlay = await mount_snapshot(sandbox, tree, prepared, needs_all_reads=is_strong)
         git = SandboxedGit(sandbox)
         conflicts: Mapping[str, str] = {}
+        outdated = prepared.outdated if prepared else ()
         if draft is None:
-            checkout = await checkouts.open(task.workspace, sandbox.checkout, snapshot, overlay, git)
+            checkout = await checkouts.open(
+                task.workspace, sandbox.checkout, snapshot, overlay, git, outdated
+            )
         else:
             checkout, conflicts = await checkouts.reopen(
-                sandbox.checkout, draft, snapshot, overlay, git, task.is_confirmation
+                sandbox.checkout, draft, snapshot, overlay, git, task.is_confirmation, outdated
             )
         checkout.secrets = SharedSecrets(tree, sandbox.toolchains.shared_files)
         if prepared is not None:

@@ -3,6 +3,7 @@
 import errno
 import os
 import shutil
+import time
 from pathlib import Path
 
 import pytest
@@ -104,6 +105,15 @@ def test_a_running_checkout_moves_by_whole_changes(place: CheckoutWorld) -> None
     assert edits(checkout) == {"a.py": mine.replace(b"line 8", b"theirs")}
     assert git(checkout.path, "status", "--porcelain") == "M a.py"
     assert sorted(os.listdir(place.root)) == ["cache", "checkout", "repo"]
+
+
+def test_a_moved_file_looks_newer_than_a_build_of_two_seconds_before(place: CheckoutWorld) -> None:
+    checkout = place.open()
+    place.world.edit({"a.py": b"new\n"})
+    built = time.time() - 2
+    move(checkout, 1)
+    assert (checkout.path / "a.py").stat().st_mtime > built
+    assert git(checkout.path, "diff-files") == ""
 
 
 def test_what_tools_leave_behind_hides_no_edit(place: CheckoutWorld) -> None:

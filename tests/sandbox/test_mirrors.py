@@ -214,10 +214,32 @@ def test_logins_are_found_where_each_tool_keeps_them(tmp_path, files, variables)
     assert Mirror(WebOrigin("https", "m.test", 443), "/r/", LOGIN) in web.mirrors
 
 
-def test_malformed_settings_are_reported_without_their_text(tmp_path):
-    plant(tmp_path, {".pip/pip.conf": PASSWORD})
+@pytest.mark.parametrize(
+    ("logins", "config", "npmrc"),
+    [
+        ("@acme:registry=https://m.test/r/\n//m.test/:_authToken=${TOKEN}", "", ""),
+        ("//m.test/r/:@acme:_authToken=s3cret", "registries: {'https://m.test/r/': {scopes: ['@acme']}}", ""),
+        ("", "registries: {'@acme': 'https://m.test/r/'}", "//m.test/r/:_authToken=s3cret"),
+        ("", "_auth: {'https://m.test/r/': {'@acme': {authToken: s3cret}}}", ""),
+        ("//m.test/r/:_authToken=s3cret", "", "@acme:registry=https://m.test/r/"),
+    ],
+)
+def test_pnpm_gets_its_registries_and_the_worker_keeps_their_logins(tmp_path, logins, config, npmrc):
+    plant(tmp_path, {".config/pnpm/auth.ini": logins, ".config/pnpm/config.yaml": config, ".npmrc": npmrc})
+    found = find_toolchains({"HOME": str(tmp_path), "TOKEN": "s3cret"})
+    origin = WebOrigin("https", "m.test", 443)
+    assert found.web.authorization_for("GET", origin, "/r/@acme/a") == "Bearer s3cret"
+    name = ".npmrc" if "registry" in npmrc else ".config/pnpm/auth.ini"
+    assert [path for path, text in found.settings_files.items() if "m.test" in text] == [name]
+    assert "@acme:registry=https://m.test/r/\n" in found.settings_files[name]
+    assert "s3cret" not in str([found.settings_files, found.variables])
+
+
+@pytest.mark.parametrize(("folder", "name"), [(".pip", "pip.conf"), (".config/pnpm", "config.yaml")])
+def test_malformed_settings_are_reported_without_their_text(tmp_path, folder, name):
+    plant(tmp_path, {f"{folder}/{name}": f"{{{PASSWORD}"})
     [problem] = find_toolchains({"HOME": str(tmp_path)}).problems
-    assert "pip.conf" in problem.cause
+    assert name in problem.cause
     assert PASSWORD not in str(problem)
 
 

@@ -1,11 +1,5 @@
 """JavaScript and TypeScript: npm, pnpm, Yarn, Bun, their test runners and linters."""
 
-import re
-import shutil
-from base64 import b64decode
-from collections.abc import Mapping
-from pathlib import Path
-
 from codeconvoy.workers.ecosystems.ecosystem import (
     C_LITERALS,
     OPTIONS,
@@ -15,61 +9,13 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     Purpose,
     SettingsFile,
 )
-from codeconvoy.workers.ecosystems.mirrors import basic_login
 from codeconvoy.workers.ecosystems.node_projects import detect_node, script_of
-from codeconvoy.workers.ecosystems.tool_settings import ASSIGNMENT, ToolSettings, assignments, read_existing
+from codeconvoy.workers.ecosystems.node_settings import PNPM_LOGINS, PNPM_SETTINGS, read_npm, read_pnpm
 
 _PACKAGE = "package.json"
 _NODE = ("package.json", ".npmrc", "patches/")
-_NPM_OPTIONS = (
-    *("strict-ssl", "legacy-peer-deps", "ignore-scripts", "engine-strict", "save-exact", "audit", "fund"),
-    *("update-notifier", "omit-lockfile-registry-resolved", "replace-registry-host", "nodedir", "yes"),
-)
-_PNPM_STORE = "~/.local/share/pnpm/store"
 _RUNNERS = "jest|vitest|mocha|ava|karma|playwright"
 _LINTERS = "biome|oxlint|prettier|stylelint"
-
-
-def _read_npm(settings: ToolSettings) -> None:
-    variables = settings.variables_with("NPM_CONFIG_")
-    own = settings.home / variables.get("userconfig", ".npmrc")
-    node = shutil.which("node", path=settings.environment.get("PATH", ""))
-    installed = variables.get("globalconfig") or (
-        Path(node).resolve().parent.parent / "etc/npmrc" if node else ""
-    )
-    text = "\n".join(read_existing("/etc/npmrc", "/usr/etc/npmrc", "/usr/local/etc/npmrc", installed, own))
-    text = re.sub(r"\$\{(\w+)\??\}", lambda name: settings.environment.get(name[1], ""), text)
-    values = {key: value.strip("\"'") for key, value in ASSIGNMENT.findall(text)} | variables
-    settings.add_certificates(values.get("cafile", ""))
-    if not settings.proxy and "://" in (proxy := values.get("https-proxy") or values.get("proxy", "")):
-        settings.proxy = proxy
-        settings.no_proxy = values.get("noproxy", "")
-    kept = settings.select(values, (), _NPM_OPTIONS)
-    for key, url in values.items():
-        if key.rpartition(":")[2] == "registry":
-            kept[key] = settings.add_sources(url, _npm_login(values, url))
-    if kept:
-        settings.files[".npmrc"] = assignments(kept)
-    # pnpm would move its store into the checkout, because that is another mount than the home.
-    settings.files[".config/pnpm/rc"] = f"store-dir={_PNPM_STORE}\n"
-    settings.variables["pnpm_config_store_dir"] = _PNPM_STORE
-    others = ("COREPACK_NPM_REGISTRY", "YARN_NPM_REGISTRY_SERVER")
-    settings.variables |= settings.select(settings.environment, others, ["COREPACK_INTEGRITY_KEYS"])
-
-
-def _npm_login(values: Mapping[str, str], registry: str) -> str:
-    """Return the login whose key, such as `//host/path/:_authToken`, matches most of a registry's URL."""
-    place = registry.partition("://")[2].rstrip("/")
-    while place:
-        for prefix in (f"//{place}/:", f"//{place}:"):
-            if token := values.get(f"{prefix}_authToken"):
-                return f"Bearer {token}"
-            if encoded := values.get(f"{prefix}_auth"):
-                return f"Basic {encoded}"
-            if password := values.get(f"{prefix}_password"):
-                return basic_login(values.get(f"{prefix}username", ""), b64decode(password).decode())
-        place = place.rpartition("/")[0]
-    return ""
 
 
 NODE = Ecosystem(
@@ -92,8 +38,8 @@ NODE = Ecosystem(
     ),
     registries=("registry.npmjs.org", "registry.yarnpkg.com", "repo.yarnpkg.com"),
     queries=("/-/npm/v1/security/advisories/bulk", "/-/npm/v1/security/audits/quick"),
-    settings_readers={".npmrc": _read_npm},
-    user_settings=(".npmrc", "/etc/npmrc"),
+    settings_readers={".npmrc": read_npm, "pnpm/config.yaml": read_pnpm},
+    user_settings=(".npmrc", "/etc/npmrc", PNPM_LOGINS, PNPM_SETTINGS),
     settings_variables=("NPM_CONFIG_USERCONFIG", "npm_config_userconfig"),
     certificate_variables=("NODE_EXTRA_CA_CERTS",),
     offline_variables={"npm_config_offline": "true"},
@@ -101,10 +47,15 @@ NODE = Ecosystem(
     quiet_variables={"npm_config_update_notifier": "false"},
     proxy_variables=("YARN_HTTPS_PROXY", "YARN_HTTP_PROXY"),  # Yarn 2 and later
     json_error_headers=(b"npm-command",),
-    container_variables=(r"(?:COREPACK|YARN_NPM)_\w+", "(?i:npm_config_.+)"),
+    container_variables=(r"(?:COREPACK|YARN_NPM)_\w+", "(?i:npm_config_.+|pnpm_config_(?:registry|_auth))"),
     host_variables=("(?i:npm_config_(?:prefix|cache))",),
     variables=("NODE_ENV",),
     home_variables={"npm_config_prefix": ".local"},
+    # The scripts in pnpm's home lead to its global packages, pnpm among them, and those into its store.
+    installations={
+        "global": ("global/v[0-9]*", "global/[0-9]*", "store/v*/links"),
+        ".tools": (".tools/*pnpm*",),
+    },
     secrets=(".npmrc", "etc/npmrc", "versions/*/etc/npmrc"),
     test_selections={
         rf"(?:npx |\S*/)?(?:jest|vitest(?: run)?|node --test){OPTIONS}": "FILE",

@@ -27,6 +27,7 @@ _MOVED_BY = {
     ".claude": "CLAUDE_CONFIG_DIR",
     ".codex": "CODEX_HOME",
     ".config/gcloud": "CLOUDSDK_CONFIG",
+    ".config/pnpm": "PNPM_CONFIG_HOME",
     ".config": "XDG_CONFIG_HOME",
     ".cargo": "CARGO_HOME",
 }
@@ -116,6 +117,8 @@ def _settings_files(environment: Mapping[str, str], git: Mapping[str, str]) -> I
         yield HOME / name, next(moved, home / name)
     for name in ("pip/pip.conf", "go/env"):
         yield HOME / ".config" / name, home / "Library/Application Support" / name
+    for name in ("pnpm/auth.ini", "pnpm/config.yaml"):
+        yield HOME / ".config" / name, home / "Library/Preferences" / name
     yield from ((Path(path), Path(path)) for path in _OF_SYSTEM)
     yield Path("/etc/claude-code"), Path("/Library/Application Support/ClaudeCode")
 

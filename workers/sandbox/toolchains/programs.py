@@ -61,12 +61,15 @@ def directories_of(prefix: Path) -> tuple[Path, ...]:
     """
     if _is_package(prefix):
         return (prefix,)
-    patterns = ["bin", *_LIBRARIES]
-    if not holds_home(prefix):
-        for marker, folders in _FOLDERS_BY_MARKER.items():
-            if os.path.exists(prefix / marker):
-                patterns += folders
-    return tuple(path for path in matching(prefix, patterns) if not holds_home(path))
+    usual = (path for path in matching(prefix, ["bin", *_LIBRARIES]) if not holds_home(path))
+    return (*usual, *_marked_folders(prefix))
+
+
+def _marked_folders(prefix: Path) -> Iterator[Path]:
+    """Yield the further folders of an installation that one of its files identifies."""
+    for marker, folders in _FOLDERS_BY_MARKER.items():
+        if os.path.exists(prefix / marker) and not holds_home(prefix):
+            yield from (path for path in matching(prefix, folders) if not holds_home(path))
 
 
 def installation_of(program: Path) -> tuple[Path, ...]:
@@ -89,7 +92,8 @@ def paths_for(folder: Path) -> set[Path]:
         return set()
     interpreters = {Path(name) for name in map(interpreter_of, programs) if os.path.isabs(name)}
     interpreters.update(_base_interpreters(folder.parent))
-    return needed_by((*programs, *filter(_is_program, interpreters)))
+    # A home without `bin` is on the PATH itself, as that of pnpm 10.
+    return needed_by((*programs, *filter(_is_program, interpreters))) | {*_marked_folders(folder)}
 
 
 def needed_by(programs: Iterable[Path]) -> set[Path]:

@@ -176,6 +176,18 @@ def test_tools_that_only_root_can_read_are_reported(project, activated, monkeypa
     assert (str(activated) in str(project.preparations.policy.toolchains.problems)) == is_root
 
 
+def test_a_tool_from_a_snap_is_named_unless_another_installation_comes_first(tmp_path):
+    plant(tmp_path, {"usr/bin/snap": script("false"), "own/bin/node": script("true")})
+    snaps = tmp_path / "snap/bin"
+    snaps.mkdir(parents=True)
+    for name in ("go", "node", "node.npm", "firefox"):
+        (snaps / name).symlink_to(tmp_path / "usr/bin/snap")
+    (snaps / "npm").symlink_to("node.npm")
+    found = toolchains.find_toolchains({"HOME": str(tmp_path), "PATH": f"{tmp_path}/own/bin:{snaps}"})
+    [problem] = (problem for problem in found.problems if "snaps" in problem.cause)
+    assert problem.cause.endswith(f": '{snaps}/go', '{snaps}/npm'")
+
+
 def test_settings_add_paths_and_variables(project, monkeypatch):
     plant(project.home, {"sdk/data": "found"})
     monkeypatch.setenv("CONVOY_SANDBOX_PATHS", "~/sdk:~/absent")

@@ -201,6 +201,8 @@ class Ecosystem:
     """Patterns for the variables that a container never gets, since they name folders of the host."""
 
     # Toolchains
+    programs: tuple[str, ...] = ()
+    """The names of its compilers, interpreters and package managers on the PATH."""
     variables: tuple[str, ...] = ()
     """The user's variables that a sandbox gets as they are."""
     prefix_variables: tuple[str, ...] = ()

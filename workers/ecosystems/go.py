@@ -90,6 +90,7 @@ def _read_go(settings: ToolSettings) -> None:
 
 
 GO = Ecosystem(
+    programs=("go", "gotestsum", "golangci-lint"),
     detectors=(_detect,),
     manifests=("go.mod",),
     further_manifests=("go.work",),

@@ -152,6 +152,7 @@ def server_login(server: Element) -> str:
 
 
 JVM = Ecosystem(
+    programs=("java", "mvn", "gradle", "kotlinc"),
     detectors=(_detect_maven, _detect_gradle),
     manifests=("pom.xml", "build.gradle", "build.gradle.kts"),
     further_manifests=_GRADLE_SETTINGS,

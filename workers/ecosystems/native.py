@@ -70,6 +70,7 @@ def _detect_make(files: ProjectFiles) -> ProjectKind | None:
 
 
 NATIVE = Ecosystem(
+    programs=("cmake", "ninja", "make"),
     detectors=(_detect_cmake, _detect_make),
     manifests=(_LISTS, "Makefile"),
     prepare_steps={

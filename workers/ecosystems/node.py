@@ -19,6 +19,7 @@ _LINTERS = "biome|oxlint|prettier|stylelint"
 
 
 NODE = Ecosystem(
+    programs=("node", "npm", "pnpm", "yarn", "bun"),
     detectors=(detect_node,),
     manifests=(_PACKAGE,),
     further_manifests=("pnpm-workspace.yaml",),

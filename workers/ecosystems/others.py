@@ -3,6 +3,7 @@
 from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, RULES, Ecosystem, Purpose, SettingsFile
 
 OTHERS = Ecosystem(
+    programs=("ruby", "bundle", "dotnet"),
     manifests=("composer.json", "Gemfile", "mix.exs"),
     unsupported_manifests=(
         r"composer\.json|Gemfile|mix\.exs|.*\.(?:[cf]sproj|cabal)|Package\.swift|pubspec\.yaml|deno\.jsonc?",

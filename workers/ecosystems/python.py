@@ -121,6 +121,7 @@ In those places it is often the correct type.
 """
 
 PYTHON = Ecosystem(
+    programs=("python3", "uv", "poetry", "pdm", "hatch", "ruff"),
     detectors=(first_choice, second_choice),
     manifests=(_PYPROJECT, "setup.py"),
     further_manifests=("requirements.txt", "Pipfile", "manage.py", "tox.ini"),

@@ -114,6 +114,7 @@ def _outdated(changes: SourceChanges, files: Iterable[str]) -> Iterable[str]:
 
 
 RUST = Ecosystem(
+    programs=("cargo", "rustup"),
     detectors=(_detect,),
     manifests=("Cargo.toml",),
     prepare_steps={

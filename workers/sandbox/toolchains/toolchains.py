@@ -43,6 +43,7 @@ _LAST_ON_PATH = ("/usr/local/bin", "/usr/bin", "/bin", str(Path(sys.executable).
 _INSTALLED_IN_HOME = (".local/bin", *gather(lambda ecosystem: ecosystem.home_programs))
 _PREFIX_VARIABLES = gather(lambda ecosystem: ecosystem.prefix_variables)
 _PLAIN_VARIABLES = ("LANG", "LC_ALL", "TZ", *gather(lambda ecosystem: ecosystem.variables))
+_PROGRAMS = gather(lambda ecosystem: ecosystem.programs)
 _CAP_SETUID = 1 << 7
 _MANAGED = gather(lambda ecosystem: ecosystem.version_managers)
 
@@ -161,6 +162,7 @@ def find_toolchains(
         and len(list(matching(folder, ["*"]))) > MAX_SINGLE_PROGRAMS
     ]
     problems += _report_unreadable(shown)
+    problems += _report_snaps(search_path)
     activated = Path(environment.get("VIRTUAL_ENV", ""))
     is_activated = activated / "bin" in folders and os.path.exists(activated / "pyvenv.cfg")
     secrets = [path for folder in filter(os.path.isdir, {*folders, *needed}) for path in find_secrets(folder)]
@@ -227,6 +229,16 @@ def _report_unreadable(shown: Sequence[str]) -> Iterator[SetupProblem]:
         yield SetupProblem(
             f"a root worker runs commands as nobody, who can't read {', '.join(map(repr, private))}",
             "Allow that with `chmod -R o+rX`, or start the worker as an ordinary user",
+        )
+
+
+def _report_snaps(search_path: Sequence[str]) -> Iterator[SetupProblem]:
+    """Yield a problem if tools are snaps: links to `snap`, whose helper needs capabilities to start them."""
+    found = (shutil.which(name, path=":".join(search_path)) for name in _PROGRAMS)
+    if snaps := [path for path in found if path and Path(path).resolve().name == "snap"]:
+        yield SetupProblem(
+            f"snaps can't run in a sandbox: {', '.join(map(repr, snaps))}",
+            "If the project needs one, install it with apt or its own installer, earlier on the PATH",
         )
 
 

@@ -68,6 +68,11 @@ SYMPTOMS = (
     ),
     Symptom(
         Fault.CANNOT_START,
+        r"was not created successfully because ensurepip is not|: No module named ensurepip$",
+        "Install Python's venv module where the worker runs: `sudo apt-get install python3-venv`",
+    ),
+    Symptom(
+        Fault.CANNOT_START,
         r"^\S*python[\d.]*: No module named (\S+)$|ModuleNotFoundError: No module named ('\w+')"
         r"|Cannot find (?:module|package) ('(?:@[\w.-]+/)?\w[\w.-]*['/])",
         PACKAGE_REMEDY,

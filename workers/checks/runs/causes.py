@@ -25,6 +25,7 @@ _SOURCE_ERRORS = (
 _ERRORS = (
     *_SOURCE_ERRORS,
     r"[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::|$)|\[\w+Error\]: |panic: |thread '.*' .*panicked at ",
+    r"The virtual environment was not created ",  # Debian's Python
     r"(?:error|fatal|ERROR|FATAL)(?:\[\w+\])?: ",
 )
 _SUMMARY = re.compile("|".join((r"\W*$", *gather(lambda ecosystem: ecosystem.last_lines))))
@@ -35,6 +36,8 @@ _TOTALS = re.compile(
 )
 _DETAIL = re.compile(r"E {2,}|> {2,}|_{3,} .+ _{3,}$|\[\S+ failed\]$|\s*\S+\.\w+:\d+: ")
 """pytest's headings and marked lines, the heading of a named check, and a message with its place."""
+_WRAPPED = re.compile(r"(?<= is not)\r?\n(\w+\.) ")
+"""Matches the end of a sentence that was wrapped before the word that explains it."""
 MAX_DIGEST_CHARS = 3_200
 _MAX_QUOTED_CHARS = 240
 _QUOTED_TESTS = 10
@@ -89,7 +92,7 @@ def find_cause(output: str) -> str:
     """Return one line; empty if there is no output."""
     if tests := find_failed_tests(output):
         return describe_failed(tests)
-    lines = _unmarked_lines(output)
+    lines = _unmarked_lines(_WRAPPED.sub(r" \1\n", output))
     errors = (match.string for match in _matches(_ERRORS, lines))
     others = (line for line in reversed(lines) if not _SUMMARY.match(line))
     return shorten(next(errors, "") or next(others, "") or (lines[-1] if lines else ""))

@@ -2,6 +2,8 @@
 
 import pytest
 
+from codeconvoy.workers.checks.diagnosis import remedy_for_prepare
+from codeconvoy.workers.checks.runs.causes import find_cause
 from codeconvoy.workers.ecosystems.failures import SYMPTOMS, Fault, find_symptom
 
 PYTEST = """=== FAILURES ===
@@ -51,6 +53,19 @@ ERROR    shop:retry.py:9 Connection refused
 def test_what_a_check_lacks(output, thing):
     lack = find_symptom(Fault.ENVIRONMENT, output)
     assert (lack and lack.need) == thing
+
+
+def test_a_python_without_its_venv_package_is_named():
+    output = """The virtual environment was not created successfully because ensurepip is not
+available.  On Debian/Ubuntu systems, you need to install the python3-venv
+package using the following command.
+
+    apt install python3.11-venv
+
+Failing command: /checkout/.venv/bin/python3
+"""
+    assert find_cause(output).endswith("because ensurepip is not available.")
+    assert "install python3-venv" in remedy_for_prepare("python3 -m venv .venv", output)
 
 
 def test_the_table_stays_short():

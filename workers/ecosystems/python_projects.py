@@ -392,4 +392,8 @@ def _check(files: ProjectFiles, python: str) -> str:
 def _report_pytest(check: str) -> Reporting:
     # Otherwise one module that can't be imported hides the failures of all others.
     command = f"{check} --continue-on-collection-errors --junitxml={REPORT_FILE}"
-    return Reporting(command, REPORT_FILE, command)
+    recheck = command
+    if hatch := re.match(r"(hatch -e .+? run) (python .*)", command):
+        # Hatch expands braces in its arguments, as in a test's name. Its interpreter alone lacks `env-vars`.
+        recheck = f"""printf '%s\\0' "$@" | {hatch[1]} xargs -0 {hatch[2]}"""
+    return Reporting(command, REPORT_FILE, recheck)

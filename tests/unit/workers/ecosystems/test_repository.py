@@ -1,6 +1,7 @@
 """The commands that `convoy init` joins for all projects of a repository."""
 
 import json
+import subprocess
 
 import pytest
 
@@ -105,6 +106,21 @@ def test_declared_packages_are_installed_by_their_tool_or_else_by_pip(tool, file
     assert "'six>=1'" in by_pip
     assert default_inputs(by_tool)
     assert default_inputs(by_pip)
+
+
+def test_the_names_of_tests_reach_pytest_without_being_arguments_of_hatch(tmp_path):
+    scripts = {
+        "hatch": 'case "$*" in *{*) echo Unknown context field; exit 1;; esac; shift 3; exec "$@"',
+        "python": 'printf "%s\\n" "$@"',
+    }
+    for name, text in scripts.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o755)
+    files = {"pyproject.toml": "tool.hatch.envs.test.dependencies = ['pytest']"}
+    names = ["a.py::test_route[/users/{id}]", "a.py::test_text[it's a \\n]"]
+    argv = ["/bin/sh", "-c", commands(files | TESTS, ["hatch"]).recheck, "sh", *names]
+    printed = subprocess.check_output(argv, env={"PATH": f"{tmp_path}:/usr/bin:/bin"}, text=True)
+    assert printed.splitlines()[-2:] == names
 
 
 def test_optional_packages_are_kept_for_tests_that_need_them():

@@ -81,7 +81,9 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     title: str
     program: str
     install: str = ""
-    """The command that installs it."""
+    """The command that installs it with a package manager. npm 12 runs only the scripts that it allows."""
+    installer: str = ""
+    """The command that runs its vendor's own installer."""
     api: Api = "openai"
     """The API by which the program calls its model."""
     argv: tuple[str, ...]

@@ -121,6 +121,12 @@ class AgentProgram:
     """On its user's own machine, the agent gets that user's instructions and preferences."""
 
 
+def install_remedy(preset: Preset) -> str:
+    if commands := [f"`{command}`" for command in (preset.installer, preset.install) if command]:
+        return f"Run {' or '.join(commands)} where its worker runs"
+    return "Install it, or give its path"
+
+
 def program_of(role: Role) -> AgentProgram:
     """Return the program of a role.
 
@@ -132,10 +138,7 @@ def program_of(role: Role) -> AgentProgram:
     preset = _preset(role)
     executable = shutil.which(preset.program)
     if executable is None:
-        if preset.install:
-            remedy = f"Run `{preset.install}` where its worker runs"
-        else:
-            remedy = "Install it, or give its path"
+        remedy = install_remedy(preset)
         raise BadInput(
             f"{field}.preset", f"{preset.title} is not installed: there is no {preset.program!r}", remedy
         )

@@ -1,5 +1,6 @@
 """Checks that a coding agent's program runs, knows the options of its preset, and is logged in."""
 
+import errno
 import os
 import re
 from pathlib import Path
@@ -7,7 +8,7 @@ from pathlib import Path
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.coding.programs.presets import Login, Preset
-from codeconvoy.workers.coding.programs.program import AgentProgram
+from codeconvoy.workers.coding.programs.program import AgentProgram, install_remedy
 from codeconvoy.workers.run_program import run_program
 
 HELP_SECONDS = 60.0
@@ -26,13 +27,20 @@ def check_program(program: AgentProgram) -> None:
     field = f"roles.{program.model.name}.options.preset"
     if preset.has_own_arguments:
         return
-    remedy = f"Run `{preset.install}` where its worker runs"
+    remedy = install_remedy(preset)
     argv = [program.path, *_subcommand(preset), "--help"]
     try:
         # In a repository some programs load what it configures.
         ended = run_program(argv, HELP_SECONDS, directory=os.sep)
     except OSError as error:
-        raise BadInput(field, f"{preset.title} does not run: {error}", remedy) from error
+        reason = str(error)
+        if error.errno == errno.ENOEXEC and preset.install.startswith("npm "):
+            # Another installer would leave the placeholder on the PATH.
+            reason = (
+                f"{program.path!r} is not a program: npm leaves a placeholder if it skips scripts"
+            )
+            remedy = f"Run `{preset.install} --ignore-scripts=false` where its worker runs"
+        raise BadInput(field, f"{preset.title} does not run: {reason}", remedy) from error
     printed = ended.printed.strip()
     if ended.status:
         last = printed.rpartition("\n")[2][:MAX_CAUSE_CHARS]

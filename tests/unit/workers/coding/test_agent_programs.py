@@ -74,6 +74,17 @@ def test_a_program_that_does_not_run_is_named_with_its_reason(tmp_path: Path) ->
         check_program(coding_agent(role("codex", broken), KEYS)[0])
 
 
+@pytest.mark.parametrize(
+    ("name", "package"), [("claude-code", "@anthropic-ai/claude-code"), ("opencode", "opencode-ai")]
+)
+def test_npms_placeholder_gets_a_command_that_runs_the_install_script(name, package, tmp_path: Path) -> None:
+    placeholder = program(tmp_path, "")
+    Path(placeholder).write_text("echo native binary not installed; exit 126\n")
+    with pytest.raises(BadInput, match="placeholder") as caught:
+        check_program(coding_agent(role(name, placeholder, "m"), KEYS)[0])
+    assert f"--allow-scripts={package} {package} --ignore-scripts=false`" in caught.value.remedy
+
+
 def test_a_command_line_of_ones_own_is_not_judged(tmp_path: Path) -> None:
     wrapper = program(tmp_path, "exit 1")
     check_program(coding_agent(role("codex", wrapper, "m", "run", "codex"), KEYS)[0])

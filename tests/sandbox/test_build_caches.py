@@ -113,10 +113,10 @@ def test_an_agent_starts_warm_and_clean_and_proposes_none_of_the_cache(project):
             )
             await checkout.add_generated(partial(warm.files.install, sandbox))
             git = await sandbox.start(
-                ["sh", "-ec", "git diff-files; git status -suno"], read_only=tree.shared
+                ["sh", "-ec", "git diff-files; git status -suno"], read_only=checkout.tree.shared
             )
             assert [chunk async for chunk in git.chunks()] == []
-            assert await git.wait() == 0
+            assert await git.wait() == 0, git.errors()
             collected = await checkout.collect()
             assert (collected.edits, collected.reads) == ((), {})
             session = await sandbox.start(["sh", "-c", BUILD])

@@ -94,7 +94,7 @@ def use_toolchain(monkeypatch, script="mkdir ~/.cache; touch ~/.cache/parts"):
 @pytest.mark.parametrize(
     ("step", "outputs"),
     [
-        (": go version; cargo test", ["", ""]),
+        (": go version, cargo test", ["", ""]),
         (": go test ./...", ["given", "given"]),
         ("mkdir -p ~/.cache/go-build; truncate -s 9M ~/.cache/go-build/runtime", ["", "given"]),
     ],

@@ -36,9 +36,7 @@ def check_program(program: AgentProgram) -> None:
         reason = str(error)
         if error.errno == errno.ENOEXEC and preset.install.startswith("npm "):
             # Another installer would leave the placeholder on the PATH.
-            reason = (
-                f"{program.path!r} is not a program: npm leaves a placeholder if it skips scripts"
-            )
+            reason = f"{program.path!r} is not a program: npm leaves a placeholder if it skips scripts"
             remedy = f"Run `{preset.install} --ignore-scripts=false` where its worker runs"
         raise BadInput(field, f"{preset.title} does not run: {reason}", remedy) from error
     printed = ended.printed.strip()

@@ -21,7 +21,13 @@ from codeconvoy.workers.snapshots.snapshots import read_commit
 from tests.support.samples.git_repos import commit
 from tests.support.worlds.preparing import Project
 
-FILES = {"a.c": b"a1\n", "b.c": b"b1\n", "who": b"base\n", **{f"docs/{n}.md": b"x\n" for n in range(12)}}
+FILES = {
+    "a.c": b"a1\n",
+    "b.c": b"b1\n",
+    "who": b"base\n",
+    "lib.rs": b"1\n",
+    **{f"docs/{n}.md": b"x\n" for n in range(12)},
+}
 OBJECTS = "build/deps"
 BUILD = f"""mkdir -p {OBJECTS}; touch build/.cargo-lock
     for f in *.c; do o={OBJECTS}/$f.o; [ $o -nt $f ] || {{ echo compile $f; cat $f > $o; }}; cat $o; done"""
@@ -106,6 +112,7 @@ def test_an_agent_starts_warm_and_clean_and_proposes_none_of_the_cache(project):
 
     async def work():
         warm = await project.preparations.warm_start("", tree, None)
+        assert "lib.rs" in warm.files.outdated  # although it has not changed
         async with await open_sandbox(Limits(), project.preparations.policy) as sandbox:
             overlay = await mount_snapshot(sandbox, tree, warm.files)
             checkout = await project.checkouts.checkouts.open(

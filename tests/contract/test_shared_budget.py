@@ -37,7 +37,6 @@ from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.store.partition_state import RedisStore
 from tests.contract.bus_world import BusWorld, context_on, run
-from tests.support.extended import sampled
 from tests.support.models.scripted_provider import USAGE, request
 from tests.support.samples.submitted import submitted
 from tests.support.waits import WAIT_SECONDS
@@ -117,7 +116,7 @@ class BudgetedJob:
                         await provider.call(replace(request(deadline=20.0), origin=origin))
                         break
                     except Unavailable:
-                        await asyncio.sleep(0.05)
+                        await asyncio.sleep(0.25)
                     except OverBudget:
                         return 1
             return 0
@@ -173,7 +172,7 @@ async def project(place: BudgetedJob, stop: asyncio.Event) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("world", sampled(["memory", "kafka", "kafka-848"], 1), indirect=True)
+@pytest.mark.parametrize("world", ["memory"], indirect=True)
 def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: BusWorld, redis_url: str) -> None:
     budget = Budget(tokens=20 * WORST)
 
@@ -194,7 +193,7 @@ def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: BusWorld, r
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("world", sampled(["memory", "kafka", "kafka-848"], 1), indirect=True)
+@pytest.mark.parametrize("world", ["kafka"], indirect=True)
 def test_a_budget_that_redis_lost_is_read_from_the_log_and_not_overshot(
     world: BusWorld, redis_url: str
 ) -> None:

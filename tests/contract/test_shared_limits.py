@@ -1,7 +1,6 @@
 """What a fleet decides on together, in a real Redis: states under a race, and one call for one prompt."""
 
 import asyncio
-import os
 from contextlib import ExitStack
 from dataclasses import replace
 from multiprocessing.process import BaseProcess
@@ -18,13 +17,15 @@ from codeconvoy.workers.llm.providers.dialect import Dialect
 from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
 from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
 from codeconvoy.workers.llm.safeguards.breaker import BreakerLimits, BreakerState, admit, after_call
-from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider, RedisReplies
+from codeconvoy.workers.llm.safeguards.recorded_replies import LEASE_SECONDS, RecordedProvider, RedisReplies
 from codeconvoy.workers.llm.safeguards.shared_state import RedisAtomicMap
 from tests.contract.bus_world import run
+from tests.contract.pool_engines import until_true
 from tests.support.models.llm_server import HANG, Asked, ModelServer, Step, status
 from tests.support.models.scripted_provider import Server, request
 from tests.support.processes.command_line import forks
 from tests.support.servers.ports import CLOSED
+from tests.support.servers.slow_redis import slow_redis
 from tests.support.waits import WAIT_SECONDS
 
 WORKERS = 32
@@ -115,11 +116,39 @@ def test_many_workers_with_one_prompt_make_one_call(redis_url: str, prefix: str)
     run(go())
 
 
+@pytest.mark.extended
+def test_no_prompt_is_paid_twice_though_redis_is_paused_for_longer_than_a_lease(tmp_path) -> None:
+    pause = LEASE_SECONDS + 1
+
+    async def go() -> None:
+        redis = open_redis(slow.url)
+        metrics = ModelMetrics(CollectorRegistry())
+        seconds = {"before the pause": 0, "in the pause": 3, "after the pause": pause + 3}
+        servers = {ends: Server(seconds=lasts) for ends, lasts in seconds.items()}
+
+        def ask_all():
+            store = RedisReplies(redis, "p")
+            calls = (
+                RecordedProvider(servers[ends], "p:m", store, metrics).call(request(ends, WAIT_SECONDS))
+                for ends in seconds
+            )
+            return [asyncio.create_task(call) for call in calls]
+
+        first = ask_all()
+        await first[0]
+        await until_true(lambda: all(server.calls for server in servers.values()))
+        slow.pause(pause)
+        replies = await asyncio.gather(*first, *ask_all())
+        assert {ends: len(server.calls) for ends, server in servers.items()} == dict.fromkeys(seconds, 1)
+        assert {reply.text for reply in replies} == {"done"}
+        await redis.aclose()
+
+    with slow_redis(tmp_path) as slow:
+        run(go(), WAIT_SECONDS)
+
+
 def _ask(url: str, redis_url: str, prefix: str, many: int, ready: Any, said: Any) -> None:
     """A process that asks the same so many times at once."""
-    # Linux divides CPU time among sessions, and each real worker has its own. In pytest's session, this
-    # process could starve until Redis times out, and would then repeat the model call.
-    os.setsid()
 
     async def go() -> None:
         redis = open_redis(redis_url)

@@ -11,26 +11,28 @@ from contextlib import suppress
 import httpx2
 import pytest
 
+from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_facts import CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Failure
-from codeconvoy.workers.llm.proxy import agent_calls
 from codeconvoy.workers.llm.proxy import call_retries as waits
+from codeconvoy.workers.llm.proxy.agent_calls import CLOSE_SECONDS
+from codeconvoy.workers.llm.safeguards.chain import budget_states
 from tests.support.models.llm_server import HANG, STALL, ModelServer, Raw, document, midway, status
 from tests.support.models.llm_shapes import Said, encoded, error_event, events, failed_event, whole
 from tests.support.models.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
+from tests.support.servers.slow_redis import slow_redis
 from tests.support.waits import WAIT_SECONDS
 
 MODELS = {"messages": "claude-opus-5-5", "responses": "gpt-6-astra", "chat": "gpt-6-astra"}
 INPUTS = {"responses": "input"}
-PICTURE = "A" * 2_000_000
-PDF = base64.b64encode(b"%PDF /Type /Pages /Type /Page /Type/Page " + bytes(1_500_000)).decode()
+PICTURE = "A" * 400_000
+PDF = base64.b64encode(b"%PDF /Type /Pages /Type /Page /Type/Page " + bytes(300_000)).decode()
 
 
 @pytest.fixture
-def place(redis_url, prefix, tmp_path, monkeypatch):
-    monkeypatch.setattr(agent_calls, "CLOSE_SECONDS", WAIT_SECONDS)  # a call is booked after its reply
+def place(redis_url, prefix, tmp_path):
     server = ModelServer(model=lambda asked: "done", key=KEY)
     return Place(server, redis_url, prefix, tmp_path, budget=Budget(usd=5), options={})
 
@@ -248,6 +250,28 @@ def user(block):
 def test_pictures_and_the_agents_own_tools_hold_little(place, api, fields):
     assert ask(place, api, **fields)[0].status_code == 200
     assert place.log.facts[0].worst.tokens < 20_000
+
+
+def test_a_last_reply_is_booked_and_recorded_though_redis_is_slow_when_the_agent_ends(place, tmp_path):
+    def model(asked):
+        slow.pause(CLOSE_SECONDS + 1)
+        return "done"
+
+    async def test():
+        async with place.client("messages") as client:
+            await client.ask()
+        async with open_redis(slow.address) as redis:
+            state = await budget_states(redis, place.prefix).look("j")
+        assert (state.spent, state.held) == (place.log.ledgers["j"].spent, {})
+        assert client.calls.spent.cost_usd == pytest.approx(state.spent.usd)
+        async with place.client("messages") as redelivered:
+            assert (await redelivered.ask()).status_code == 200
+        assert len(place.server.asked) == 1
+
+    with slow_redis(tmp_path / "redis") as slow:
+        place.redis_url = slow.url
+        place.server.model = model
+        run(place, test)
 
 
 def test_no_more_input_is_held_than_the_model_takes(place):

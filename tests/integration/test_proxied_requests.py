@@ -13,7 +13,6 @@ import pytest
 from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import CallFailed, Failure
-from codeconvoy.workers.llm.proxy import agent_calls
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.redact import MARK
 from tests.contract.pool_engines import until_true
@@ -29,8 +28,7 @@ COST = (60 * 3 + 40 * 3 + 7 * 15) / 1e6
 
 
 @pytest.fixture
-def place(redis_url: str, prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Place:
-    monkeypatch.setattr(agent_calls, "CLOSE_SECONDS", WAIT_SECONDS)  # a call is booked after its reply
+def place(redis_url: str, prefix: str, tmp_path: Path) -> Place:
     return Place(ModelServer(model=lambda asked: "done", key=KEY), redis_url, prefix, tmp_path)
 
 
@@ -76,9 +74,7 @@ def test_a_chat_stream_without_usage_stays_so_and_is_paid_exactly(place: Place) 
 
 
 @pytest.mark.parametrize("api", PROXIED)
-def test_events_are_passed_on_while_the_model_writes(
-    place: Place, api: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_events_are_passed_on_while_the_model_writes(place: Place, api: str) -> None:
     async def test() -> None:
         async with (
             place.client(api) as client,
@@ -87,7 +83,6 @@ def test_events_are_passed_on_while_the_model_writes(
             first = await anext(aiter(response.aiter_bytes()))
         assert first.startswith(b"data: " if api in ("chat", "gemini") else b"event: ")
 
-    monkeypatch.setattr(agent_calls, "CLOSE_SECONDS", 0)  # the reply never ends
     place.server.script.append(STALL)
     run(place, test)
 

@@ -56,6 +56,7 @@ from codeconvoy.schemas.proposals import (
 from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
+from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.bus.forgotten import is_before
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, Record
@@ -66,7 +67,7 @@ from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 from codeconvoy.workers.tasks.queue_reports import QueueReports
 from codeconvoy.workers.tasks.redact_results import MAX_CHARS, clean_text, redact_payload
-from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end, run_while
+from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_while
 
 VISIBLE_SECONDS = 10.0
 """How long a task waits until the one before it on the same file is decided."""

@@ -72,16 +72,14 @@ class MemoryReplies:
         if self.away:
             raise Unavailable("store", "it is away", "Wait")
 
-    async def get(self, prompt: str) -> Reply | None:
-        self._see()
-        return self.replies.get(prompt)
-
     async def put(self, prompt: str, reply: Reply) -> None:
         self._see()
         self.replies[prompt] = reply
 
-    async def hold(self, prompt: str, holder: str) -> bool:
+    async def claim(self, prompt: str, holder: str) -> Reply | bool:
         self._see()
+        if prompt in self.replies:
+            return self.replies[prompt]
         if prompt in self.holds and self.holds[prompt][1] > clock():
             return False
         self.holds[prompt] = holder, clock() + LEASE_SECONDS

@@ -17,6 +17,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import AgentSession, LeftOut, ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.votes import HeldProposal
+from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected, mode_of
 from codeconvoy.workers.checkouts.side_work import find_side_work
@@ -28,7 +29,7 @@ from codeconvoy.workers.runtime.projection.task_records import latest_draft, tas
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.draft_rebase import with_known_files
 from codeconvoy.workers.tasks.git_work.carry_change import merge_change
-from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end
+from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 from codeconvoy.workers.tasks.task_handler import STORE_SECONDS
 
 MAX_DRAFT_BYTES = 100_000_000

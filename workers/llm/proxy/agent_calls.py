@@ -54,6 +54,7 @@ from codeconvoy.workers.llm.proxy.request_identity import Identities
 from codeconvoy.workers.llm.proxy.server_tools import may_grow, web_tools, without_search
 from codeconvoy.workers.llm.safeguards.worst_case import LEAST_OUTPUT_TOKENS
 from codeconvoy.workers.llm.usage import Surcharges, percent_of, total
+from codeconvoy.workers.runtime.store.scripts import PATIENCE_SECONDS
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -76,7 +77,9 @@ MAX_SEARCHES = 20
 CACHE_SECONDS = 300.0
 """The shortest time for which vendors keep a request in their cache."""
 CLOSE_SECONDS = 2.0
-"""Grace period before requests in flight are cancelled."""
+"""Grace period before requests whose reply has not ended are cancelled."""
+BOOKING_SECONDS = 2 * PATIENCE_SECONDS
+"""The time to book the cost of a reply that has ended, and then to record it."""
 FLUSH_SECONDS = 0.5
 """The seconds that a paused agent gets to write its conversation to disk."""
 RECENT_REQUESTS = 4
@@ -183,13 +186,21 @@ class AgentCalls:
         return await asyncio.shield(running)
 
     async def close(self) -> None:
-        """Give the requests in flight a moment to end."""
+        """Give the requests in flight a moment to end, and wait until the replies are booked."""
         self._closing.set()
-        if self._running:
-            _, late = await asyncio.wait(self._running, timeout=CLOSE_SECONDS)
-            for running in late:
+        if not self._running:
+            return
+        _, late = await asyncio.wait(self._running, timeout=CLOSE_SECONDS)
+        for running, receiver in self._running.items():
+            if not receiver.has_ended:
                 running.cancel()
-            await asyncio.gather(*late, return_exceptions=True)
+        try:
+            await self._settled()
+        finally:
+            for running in late:
+                if not running.cancelling():
+                    running.cancel()
+        await asyncio.gather(*late, return_exceptions=True)
 
     async def _answer(self, http: "web.Request", receiver: HttpReceiver) -> "web.StreamResponse":
         api = self._models.role.provider
@@ -354,7 +365,7 @@ class AgentCalls:
     async def _settled(self) -> None:
         """Wait until the replies that the agent has got are booked: their usage bounds its next request."""
         if answered := [task for task, receiver in self._running.items() if receiver.has_ended]:
-            await asyncio.wait(answered, timeout=CLOSE_SECONDS)
+            await asyncio.wait(answered, timeout=BOOKING_SECONDS)
 
     async def _most_input(
         self, asked: ProxyRequest, model: str, parts: Sequence[RequestPart]

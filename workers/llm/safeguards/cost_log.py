@@ -15,6 +15,7 @@ from typing_extensions import override
 from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
+from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.llm.provider import Call, Meter, Origin, Provider, ProviderWrapper, Reply
 from codeconvoy.workers.llm.safeguards.budget import BudgetLog
 
@@ -73,4 +74,4 @@ class CostLoggingProvider(ProviderWrapper):
         try:
             return await self._provider.call(replace(request, meter=cost))
         finally:
-            await cost.write(self._log, request.origin)
+            await run_to_end(cost.write(self._log, request.origin), WRITE_SECONDS)

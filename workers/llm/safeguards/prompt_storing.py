@@ -27,8 +27,8 @@ from codeconvoy.workers.redact import Redact
 
 AT_ONCE = 64
 """The limit on copies that are written at once. Further ones are dropped."""
-CLOSE_SECONDS = 2.0
-"""The seconds that closing the provider waits for pending copies."""
+CLOSE_SECONDS = 30.0
+"""The seconds that closing the provider waits for pending copies: more than the timeouts of one write."""
 
 
 class StoringProvider(ProviderWrapper):

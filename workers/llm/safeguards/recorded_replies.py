@@ -3,7 +3,11 @@
 A reply is stored under the hash of provider, model, messages and parameters. The first caller holds the
 prompt and makes the call; all others in the fleet wait for its reply. The hold is a lease that its holder
 renews: if the holder dies, the next caller takes over. So a task that is redelivered after a crash does not
-repeat a call that had returned. Without Redis every call is made.
+repeat a call that had returned.
+
+A busy Redis is waited for, since it may have the reply. A lease runs down only while Redis answers those who
+wait for it, so it outlasts any time in which its holder could not renew it either. If Redis is down or
+refuses commands, every call is made.
 """
 
 import asyncio
@@ -12,7 +16,8 @@ import zlib
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from typing import Protocol, cast
+from functools import partial
+from typing import Protocol
 
 import msgspec
 from redis.asyncio import Redis
@@ -33,31 +38,50 @@ from codeconvoy.workers.llm.provider import (
 )
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
-from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
+from codeconvoy.workers.runtime.store.scripts import RedisBusy, patiently, unavailable_on_error
 
 TTL_SECONDS = 3_600
 LEASE_SECONDS = 15.0
-_LOOKS = (0.02, 0.5)
+_LOOKS = (0.02, 1.0)
 """First and longest pause between polls for another caller's reply, in seconds."""
-_RENEW = """
-if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
-return redis.call('PEXPIRE', KEYS[1], ARGV[2])
+_LONGEST_GAP_SECONDS = 2.0
+"""The most that the time between two polls takes from a lease. Any more was a stall."""
+_NOW = """
+local time = redis.call('TIME')
+local now = time[1] * 1000 + math.floor(time[2] / 1000)
 """
-_RELEASE = """
-if redis.call('GET', KEYS[1]) == ARGV[1] then redis.call('DEL', KEYS[1]) end
+_NEW_LEASE = f"""
+redis.call('HSET', KEYS[2], 'holder', ARGV[1], 'at', now, 'left', {int(1000 * LEASE_SECONDS)})
+redis.call('EXPIRE', KEYS[2], {TTL_SECONDS})
 """
+_CLAIM = f"""
+local reply = redis.call('GET', KEYS[1])
+if reply then return reply end
+{_NOW}
+local holder, at, left = unpack(redis.call('HMGET', KEYS[2], 'holder', 'at', 'left'))
+if holder and holder ~= ARGV[1] then
+    left = left - math.min(math.max(now - at, 0), {int(1000 * _LONGEST_GAP_SECONDS)})
+    if left > 0 then
+        redis.call('HSET', KEYS[2], 'at', now, 'left', left)
+        return 0
+    end
+end
+{_NEW_LEASE}
+return 1
+"""
+_IF_HOLDER = "if redis.call('HGET', KEYS[2], 'holder') ~= ARGV[1] then return end"
+_RENEW = f"{_IF_HOLDER}{_NOW}{_NEW_LEASE}"
+_RELEASE = f"{_IF_HOLDER} redis.call('DEL', KEYS[2])"
 
 
 class ReplyStore(Protocol):
     """Stores replies, and the leases on prompts. Every method may raise Unavailable."""
 
-    async def get(self, prompt: str) -> Reply | None: ...
+    async def claim(self, prompt: str, holder: str) -> Reply | bool:
+        """Return a prompt's reply, or else take its lease. Return False if another holder has that."""
+        ...
 
     async def put(self, prompt: str, reply: Reply) -> None: ...
-
-    async def hold(self, prompt: str, holder: str) -> bool:
-        """Take the lease on a prompt. Return False if it is already held."""
-        ...
 
     async def renew(self, prompt: str, holder: str) -> None: ...
 
@@ -71,16 +95,17 @@ class RedisReplies(ReplyStore):
         self._redis = redis
         self._prefix = f"{prefix}:reply"
         self._ttl = ttl_seconds
+        self._claim = redis.register_script(_CLAIM)
         self._renew = redis.register_script(_RENEW)
         self._release = redis.register_script(_RELEASE)
 
     @override
-    async def get(self, prompt: str) -> Reply | None:
+    async def claim(self, prompt: str, holder: str) -> Reply | bool:
         with unavailable_on_error():
-            raw = cast("bytes | None", await self._redis.get(self._key(prompt)))
-        if raw:
-            return decoding.from_msgpack(zlib.decompress(raw), type=Reply)
-        return None
+            answer = await self._claim(keys=self._keys(prompt), args=[holder])
+        if isinstance(answer, bytes):
+            return decoding.from_msgpack(zlib.decompress(answer), type=Reply)
+        return bool(answer)
 
     @override
     async def put(self, prompt: str, reply: Reply) -> None:
@@ -89,27 +114,21 @@ class RedisReplies(ReplyStore):
             await self._redis.set(self._key(prompt), packed, ex=self._ttl)
 
     @override
-    async def hold(self, prompt: str, holder: str) -> bool:
-        with unavailable_on_error():
-            return bool(
-                await self._redis.set(self._hold(prompt), holder, nx=True, px=int(1000 * LEASE_SECONDS))
-            )
-
-    @override
     async def renew(self, prompt: str, holder: str) -> None:
         with unavailable_on_error():
-            await self._renew(keys=[self._hold(prompt)], args=[holder, int(1000 * LEASE_SECONDS)])
+            await self._renew(keys=self._keys(prompt), args=[holder])
 
     @override
     async def release(self, prompt: str, holder: str) -> None:
         with unavailable_on_error():
-            await self._release(keys=[self._hold(prompt)], args=[holder])
+            await self._release(keys=self._keys(prompt), args=[holder])
 
     def _key(self, prompt: str) -> str:
         return f"{{{self._prefix}:{prompt}}}"
 
-    def _hold(self, prompt: str) -> str:
-        return f"{self._key(prompt)}:hold"
+    def _keys(self, prompt: str) -> list[str]:
+        """Return the keys of a prompt's reply and of its lease."""
+        return [self._key(prompt), f"{self._key(prompt)}:lease"]
 
 
 def _for_nothing(kept: Reply) -> Reply:
@@ -142,8 +161,10 @@ class RecordedProvider(ProviderWrapper):
         prompt = fingerprint(self._server, request)
         try:
             kept = await self._kept(prompt, request)
-        except Unavailable:
+        except Unavailable as error:
             self._count("away")
+            if isinstance(error, RedisBusy):  # the task waits
+                raise
             return await self._provider.call(request)
         if isinstance(kept, Reply):
             return _for_nothing(kept)
@@ -156,7 +177,7 @@ class RecordedProvider(ProviderWrapper):
             ):
                 return reply
             try:
-                await self._store.put(prompt, reply)
+                await patiently(partial(self._store.put, prompt, reply))
             except Unavailable:
                 self._count("away")
         return reply
@@ -168,16 +189,12 @@ class RecordedProvider(ProviderWrapper):
 
         async def read() -> Reply | str | None:
             nonlocal outcome
-            reply = await self._store.get(prompt)
-            if reply is None and await self._store.hold(prompt, holder):
-                # The previous holder may have stored its reply in between.
-                if (reply := await self._store.get(prompt)) is None:
-                    return holder
-                await self._store.release(prompt, holder)
-            if reply is not None:
+            claimed = await patiently(partial(self._store.claim, prompt, holder))
+            if isinstance(claimed, Reply):
                 self._count(outcome)
+                return claimed
             outcome = "wait"
-            return reply
+            return holder if claimed else None
 
         result: Reply | str | None = await poll(read, _LOOKS, request.deadline_seconds)
         if result is not None:
@@ -195,7 +212,7 @@ class RecordedProvider(ProviderWrapper):
             while True:
                 await asyncio.sleep(LEASE_SECONDS / 3)
                 try:
-                    await self._store.renew(prompt, holder)
+                    await patiently(partial(self._store.renew, prompt, holder))
                 except Unavailable:
                     continue  # then the lease may run out, and somebody may ask the same
 

@@ -1,16 +1,27 @@
 """Runs a Lua script many times in one request."""
 
-from collections.abc import Iterator, Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, TypeVar
 
 from redis.asyncio import Redis
 from redis.commands.core import AsyncScript
-from redis.exceptions import NoScriptError, RedisError
+from redis.exceptions import BusyLoadingError, NoScriptError, RedisError
+from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from codeconvoy.schemas.errors import Unavailable
 
+T = TypeVar("T")
+
+PATIENCE_SECONDS = 60.0
+_PAUSE_SECONDS = 0.2
+_BUSY = (RedisTimeoutError, BusyLoadingError, TimeoutError)
 _REMEDY = "See `convoy doctor`"
+
+
+class RedisBusy(Unavailable):
+    """Redis may be running and have its data, but has not answered in time. The command may have run."""
 
 
 @contextmanager
@@ -19,7 +30,23 @@ def unavailable_on_error() -> Iterator[None]:
     try:
         yield
     except (RedisError, OSError) as error:
-        raise Unavailable("Redis", str(error) or type(error).__name__, _REMEDY) from error
+        # The wait for a free connection ends with a connection error, whose cause is the timeout.
+        is_busy = isinstance(error, _BUSY) or isinstance(error.__cause__, TimeoutError)
+        kind = RedisBusy if is_busy else Unavailable
+        raise kind("Redis", str(error) or type(error).__name__, _REMEDY) from error
+
+
+async def patiently(command: Callable[[], Awaitable[T]]) -> T:
+    """Repeat an idempotent command while Redis is busy, for up to `PATIENCE_SECONDS`."""
+    clock = asyncio.get_running_loop().time
+    ends = clock() + PATIENCE_SECONDS
+    while True:
+        try:
+            return await command()
+        except RedisBusy:
+            if clock() >= ends:
+                raise
+        await asyncio.sleep(_PAUSE_SECONDS)
 
 
 async def run_script(

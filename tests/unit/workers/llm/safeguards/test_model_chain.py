@@ -35,6 +35,7 @@ from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineSt
 from codeconvoy.workers.llm.safeguards.recorded_replies import LEASE_SECONDS, RecordedProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import FallbackAtomicMap, LocalAtomicMap
+from codeconvoy.workers.runtime.store.scripts import PATIENCE_SECONDS, RedisBusy
 from tests.support.models.scripted_provider import MemoryReplies, Server, clock, request, virtually
 
 LIMITS = BreakerLimits()
@@ -477,6 +478,21 @@ def test_without_a_store_every_call_is_made() -> None:
             assert (await provider.call(request())).text == "done"
         assert len(server.calls) == 3
         assert counted(registry, "away") == 3
+
+    virtually(go)
+
+
+def test_a_store_that_stays_busy_ends_the_wait_without_a_call() -> None:
+    class Busy(MemoryReplies):
+        async def claim(self, prompt, holder):
+            raise RedisBusy("Redis", "Timeout reading from socket", "Wait")
+
+    async def go() -> None:
+        server = Server()
+        with pytest.raises(Unavailable, match="Timeout reading"):
+            await recorded(server, Busy())[0].call(request())
+        assert server.calls == []
+        assert clock() == pytest.approx(PATIENCE_SECONDS, abs=1)
 
     virtually(go)
 

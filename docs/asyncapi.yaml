@@ -1011,6 +1011,8 @@ components:
             is_update: false
             spent_usd: 0.0
             workspace: ''
+            account: ''
+            account_usd: 0.0
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1485,13 +1487,23 @@ components:
           type: boolean
           default: false
         spent_usd:
-          description: The cost of the earlier jobs. It counts against the fleet's ceiling for a job.
+          description: The cost of the earlier jobs. It counts against the ceiling for a job if `account` lacks
+            them.
           type: number
           default: 0.0
         workspace:
           description: The workspace of the earlier job, if that has no owner by which its result could be found.
           type: string
           default: ''
+        account:
+          description: The first of the earlier jobs, if any. All jobs that continue it share its ceiling.
+          type: string
+          default: ''
+        account_usd:
+          description: 'No call of this job takes the cost of all those jobs above this amount; 0: only the ceiling
+            applies.'
+          type: number
+          default: 0.0
       required: []
       additionalProperties: false
     RetryCommand:

@@ -6,7 +6,7 @@ only the first is there counts at the estimate in it, which a long call raises f
 """
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -107,6 +107,15 @@ def total(first: Amounts, rest: Iterable[Amounts]) -> Amounts:
     for amounts in rest:
         first = first + amounts
     return first
+
+
+def combined(ledgers: Sequence[Ledger]) -> Ledger:
+    """Return one ledger for the calls of several jobs."""
+    return Ledger(
+        spent=total(Amounts(), (ledger.spent for ledger in ledgers)),
+        calls=sum(ledger.calls for ledger in ledgers),
+        open={call_id: call for ledger in ledgers for call_id, call in ledger.open.items()},
+    )
 
 
 def began(

@@ -223,9 +223,13 @@ class Retry(_Spec, frozen=True, kw_only=True):
     is_update: bool = False
     """The job has no tasks, and only brings the result up to the tip of its ref."""
     spent_usd: float = 0.0
-    """The cost of the earlier jobs. It counts against the fleet's ceiling for a job."""
+    """The cost of the earlier jobs. It counts against the ceiling for a job if `account` lacks them."""
     workspace: str = ""
     """The workspace of the earlier job, if that has no owner by which its result could be found."""
+    account: str = ""
+    """The first of the earlier jobs, if any. All jobs that continue it share its ceiling."""
+    account_usd: float = 0.0
+    """No call of this job takes the cost of all those jobs above this amount; 0: only the ceiling applies."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):

@@ -156,6 +156,10 @@ class Terms(_Record, frozen=True, kw_only=True):
     group: str = ""
     group_usd: float = 0.0
     """The budget that the job shares with its group; 0: there is none."""
+    account: str = ""
+    """The first of the jobs that this job continues; empty if there is none."""
+    account_usd: float = 0.0
+    """The budget that the job shares with all jobs of its account; 0: there is none."""
 
 
 class Judged(_Record, frozen=True, kw_only=True):

@@ -59,6 +59,8 @@ def key_of_job(spec: JobSpec, head: str) -> str:
 def delegated_successor(successor: JobSpec, job: JobState, jobs: Sequence[JobState], limit: float) -> JobSpec:
     """Return a retry or follow-up of `job` with what is left of the first job's budget, and of `limit`.
 
+    The limit also applies to the jobs' account, since another client may be handing out the same rest.
+
     Raises:
         BadInput: nothing is left, or the retry would skip the approval of a pilot.
     """
@@ -76,7 +78,8 @@ def delegated_successor(successor: JobSpec, job: JobState, jobs: Sequence[JobSta
     if (left := limit - sum(job_cost(member, member.usd) for member in family)) < LEAST_USD:
         reason = f"job {short} has spent its {dollars(limit)}, with its retries and follow-ups"
         raise BadInput("budget", reason, "Only the user can allow more, with `convoy retry` or `convoy tell`")
-    return replace(successor, budget=replace(successor.budget, usd=min(left, successor.budget.usd or left)))
+    budget = replace(successor.budget, usd=min(left, successor.budget.usd or left))
+    return replace(successor, budget=budget, retry=replace(successor.retry, account_usd=limit))
 
 
 def job_with_text(job: JobState, task: TaskState | None, text: str, jobs: Sequence[JobState]) -> str:

@@ -29,7 +29,7 @@ from codeconvoy.orchestrator.views.lookup import (
 from codeconvoy.schemas.commands import RetryCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.branch.reverts import files_taken_back
-from codeconvoy.schemas.job.cost import with_earlier_cost
+from codeconvoy.schemas.job.cost import on_account_of
 from codeconvoy.schemas.job.scheduling.needs import unmet_needs
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.conversations import without_answer
@@ -126,7 +126,7 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
     landed = {change.task_id for change in changes}
     is_outdated = await _is_outdated(fleet, job, jobs)
     spec = Leftovers(job, job.spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
-    spec = with_earlier_cost(spec, job)
+    spec = on_account_of(job, spec)
     if usd is None:
         return spec
     return replace(spec, budget=replace(spec.budget, usd=usd))

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.views.lookup import current_job
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.branch.carrying import has_all_goals
+from codeconvoy.schemas.job.cost import on_account_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
@@ -80,7 +81,7 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     key = ids.derived("update", view.name, on_result[0].job_id, *updates[:1])
     spec = with_tasks(job.spec, (), Retry(follow_up=key, rules=job.rule_texts, is_update=True))
     escalate = spec.escalate if job.spec.mode is JobMode.GOALS else ""
-    spec = replace(spec, ref=view.base.ref, escalate=escalate)
+    spec = replace(on_account_of(job, spec), ref=view.base.ref, escalate=escalate)
     if not spec.check and view.base.check:  # a job without a check is held to that of its workspace
         spec = replace(spec, check=view.base.check)
     link = view.published.pull_request if view.published else None

@@ -25,11 +25,17 @@ def job_cost(job: JobState, reported_usd: float) -> float:
     return max(reported_usd, job.ledger.spent.usd)
 
 
-def with_earlier_cost(successor: JobSpec, job: JobState) -> JobSpec:
-    """Return a retry or follow-up of a job that shares the job's ceiling, instead of getting a new one."""
+def on_account_of(job: JobState, successor: JobSpec) -> JobSpec:
+    """Return a retry, follow-up or update that shares a job's ceiling, instead of getting a new one."""
     assert job.spec is not None, "only a submitted job is continued"
-    spent_usd = job.spec.retry.spent_usd + job.ledger.total.usd
-    return replace(successor, retry=replace(successor.retry, spent_usd=spent_usd))
+    earlier = job.spec.retry
+    retry = replace(
+        successor.retry,
+        account=earlier.account or job.job_id,
+        account_usd=0.0,
+        spent_usd=earlier.spent_usd + job.ledger.total.usd,
+    )
+    return replace(successor, retry=retry)
 
 
 def round_cost(

@@ -243,6 +243,8 @@ class Step:
             budget=spec.budget,
             owner=spec.owner,
             earlier_usd=spec.retry.spent_usd,
+            account=spec.retry.account,
+            account_usd=spec.retry.account_usd,
             group=group_name,
             group_usd=self.job.membership.usd,
             is_gated=self.job.is_gated and not path,

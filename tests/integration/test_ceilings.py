@@ -2,8 +2,10 @@
 
 import asyncio
 from collections import Counter
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from decimal import Decimal
+from uuid import uuid4
 
 import msgspec
 import pytest
@@ -19,10 +21,13 @@ from codeconvoy.orchestrator.service.ceiling_watch import MAX_OWNERS, CeilingMet
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.schemas.budget import NANO, Amounts, Ceilings
 from codeconvoy.schemas.errors import CeilingReached, OverBudget, Unavailable
-from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.job_spec import Pipeline
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.steering.follow_up import follow_up
+from codeconvoy.schemas.job_facts import JobFact, JobFinished, JobStatus
+from codeconvoy.schemas.job_spec import Pipeline, Retry
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import OwnPrice
 from codeconvoy.workers.llm.provider import Origin, Reply, Stop
@@ -32,8 +37,12 @@ from codeconvoy.workers.llm.safeguards.budget_scopes import DAY_MS, day_of
 from codeconvoy.workers.llm.safeguards.chain import budget_states
 from codeconvoy.workers.llm.safeguards.cost_log import CostLoggingProvider
 from codeconvoy.workers.llm.safeguards.metered import MeteredProvider
-from codeconvoy.workers.runtime.bus.protocol import Record
-from tests.contract.bus_world import run
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.engine.archive import ARCHIVED
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
+from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
+from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
+from tests.contract.bus_world import context_on, run
 from tests.support.models.scripted_provider import USAGE, request
 from tests.support.samples.submitted import submitted
 from tests.support.worlds.job_world import JobWorld, spec
@@ -43,6 +52,7 @@ PRICE = OwnPrice(Decimal(0), Decimal(0), Decimal(10_000))
 """Each reply has the 100 tokens that it may have, and costs a dollar."""
 NOON = 20_000 * DAY_MS + DAY_MS // 2
 """On 2024-10-04."""
+END = JobFinished(status=JobStatus.FAILED, reason="")
 
 
 class Model:
@@ -145,6 +155,88 @@ def test_the_bill_reaches_each_ceiling_and_no_more_though_redis_is_lost_during_c
         assert "until 2024-10-05 00:00 UTC: the daily ceiling of $25.00 for the fleet" in pauses[0].reason
         assert pauses[0].seconds == 12 * 3_600
         assert min([await company.fleet.redis.ttl(key) for key in await company.keys("budget")]) > 0
+
+    play(scenario)
+
+
+class KeepsOneJob(JobProjector):
+    idle_states = 1
+
+
+class Family:
+    """Jobs on the log, with their projection."""
+
+    def __init__(self, company):
+        self.company = company
+        self.fleet = company.fleet
+        self.producer = company.fleet.bus.producer("client")
+
+    @asynccontextmanager
+    async def projected(self):
+        fleet = self.fleet
+        context = context_on(fleet.bus, fleet.topics.group(JOBS), fleet.topics.dead_letters, now=now_ms)
+        limits = FoldLimits(poll_seconds=0.05, tick_seconds=0.05, sweep_seconds=0)
+        engine = FoldEngine(KeepsOneJob(fleet.codec, fleet.topics), context, fleet.store(JOBS), limits)
+        stop = asyncio.Event()
+        running = asyncio.create_task(engine.run(stop))
+        try:
+            yield
+        finally:
+            stop.set()
+            await running
+
+    async def write(self, job_id, payload):
+        fact = JobFact(fact_id=uuid4().hex, job_id=job_id, timestamp=now_ms(), source="t", payload=payload)
+        await self.producer.write([Outgoing(self.fleet.topics.jobs, job_id, self.fleet.codec.encode(fact))])
+
+    async def submit(self, job_id, job):
+        await self.write(job_id, submitted(job))
+        return JobState(job_id=job_id, spec=job)
+
+    async def archive(self, job_id):
+        """End a job, and then later ones until it is archived."""
+        await self.write(job_id, END)
+        partition = partition_of(job_id, self.fleet.topics.partitions)
+        while (await self.fleet.store(JOBS).load(partition, [ARCHIVED + job_id])).fields[0] is None:
+            await self.write(uuid4().hex, END)
+            await asyncio.sleep(0.05)
+
+    async def spend(self, job, calls=100):
+        """Make calls on a new worker. Return the reason if one is refused."""
+        worker = Process(self.company, job_usd=10)
+        caller = replace(Origin.of(JobWorld(job.spec).queue[0]), job_id=job.job_id)
+        while calls:
+            try:
+                await worker.provider.call(replace(request(), origin=caller))
+                calls -= 1
+            except Unavailable:
+                await asyncio.sleep(0.05)
+            except OverBudget as refused:
+                return refused.reason
+        return ""
+
+
+def test_a_job_and_all_that_continue_it_share_one_ceiling(play):
+    async def scenario(company):
+        family = Family(company)
+        async with family.projected():
+            # A retry from before there were accounts names only the cost of its earlier jobs.
+            first = await family.submit("first", spec(owner="a", retry=Retry(job="old", spent_usd=1)))
+            await family.spend(first, 2)
+            children = [await family.submit(f"child{n}", follow_up(first, ())) for n in range(3)]
+            await family.spend(children[0], 2)
+            await family.archive("first")
+            for key in await company.keys("budget"):
+                await company.fleet.redis.delete(key)
+            grandchild = await family.submit("grandchild", follow_up(children[0], ()))
+            refusals = await asyncio.gather(*map(family.spend, [*children[1:], grandchild]))
+            assert company.model.bill == {"a": 9}
+            assert all("the ceiling of $10.00 for a job" in refusal for refusal in refusals)
+        await company.lose_redis()
+        async with family.projected():
+            await family.spend(await family.submit("late", follow_up(first, ())))
+            await family.spend(await family.submit("unrelated", spec(owner="b")))
+        assert company.model.bill == {"a": 9, "b": 10}
 
     play(scenario)
 

@@ -63,8 +63,9 @@ class Origin:
     round: int
     budget: Budget = field(default_factory=Budget)
     owner: str = ""
-    earlier_usd: float = 0.0
-    """The cost of the jobs that this job continues."""
+    account: str = ""
+    """The first of the jobs that this job continues; empty if there is none."""
+    account_usd: float = 0.0
     ceilings: Ceilings = field(default_factory=Ceilings)
     """Filled in for each call by `Budgets.with_ceilings`, since the operator may change them."""
     needs_ceilings: bool = False
@@ -82,7 +83,8 @@ class Origin:
             task.round,
             terms.budget,
             task.owner,
-            terms.earlier_usd,
+            account=terms.account,
+            account_usd=terms.account_usd,
             needs_ceilings=terms.has_ceilings,
             group=terms.group,
             group_usd=terms.group_usd,
@@ -91,11 +93,15 @@ class Origin:
     @property
     def has_cap(self) -> bool:
         """Whether the cost of each call is reserved before the call is made."""
-        return has_cap(self.budget) or self.group_usd > 0 or self.ceilings.has_any
+        return has_cap(self.budget) or self._shares_limit
 
     @property
     def limits_money(self) -> bool:
-        return limits_money(self.budget) or self.group_usd > 0 or self.ceilings.has_any
+        return limits_money(self.budget) or self._shares_limit
+
+    @property
+    def _shares_limit(self) -> bool:
+        return self.account_usd > 0 or self.group_usd > 0 or self.ceilings.has_any
 
 
 class Meter(Protocol):

@@ -12,7 +12,7 @@ from statistics import mean
 
 import msgspec
 
-from codeconvoy.schemas.budget import Amounts, Ledger
+from codeconvoy.schemas.budget import Ledger, combined
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
@@ -167,12 +167,7 @@ class JobGroup:
 
     @cached_property
     def ledger(self) -> Ledger:
-        ledgers = [member.ledger for member in self.members]
-        return Ledger(
-            spent=sum((ledger.spent for ledger in ledgers), Amounts()),
-            calls=sum(ledger.calls for ledger in ledgers),
-            open={call_id: call for ledger in ledgers for call_id, call in ledger.open.items()},
-        )
+        return combined([member.ledger for member in self.members])
 
     @property
     def pulls(self) -> list[MemberPull]:

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
-from codeconvoy.schemas.job.cost import with_earlier_cost
+from codeconvoy.schemas.job.cost import on_account_of
 from codeconvoy.schemas.job.reviews.earlier_votes import with_veto
 from codeconvoy.schemas.job.scheduling.need_answers import carry_answers
 from codeconvoy.schemas.job.scheduling.needs import unmet_needs
@@ -59,7 +59,7 @@ def follow_up(
     retry = Retry(
         tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states), rules=job.rule_texts
     )
-    return with_free_choice(job, with_earlier_cost(with_tasks(job.spec, tasks, retry), job), jobs)
+    return with_free_choice(job, on_account_of(job, with_tasks(job.spec, tasks, retry)), jobs)
 
 
 def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState]:

@@ -33,6 +33,7 @@ from codeconvoy.schemas.errors import BusError, CeilingReached, OverBudget, Unav
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import Price, is_free
 from codeconvoy.workers.llm.provider import (
@@ -72,6 +73,7 @@ from codeconvoy.workers.llm.safeguards.metered import price_for
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 from codeconvoy.workers.llm.safeguards.worst_case import covers, demand_of, fitted, worst_of
+from codeconvoy.workers.runtime.store.scripts import PATIENCE_SECONDS, patiently
 
 READING_SECONDS = 60.0
 """Time that one process may take to read a budget from the log before another one takes over."""
@@ -98,6 +100,10 @@ class BudgetLog(Protocol):
     async def ledger(self, job_id: str) -> Ledger:
         """Read a job's costs from the log, at least up to its current end."""
         ...
+
+    async def account_ledger(self, first_job: str) -> Ledger:
+        """Read the costs of a job and all that continue it from the log, at least up to its current end."""
+        raise _unknown()
 
     async def group_ledger(self, owner: str, name: str) -> Ledger:
         """Read the costs of all jobs of a group from the log, at least up to its current end."""
@@ -311,12 +317,16 @@ class Budgets:
     ) -> None:
         """Settle the hold of a call. If the call `is_logged`, the log is written first, so that a rebuilt
         state includes the cost. A call that can't be settled counts at its last estimate."""
+        await run_to_end(self._end(held, spent, is_logged, assumed), PATIENCE_SECONDS)
+
+    async def _end(self, held: Held, spent: Amounts, is_logged: bool, assumed: tuple[Assumed, ...]) -> None:
         job_id = held.origin.job_id
         try:
             if is_logged:
                 await self._log.write(job_id, CallEnded(call_id=held.call_id, spent=spent, assumed=assumed))
             for name in held.epochs:
-                await self._states.change(name, lambda state, now: settle(state, now, held.call_id, spent))
+                settle_hold = partial(settle, call_id=held.call_id, spent=spent)
+                await patiently(partial(self._states.change, name, settle_hold))
         except (Unavailable, BusError) as error:
             if is_logged:  # any other hold expires without a cost
                 self._metrics.budget.labels("unsettled").inc()
@@ -377,7 +387,9 @@ class Budgets:
         ledger = None
         try:
             async with asyncio.timeout(READING_SECONDS):
-                if scope.group is not None:
+                if scope.account:
+                    ledger = await self._log.account_ledger(scope.account)
+                elif scope.group is not None:
                     ledger = await self._log.group_ledger(*scope.group)
                 elif scope.day is None:
                     ledger = await self._log.ledger(scope.name)
@@ -393,7 +405,7 @@ class Budgets:
 
 def _held_by_others(scope: Scope, may_pause: bool) -> Unavailable:
     is_shared = scope.day is not None or scope.group is not None
-    reason = f"calls in flight hold what is left of {scope.title if is_shared else 'it'}"
+    reason = f"calls in flight hold what is left of {scope.title if is_shared or scope.account else 'it'}"
     if may_pause and is_shared:
         return CeilingReached(reason, "Wait for them", WAIT_SECONDS)
     return Unavailable("budget", reason, "Wait for them", retry_within=WAIT_SECONDS)

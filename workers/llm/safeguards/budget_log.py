@@ -58,6 +58,10 @@ class JobBudgetLog(BudgetLog):
         return await self._jobs.ledger(job_id, end - 1)
 
     @override
+    async def account_ledger(self, first_job: str) -> Ledger:
+        return await self._jobs.account(first_job, await self._ends.of_all())
+
+    @override
     async def group_ledger(self, owner: str, name: str) -> Ledger:
         group = await self._jobs.group(owner, name, await self._ends.of_all())
         if group is None:

@@ -1,15 +1,14 @@
-"""The scopes that pay for a model call: its job, its group, its owner's day, and the fleet's day.
+"""The scopes that pay for a model call: its account, job and group, its owner's day, and the fleet's day.
 
-A call needs room in each of them. Days are those of UTC, and a call counts for the day on which it was
-admitted.
+A call needs room in each of them. An account holds a job and all its retries, follow-ups and updates. Days
+are those of UTC, and a call counts for the day on which it was admitted.
 """
 
+import math
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-import msgspec
-
-from codeconvoy.schemas.budget import NANO, Amounts, Ceilings, dollars, exceeds, has_cap, of_budget
+from codeconvoy.schemas.budget import Amounts, Ceilings, dollars, exceeds, has_cap, of_budget
 from codeconvoy.schemas.errors import CeilingReached, OverBudget
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Origin
@@ -32,6 +31,8 @@ class Scope:
     """The day, counted from the epoch, if the scope ends at midnight."""
     group: tuple[str, str] | None = None
     """The owner and the name, if the scope is a group."""
+    account: str = ""
+    """The first job, if the scope is an account."""
 
 
 def day_of(timestamp: int) -> int:
@@ -51,8 +52,9 @@ def group_name(owner: str, group: str) -> str:
 
 
 def scopes_of(origin: Origin, day: int) -> list[Scope]:
-    """Return the scopes that limit a call. The job comes first, since no waiting lifts its cap."""
-    scopes = (_job_scope(origin), _group_scope(origin), *day_scopes(origin.ceilings, origin.owner, day))
+    """Return the scopes that limit a call. The days come last, since no waiting lifts the other caps."""
+    days = day_scopes(origin.ceilings, origin.owner, day)
+    scopes = (_account_scope(origin), _job_scope(origin), _group_scope(origin), *days)
     return [scope for scope in scopes if has_cap(scope.budget)]
 
 
@@ -86,24 +88,24 @@ def _group_scope(origin: Origin) -> Scope:
 
 
 def _job_scope(origin: Origin) -> Scope:
-    """Return the job's own budget, or what its earlier attempts have left of the ceiling if that is less."""
-    own = origin.budget
-    ceiling = origin.ceilings.job_usd
-    left = max(1 / NANO, ceiling - origin.earlier_usd)  # 0 would be no cap
-    if not ceiling or 0 < own.usd < left:
-        remedy = f"Raise it: convoy retry {origin.job_id[:8]} --budget DOLLARS" if own.usd else "Raise it"
-        return Scope(name=origin.job_id, budget=own, title="the budget", remedy=remedy)
-    title = f"the ceiling of {dollars(ceiling)} for a job"
-    if own.tokens or own.seconds:
-        title = f"the budget or {title}"
-    if origin.earlier_usd:
-        title += f", less {dollars(origin.earlier_usd)} for its earlier attempts,"
-    return Scope(
-        name=origin.job_id,
-        budget=msgspec.structs.replace(own, usd=left),
-        title=title,
-        remedy="The operator can raise CONVOY_CEILING_JOB_USD",
-    )
+    remedy = "Raise it"
+    if origin.budget.usd:
+        remedy += f": convoy retry {origin.job_id[:8]} --budget DOLLARS"
+    return Scope(name=origin.job_id, budget=origin.budget, title="the budget", remedy=remedy)
+
+
+def _account_scope(origin: Origin) -> Scope:
+    """Return the ceiling for a job, or the budget that the jobs of its account share if that is less."""
+    usd = origin.ceilings.job_usd
+    title = f"the ceiling of {dollars(usd)} for a job with its retries and follow-ups"
+    remedy = "The operator can raise CONVOY_CEILING_JOB_USD"
+    if 0 < origin.account_usd < (usd or math.inf):
+        usd = origin.account_usd
+        title = "the budget of the job with its retries and follow-ups"
+        remedy = f"Allow more: convoy retry {origin.job_id[:8]} --budget DOLLARS"
+    account = origin.account or origin.job_id
+    name = f"{account}:account"  # `convoy forget` erases the states whose names begin with a job's id
+    return Scope(name=name, budget=Budget(usd=usd), title=title, remedy=remedy, account=account)
 
 
 def ceiling_reached(scope: Scope, now: int) -> CeilingReached:

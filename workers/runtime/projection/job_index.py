@@ -6,6 +6,7 @@
     ~b:DIGEST RANK JOB      it works for this owner, path and ref; with a URL or a commit, for this owner
     ~w:WORKSPACE JOB        it works in the workspace, or has carried changes into it or out of it
     ~c:ID JOB               it continues this job or task
+    ~a:ACCOUNT JOB          it shares the ceiling of this earlier job
     ~g:NAME OWNER JOB       it is in this group; holds its `GroupMember`
     ~q:NAME OWNER JOB       it waits for its turn in this group
 
@@ -67,6 +68,10 @@ def by_workspace(name: str) -> str:
 
 def by_continued(job_or_task: str) -> str:
     return f"{INDEX}c:{job_or_task}{_END}"
+
+
+def by_account(first_job: str) -> str:
+    return f"{INDEX}a:{first_job}{_END}"
 
 
 def by_group(owner: str, name: str) -> str:
@@ -140,6 +145,8 @@ def _of_job(job: JobState) -> dict[str, bytes]:
         continued = (spec.retry.job, *(earlier for task in spec.retry.tasks for earlier in task.continues))
         terms = [by_workspace(spec.workspace), by_ref(spec.owner, spec.repository, spec.ref) + _rank(job)]
         terms += map(by_continued, filter(None, continued))
+        if spec.retry.account:
+            terms.append(by_account(spec.retry.account))
     return {SUMMARY + job.job_id: msgspec.msgpack.encode(summary)} | {
         term + job.job_id: b"" for term in terms
     }

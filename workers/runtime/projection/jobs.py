@@ -3,11 +3,12 @@
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from heapq import nlargest
 
 from typing_extensions import override
 
-from codeconvoy.schemas.budget import Ledger
+from codeconvoy.schemas.budget import NANO, Amounts, Ledger, combined
 from codeconvoy.schemas.job.scheduling.group import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
@@ -68,7 +69,7 @@ class StoredJobs(Jobs):
 
     @override
     async def group(self, owner: str, name: str, ends: Sequence[int] = ()) -> JobGroup | None:
-        await asyncio.gather(*(self._reach(partition, end) for partition, end in enumerate(ends) if end))
+        await self._reach(ends)
         entries = await self.fields.find(self.partitions, [job_index.by_group(owner, name)])
         members = [job_index.member_in(raw) for raw in entries.values()]
         members.sort(key=lambda member: (member.submitted_at, member.job_id))
@@ -76,8 +77,23 @@ class StoredJobs(Jobs):
             return JobGroup(members)
         return None
 
-    async def _reach(self, partition: int, end: int) -> None:
-        await self.fields.read(partition, (), lambda offset, _: offset >= end)
+    @override
+    async def account(self, first_job: str, ends: Sequence[int]) -> Ledger:
+        await self._reach(ends)
+        job_ids = set(await self.find([job_index.by_account(first_job)]))
+        if first_job in await self.find([job_index.SUMMARY + first_job], 1):
+            job_ids.add(first_job)
+        specs = await read_each(self.spec, [*job_ids])
+        ledgers = await read_each(partial(self.ledger, after=-1), [*job_ids])
+        # The oldest job knows the cost of those that were forgotten, or were continued without an account.
+        earlier_usd = min((spec.retry.spent_usd for spec in specs if spec), default=0.0)
+        return combined([Ledger(spent=Amounts(nano_usd=round(earlier_usd * NANO))), *ledgers])
+
+    async def _reach(self, ends: Sequence[int]) -> None:
+        async def reach(partition: int, end: int) -> None:
+            await self.fields.read(partition, (), lambda offset, _: offset >= end)
+
+        await asyncio.gather(*(reach(partition, end) for partition, end in enumerate(ends) if end))
 
     @override
     async def waiting_groups(self) -> set[tuple[str, str]]:

@@ -247,6 +247,10 @@ class Jobs(Protocol):
         """Return a group from the index, once that has reached these offsets of the partitions of `jobs`."""
         ...
 
+    async def account(self, first_job: str, ends: Sequence[int]) -> Ledger:
+        """Return the spending of a job and all that continue it, as of these offsets of `jobs` or later."""
+        ...
+
     async def waiting_groups(self) -> set[tuple[str, str]]:
         """Return the owner and the name of each group in which a job waits for its turn."""
         ...

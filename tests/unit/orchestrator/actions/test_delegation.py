@@ -7,8 +7,11 @@ from codeconvoy.orchestrator.actions.delegation import delegated_job, delegated_
 from codeconvoy.schemas.budget import NANO, Amounts, Ledger
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import Budget, JobSpec, Retry
+from codeconvoy.workers.llm.provider import Origin
+from tests.support.worlds.job_world import JobWorld
 
 
 def spec(usd, **fields):
@@ -58,6 +61,13 @@ def test_the_rest_is_not_handed_out_twice():
     first, second = chain((5, 1), (4, 0))
     with pytest.raises(BadInput, match="holds the rest"):
         delegated_successor(first.spec, first, [first, replace(second, status=JobStatus.RUNNING)], 5)
+
+
+def test_successors_that_two_clients_plan_at_once_share_the_whole_budget():
+    (first,) = chain((5, 1))
+    successor = delegated_successor(follow_up(first, ()), first, [first], 9)
+    origin = Origin.of(JobWorld(successor).queue[0])
+    assert (origin.account, origin.account_usd) == (first.job_id, 5)
 
 
 @pytest.mark.parametrize("usd", [0, -1, 5.5, float("nan"), float("inf")])

@@ -2,12 +2,14 @@
 
 import asyncio
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.retry import plan_retry
 from codeconvoy.orchestrator.actions.submit import _as_json
+from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.orchestrator.service.submissions import read_job
 from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
@@ -121,14 +123,18 @@ def test_a_job_that_never_began_is_submitted_as_it_was(tmp_path, given, usd):
     spec = JobSpec(repository="/r", files=("*",), budget=Budget(usd=5, tokens=9))
     job = JobState(job_id="j", spec=spec, status=JobStatus.FAILED)
     planned = asyncio.run(plan_retry(MemoryFleet({}, tmp_path), job, given))
-    assert planned == replace(spec, budget=Budget(usd=usd, tokens=9), retry=Retry(job="j"))
+    assert planned == replace(spec, budget=Budget(usd=usd, tokens=9), retry=Retry(job="j", account="j"))
 
 
-def test_the_calls_of_a_retry_or_follow_up_know_the_cost_of_all_earlier_jobs(tmp_path):
-    spec = JobSpec(repository="/r", files=("*",), retry=Retry(job="first", spent_usd=2))
+@pytest.mark.parametrize(("earlier", "account"), [("", "j"), ("first", "first")])
+def test_a_retry_a_follow_up_and_an_update_draw_on_the_account_of_the_first_job(tmp_path, earlier, account):
+    spec = JobSpec(repository="/r", files=("*",), retry=Retry(account=earlier, account_usd=3, spent_usd=2))
     job = JobState(job_id="j", spec=spec, ledger=Ledger(spent=Amounts(nano_usd=3 * NANO)))
-    for successor in (asyncio.run(plan_retry(MemoryFleet({}, tmp_path), job, 1_000)), follow_up(job, ())):
-        assert Origin.of(JobWorld(successor).queue[0]).earlier_usd == 5
+    retry = asyncio.run(plan_retry(MemoryFleet({}, tmp_path), job, 1_000))
+    view = SimpleNamespace(name="w", base=SimpleNamespace(ref="main", check=""), published=None)
+    for successor in (retry, follow_up(job, ()), plan_update(view, [job], [job])):
+        origin = Origin.of(JobWorld(successor).queue[0])
+        assert (origin.account, origin.account_usd, successor.retry.spent_usd) == (account, 0, 5)
 
 
 def read_back(count, earlier):

@@ -159,6 +159,26 @@ def test_a_reply_says_what_it_cost_with_a_budget_or_without() -> None:
     virtually(go)
 
 
+def test_a_call_that_is_cancelled_while_it_is_booked_counts_at_its_cost() -> None:
+    class SlowLog(Log):
+        async def write(self, job_id, fact):
+            if self.facts:
+                calling.cancel()
+                await asyncio.sleep(10)
+            await super().write(job_id, fact)
+
+    async def go() -> None:
+        nonlocal calling
+        paid = Paid(Model(), log=SlowLog())
+        calling = asyncio.create_task(paid.call())
+        await asyncio.wait([calling])
+        assert calling.cancelled()
+        assert paid.log.ledgers["job"].spent.nano_usd == (await paid.state()).spent.nano_usd == SPENT
+
+    calling = None
+    virtually(go)
+
+
 def test_a_recorded_reply_costs_nothing() -> None:
     async def go() -> None:
         paid = Paid(Model())

@@ -125,8 +125,8 @@ class BudgetedJob:
 
     async def lose(self) -> None:
         """Redis forgets all that this fleet ever wrote there."""
-        async for key in self.redis.scan_iter(f"{{{self.topics.prefix}*"):
-            await self.redis.delete(key)
+        if keys := await self.redis.keys(f"{{{self.topics.prefix}*"):
+            await self.redis.delete(*keys)
 
     async def ledger(self) -> Ledger:
         return await self.log().ledger(JOB)
@@ -163,7 +163,7 @@ async def project(place: BudgetedJob, stop: asyncio.Event) -> None:
     """The projector of jobs, started anew whenever Redis was lost under it."""
     while not stop.is_set():
         context = context_on(place.bus, place.topics.group(JOBS), place.topics.dead_letters, now=now_ms)
-        limits = FoldLimits(poll_seconds=0.01, tick_seconds=0.05)
+        limits = FoldLimits(poll_seconds=0.1, tick_seconds=0.1)
         engine = FoldEngine(JobProjector(CODEC, place.topics), context, place.store, limits)
         try:
             await engine.run(stop)
@@ -224,7 +224,7 @@ def test_a_budget_of_an_earlier_run_of_redis_is_not_believed(world: BusWorld, re
             origin = Origin("w", JOB, "t", 1, budget)
             provider = place.worker(ModelMetrics(place.registry))
             await provider.call(replace(request(), origin=origin))
-            [key] = [key async for key in place.redis.scan_iter(f"{{{place.topics.prefix}:budget:*")]
+            [key] = await place.redis.keys(f"{{{place.topics.prefix}:budget:*")
             old = await place.redis.get(key)
             await provider.call(replace(request(), origin=origin))
             assert isinstance(old, bytes)

@@ -116,7 +116,7 @@ class BudgetedJob:
                         await provider.call(replace(request(deadline=20.0), origin=origin))
                         break
                     except Unavailable:
-                        await asyncio.sleep(0.25)
+                        await asyncio.sleep(0.05)
                     except OverBudget:
                         return 1
             return 0

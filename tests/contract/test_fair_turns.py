@@ -2,12 +2,15 @@
 
 from dataclasses import replace
 
+import pytest
+
 from codeconvoy.schemas.topics import OWNER_HEADER
 from codeconvoy.workers.runtime.engine.done_offsets import MAX_SPAN
 from tests.contract.bus_world import BusWorld, run
 from tests.contract.pool_engines import LIMITS, place_in, until_true
 
 
+@pytest.mark.extended
 def test_another_owner_gets_the_next_slot_behind_more_tasks_than_a_commit_can_name(world: BusWorld) -> None:
     async def go() -> None:
         async with place_in(world) as place:

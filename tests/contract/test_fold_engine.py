@@ -18,7 +18,7 @@ from tests.contract.bus_world import PARTITIONS, BusWorld, run
 from tests.contract.fold_engines import LIMITS, Counting, Observing, place_in
 from tests.contract.pool_engines import until, until_true
 
-pytestmark = pytest.mark.parametrize("world", ["memory", "kafka-848"], indirect=True)
+pytestmark = [pytest.mark.parametrize("world", ["memory", "kafka-848"], indirect=True), pytest.mark.slow]
 
 CODEC = Codec.create()
 
@@ -88,6 +88,7 @@ class Died(Exception):
     """The process, at this very moment."""
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("step", ["before the state", "after the state"])
 def test_after_a_crash_only_outputs_whose_state_was_not_stored_are_repeated(
     world: BusWorld, step: str, request: pytest.FixtureRequest
@@ -119,6 +120,7 @@ def test_after_a_crash_only_outputs_whose_state_was_not_stored_are_repeated(
     run(go())
 
 
+@pytest.mark.smoke
 def test_a_wait_that_is_over_is_told_with_what_began_it_and_each_one_once(
     world: BusWorld, request: pytest.FixtureRequest
 ) -> None:

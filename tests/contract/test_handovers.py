@@ -67,6 +67,7 @@ async def until_on_log(place: Place, *values: str) -> list[str]:
     return landed
 
 
+@pytest.mark.extended
 def test_an_engine_that_joins_stops_no_task_and_takes_waiting_ones(world: BusWorld) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):

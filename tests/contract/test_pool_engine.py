@@ -35,6 +35,7 @@ def test_a_key_keeps_its_order_while_others_go_on(world: BusWorld) -> None:
     run(go())
 
 
+@pytest.mark.extended
 def test_what_was_done_out_of_order_is_not_done_again(world: BusWorld) -> None:
     async def go() -> None:
         async with place_in(world) as place:

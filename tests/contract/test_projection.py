@@ -45,7 +45,7 @@ from tests.support.fakes.blobs import MemoryBlobs
 from tests.support.samples.workspaces import WORKSPACE, edit, proposed, record
 from tests.support.waits import WAIT_SECONDS
 
-pytestmark = pytest.mark.parametrize("world", ["memory", "kafka-848"], indirect=True)
+pytestmark = [pytest.mark.parametrize("world", ["memory", "kafka-848"], indirect=True), pytest.mark.slow]
 
 CODEC = Codec.create()
 TINY = FoldLimits(poll_seconds=0.02, tick_seconds=0.1, states=0)
@@ -198,6 +198,7 @@ def test_a_snapshot_never_shows_half_a_change(world: BusWorld, request: pytest.F
     run(go())
 
 
+@pytest.mark.smoke
 def test_changes_and_versions_are_read_as_they_landed(
     world: BusWorld, request: pytest.FixtureRequest
 ) -> None:
@@ -237,6 +238,7 @@ def test_changes_and_versions_are_read_as_they_landed(
     run(go())
 
 
+@pytest.mark.smoke
 def test_contents_come_from_the_log_once_redis_has_none(
     world: BusWorld, request: pytest.FixtureRequest
 ) -> None:

@@ -49,6 +49,7 @@ def test_whoever_asks_ends_when_it_is_cancelled(redis_url: str, prefix: str) -> 
     run(go())
 
 
+@pytest.mark.extended
 def test_a_deadline_that_passes_at_any_moment_ends_what_it_bounds(redis_url: str, prefix: str) -> None:
     async def bounded(redis: Redis, deadlines: list[asyncio.Timeout]) -> None:
         with pytest.raises(TimeoutError):
@@ -71,6 +72,7 @@ def test_a_deadline_that_passes_at_any_moment_ends_what_it_bounds(redis_url: str
     run(go())
 
 
+@pytest.mark.extended
 def test_whoever_listens_ends_when_it_is_cancelled(redis_url: str, prefix: str) -> None:
     async def go() -> None:
         for warm in (False, True):  # the first connection of a process, and one that there was

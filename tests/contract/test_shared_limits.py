@@ -38,6 +38,7 @@ class Count(msgspec.Struct, frozen=True, array_like=True):
     number: int = 0
 
 
+@pytest.mark.extended
 def test_no_change_of_a_cell_is_lost_in_a_race(redis_url: str, prefix: str) -> None:
     def one_more(state: Count | None, now: float) -> tuple[Count, int]:
         after = Count((state or Count()).number + 1)
@@ -77,6 +78,7 @@ def test_one_probe_of_the_whole_fleet_is_let_through(redis_url: str, prefix: str
     run(go())
 
 
+@pytest.mark.extended
 def test_what_a_server_refused_is_left_out_by_the_whole_fleet(redis_url: str, prefix: str) -> None:
     def model(asked: Asked) -> Step:
         if "seed" in asked.body:
@@ -97,6 +99,7 @@ def test_what_a_server_refused_is_left_out_by_the_whole_fleet(redis_url: str, pr
         assert ["seed" in asked.body for asked in server.asked] == [True, False, False, False]
 
 
+@pytest.mark.extended
 def test_many_workers_with_one_prompt_make_one_call(redis_url: str, prefix: str) -> None:
     async def go() -> None:
         redis = open_redis(redis_url)

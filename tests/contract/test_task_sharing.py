@@ -56,6 +56,7 @@ async def full_and_free(place):
         yield (one, other) if one.running else (other, one)
 
 
+@pytest.mark.extended
 def test_a_free_engine_gets_waiting_tasks_once_and_each_key_stays_in_order(world, sharing):
     async def go():
         async with sharing(world) as place, full_and_free(place) as (full, free):
@@ -141,6 +142,7 @@ def test_redis_lends_each_free_slot_once_and_forgets_silent_workers(redis_url, p
     run(go())
 
 
+@pytest.mark.extended
 def test_a_job_on_one_partition_uses_two_workers_and_runs_each_agent_once(redis_url, prefix, tmp_path):
     slots = 4
     paths = [f"file{number}" for number in range(2 * slots)]

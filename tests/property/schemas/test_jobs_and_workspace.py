@@ -311,6 +311,7 @@ class TwoJobs:
                 yield f"the last round of a task landed, and its job thinks that it {state.status}"
 
 
+@pytest.mark.extended
 @pytest.mark.seeded
 @pytest.mark.parametrize("part", sampled(range(4), 1))
 def test_every_job_ends_and_agrees_with_its_workspace(part: int) -> None:
@@ -351,6 +352,7 @@ class TwoJobsWithMessages(TwoJobs):
         return msgspec.structs.replace(proposed, result=Worked(delivered=task.last_message))
 
 
+@pytest.mark.extended
 @pytest.mark.seeded
 def test_jobs_with_messages_and_questions_end_and_take_each_message_once() -> None:
     answers = 0
@@ -380,6 +382,7 @@ class TwoJobsWithStops(TwoJobs):
         super()._work(task)
 
 
+@pytest.mark.extended
 @pytest.mark.seeded
 def test_a_stop_that_races_with_a_landing_leaves_job_and_workspace_in_agreement() -> None:
     outcomes: Counter[TaskStatus] = Counter()

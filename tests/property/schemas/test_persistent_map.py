@@ -1,5 +1,6 @@
 """The persistent collections are dicts, queues and heaps of which every version stays as it was."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -9,6 +10,7 @@ KEYS = st.integers(0, 30).map(str)
 CHANGE = st.dictionaries(KEYS, st.one_of(st.none(), st.integers()), max_size=4)
 
 
+@pytest.mark.extended
 @given(
     st.dictionaries(KEYS, st.integers()),
     st.lists(st.tuples(st.one_of(st.none(), st.integers(0, 60)), CHANGE), max_size=60),

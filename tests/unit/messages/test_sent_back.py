@@ -149,6 +149,7 @@ def failure(tmp_path_factory):
     return CommandOutcome(CheckOutcome.FAILED, end_of(output), cause=find_cause(output), excerpt=output)
 
 
+@pytest.mark.extended
 def test_conflict(drafted, message):
     drafted.land("timeout")
     drafted.land("attempts")
@@ -224,6 +225,7 @@ def objection_to(author, failure):
     return author.objection(editing)
 
 
+@pytest.mark.extended
 def test_failed_check(author, failure, message):
     message("sent_back/failed_check", objection_to(author, CheckFailure("pytest -q", failure)))
 

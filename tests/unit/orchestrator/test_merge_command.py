@@ -8,6 +8,8 @@ import pytest
 
 from tests.support.samples.git_repos import commit, git, repository
 
+pytestmark = pytest.mark.slow
+
 BASE = b"import os\n\n\ndef one():\n    return 1\n\n\ndef two():\n    return os.getcwd()\n"
 PROGRAM = [sys.executable, "-m", "codeconvoy.orchestrator", "merge"]
 SLOW = {"asyncio", "dataclasses", "inspect", "logging", "ssl", "yaml"}
@@ -24,6 +26,7 @@ def merge(tmp_path: Path, base: bytes, ours: bytes, theirs: bytes, *more: str) -
     return done.returncode, done.stdout, done.stderr.decode()
 
 
+@pytest.mark.smoke
 def test_what_merges(tmp_path: Path) -> None:
     ours = BASE.replace(b"return 1", b"return 11")
     theirs = BASE.replace(b"os.getcwd()", b"os.sep")
@@ -31,6 +34,7 @@ def test_what_merges(tmp_path: Path) -> None:
     assert (code, out, err) == (0, ours.replace(b"os.getcwd()", b"os.sep"), "")
 
 
+@pytest.mark.smoke
 def test_what_does_not_merge(tmp_path: Path) -> None:
     ours = BASE.replace(b"return 1", b"return 11")
     theirs = BASE.replace(b"return 1", b"return 12")

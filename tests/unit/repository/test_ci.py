@@ -27,6 +27,7 @@ def test_the_counts_of_all_steps_are_added(tmp_path):
     assert done.stdout.endswith("\n104 passed, 0 failed\n")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("pattern", "action"),
     [

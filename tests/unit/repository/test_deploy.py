@@ -60,6 +60,7 @@ def test_every_process_of_the_fleet_is_a_service() -> None:
     assert {name: service["command"] for name, service in processes().items()} == expected
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", sorted(ENGINES | {"git", "pyupgrade", "generator"}))
 def test_every_command_is_one(name: str) -> None:
     done = Command(Path.cwd(), [*processes()[name]["command"], "--help"], os.environ).end()

@@ -42,6 +42,7 @@ def functions_with_type_tests(node, function=""):
         yield from functions_with_type_tests(child, function)
 
 
+@pytest.mark.extended
 def test_only_the_dispatch_tests_the_type_of_work():
     found = {
         (f"{path.parent.name}/{path.name}", function)

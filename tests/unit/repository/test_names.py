@@ -3,9 +3,12 @@
 import ast
 from collections import defaultdict
 
+import pytest
+
 from tests.support.source_trees import parse_source
 
 
+@pytest.mark.extended
 def test_no_two_public_classes_have_one_name() -> None:
     found = defaultdict(list)
     for name, tree in parse_source().items():
@@ -15,6 +18,7 @@ def test_no_two_public_classes_have_one_name() -> None:
     assert {name: places for name, places in found.items() if len(places) > 1} == {}
 
 
+@pytest.mark.extended
 def test_first_lines_say_what_a_thing_is() -> None:
     """And not what it isn't, or where else to look."""
     empty = [
@@ -27,6 +31,7 @@ def test_first_lines_say_what_a_thing_is() -> None:
     assert empty == []
 
 
+@pytest.mark.extended
 def test_no_reason_or_remedy_is_taken_apart() -> None:
     """Pass a code or a field instead. This finds only the direct form, such as `error.reason.split(…)`."""
     parsers = {"startswith", "endswith", "removeprefix", "removesuffix", "replace"}

@@ -27,6 +27,7 @@ def pins(name: str) -> dict[str, str]:
     }
 
 
+@pytest.mark.extended
 def test_the_build_has_every_source_and_data_file(tmp_path) -> None:
     source = tmp_path / "source"
     built = tmp_path / "built"

@@ -32,6 +32,7 @@ def test_the_search_index_has_every_command_with_its_options(site):
         assert [option for option in options if option.startswith("--") and option not in text] == [], name
 
 
+@pytest.mark.extended
 def test_no_page_loads_anything_from_another_host(site):
     pages = list(site.rglob("*.html"))
     assert pages

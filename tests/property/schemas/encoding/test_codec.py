@@ -16,6 +16,8 @@ from codeconvoy.schemas.tasks import Task
 from tests.support.golden import examples
 from tests.support.samples.strategies import records
 
+pytestmark = pytest.mark.slow
+
 CODEC = Codec.create()
 EXAMPLES = [(type(record), CODEC.encode(record)) for _, record in examples()]
 
@@ -47,6 +49,7 @@ def test_tasks_come_back(record: Task) -> None:
     assert CODEC.decode(CODEC.encode(record), Task) == record
 
 
+@pytest.mark.smoke
 @given(records(DeadLetter))
 def test_letters_come_back(record: DeadLetter) -> None:
     assert CODEC.decode(CODEC.encode(record), DeadLetter) == record
@@ -75,6 +78,7 @@ def test_flipped_bits_are_a_record_or_undecodable(
     _decode(bytes(flipped), kind)
 
 
+@pytest.mark.smoke
 @given(st.sampled_from(EXAMPLES), st.data())
 @settings(max_examples=500)
 def test_a_garbage_body_is_a_record_or_undecodable(

@@ -2,6 +2,7 @@
 
 from itertools import count, cycle
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -11,6 +12,7 @@ from codeconvoy.schemas.problems import Problem
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 
 
+@pytest.mark.extended
 @given(st.integers(0, 30), st.lists(st.tuples(st.integers(0, 40), st.integers(0, 2)), min_size=40))
 def test_each_advance_makes_a_triple_of_natural_numbers_smaller(start, counts):
     campaign = Campaign(curve=(CountPoint(0, start),), trend=follow_trend(Campaign(), start)[0])
@@ -24,6 +26,7 @@ def test_each_advance_makes_a_triple_of_natural_numbers_smaller(start, counts):
         campaign = campaign.updated(trend=trend, curve=(CountPoint(0, left),))
 
 
+@pytest.mark.extended
 @settings(max_examples=10)
 @given(st.integers(1, 30), st.lists(st.integers(0, 4), min_size=1, max_size=5))
 @example(3, [2, 0])  # up and down for ever

@@ -58,6 +58,8 @@ from codeconvoy.schemas.tasks import (
 from codeconvoy.workers.runtime.projection import job_layout as job_states
 from tests.support.worlds.job_world import JOB, JobWorld, cast, spec
 
+pytestmark = pytest.mark.slow
+
 FILES = ("a.py", "b.py")
 SIDE_BY_SIDE = (
     TaskSpec(role="g1", path="a.py", also=("b.py",)),
@@ -220,6 +222,7 @@ def test_every_job_ends_with_a_reason_after_a_bounded_number_of_rounds(
     _fold_again(world.log, world.state)
 
 
+@pytest.mark.smoke
 def test_a_job_ends_although_a_fact_queues_its_last_task_for_the_gate() -> None:
     job = spec(
         tasks=SIDE_BY_SIDE,
@@ -262,6 +265,7 @@ def _fold_again(log: Sequence[JobFact], state: JobState) -> None:
     assert job_states.dump(None, again) == job_states.dump(None, stored) == expected == fields
 
 
+@pytest.mark.smoke
 @settings(max_examples=100)
 @given(specs(), SEEDS, st.integers(0, 80))
 def test_a_fact_that_is_repeated_at_any_later_time_changes_nothing(

@@ -76,6 +76,7 @@ def test_a_round_has_one_answer_and_nothing_lands_after_its_job_has_ended(log: P
             assert answers.setdefault((added.task_id, added.round), verdict.answer) == verdict.answer
 
 
+@pytest.mark.extended
 @given(logs())
 def test_names_follow_from_files_and_no_path_is_both_file_and_directory(log: ProposalLog) -> None:
     assert live_names(log.workspace) == names_of(log.workspace)
@@ -84,6 +85,7 @@ def test_names_follow_from_files_and_no_path_is_both_file_and_directory(log: Pro
     assert len({path.lower() for path in holds}) >= len(holds) - 1, "only what clashed in the base tree may"
 
 
+@pytest.mark.extended
 @given(logs())
 def test_a_record_that_repeats_changes_nothing_and_folding_again_gives_the_same(log: ProposalLog) -> None:
     again = Workspace(name=log.workspace.name)
@@ -96,6 +98,7 @@ def test_a_record_that_repeats_changes_nothing_and_folding_again_gives_the_same(
     assert again == log.workspace
 
 
+@pytest.mark.extended
 @given(logs())
 def test_a_record_names_all_that_deciding_it_looks_at(log: ProposalLog) -> None:
     whole = Workspace(name=log.workspace.name)
@@ -221,6 +224,7 @@ class RacingTasks:
                 yield task
 
 
+@pytest.mark.extended
 @pytest.mark.seeded
 def test_nothing_lands_twice_or_late_and_every_job_ends() -> None:
     for seed in seeds(3_000):

@@ -76,6 +76,7 @@ def found_by_git(checkout: Checkout) -> dict[str, bytes | None]:
     return {name: path.read_bytes() if path.is_file() else None for name, path in files.items()}
 
 
+@pytest.mark.extended
 @settings(max_examples=40)
 @given(
     before=st.dictionaries(st.sampled_from(PATHS), st.just(b"1\n"), min_size=1),
@@ -90,6 +91,7 @@ def test_edits_are_what_git_add_would_find(
     assert edits(checkout) == found_by_git(checkout)
 
 
+@pytest.mark.extended
 @settings(max_examples=40)
 @given(base=LINES, mine=st.none() | LINES, others=st.none() | LINES)
 def test_a_file_is_merged_as_git_does_it(

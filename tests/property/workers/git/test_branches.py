@@ -104,6 +104,7 @@ class History:
             assert not change.commit or contains(self.git, tip, change.commit)
 
 
+@pytest.mark.extended
 @pytest.mark.seeded
 @pytest.mark.parametrize("start", sampled(range(0, 24, 6), 1))
 def test_each_commit_holds_what_the_workspace_held(start: int) -> None:

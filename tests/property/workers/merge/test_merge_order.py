@@ -1,5 +1,6 @@
 """Two proposals that touch different lines of the same files come to the same, whichever lands first."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -27,6 +28,7 @@ def content(edits: dict[tuple[str, int], str], path: str, offset: int) -> bytes:
     return "".join(rows).encode()
 
 
+@pytest.mark.extended
 @settings(max_examples=60, deadline=None)
 @given(EDITS, EDITS)
 def test_order_does_not_matter(one: dict[tuple[str, int], str], other: dict[tuple[str, int], str]) -> None:

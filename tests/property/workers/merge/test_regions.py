@@ -36,6 +36,7 @@ def merges(draw: st.DrawFn) -> tuple[bytes, PartialMerge]:
         reject()
 
 
+@pytest.mark.extended
 @slow
 @given(merges(), st.data())
 def test_no_answer_changes_a_line_outside_of_the_regions(

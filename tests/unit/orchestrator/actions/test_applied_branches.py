@@ -45,6 +45,7 @@ def test_a_branch_is_offered_while_it_is_applied_and_unused(jobs):
     assert offered() == []
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("typed", "yes", "is_deleted"),
     [("y\n", False, True), ("\n", False, False), (None, False, False), (None, True, True)],
@@ -61,6 +62,7 @@ def test_it_is_deleted_only_with_consent(jobs, tmp_path, monkeypatch, typed, yes
     assert (git(jobs.repo, "branch", "--list", "convoy/*") == "") is is_deleted
 
 
+@pytest.mark.extended
 def test_the_branches_that_carries_have_left_go_with_the_last_one_unless_a_person_has_added_to_them(tmp_path):
     repo = repository(tmp_path / "shop", FILES)
     commit(repo, {"mine": b"first\n"}, "My own work")

@@ -53,6 +53,8 @@ from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of
 from tests.support.worlds.goal_jobs import goal_jobs
 
+pytestmark = pytest.mark.slow
+
 FILES = {"a.txt": "one\n", "src/b.txt": "two\n", ".gitignore": "*.log\nbuild\n"}
 BOTH_WAYS = pytest.mark.parametrize("squash", [False, True], ids=["merge", "squash"])
 
@@ -165,6 +167,7 @@ def test_a_commit_that_cannot_be_signed_is_left_to_the_user(jobs, squash):
     assert applied(jobs, job).outcome is ApplyOutcome.ALREADY_APPLIED
 
 
+@pytest.mark.smoke
 def test_a_partial_clone_that_lacks_the_base_is_refused(jobs, tmp_path):
     job = run(jobs, "a.txt", "1\n")
     commit(jobs.repo, {"a.txt": b"uno\n"})
@@ -174,6 +177,7 @@ def test_a_partial_clone_that_lacks_the_base_is_refused(jobs, tmp_path):
         applied(jobs, job, tmp_path / "clone")
 
 
+@pytest.mark.smoke
 def test_an_ignored_file_in_a_renamed_folder_is_not_touched(jobs):
     repo = jobs.repo
     job = run(jobs, "src/new.log", "agent\n")

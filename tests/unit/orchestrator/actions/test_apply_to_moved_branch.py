@@ -25,6 +25,8 @@ from codeconvoy.workers.git.command import git as run_git
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of
 
+pytestmark = pytest.mark.slow
+
 BOTH_WAYS = pytest.mark.parametrize("squash", [False, True], ids=["merge", "squash"])
 
 
@@ -73,6 +75,7 @@ def state_of(repo: Path) -> tuple[str, str]:
     return git(repo, "rev-parse", "HEAD"), git(repo, "status", "--porcelain")
 
 
+@pytest.mark.smoke
 def test_a_tree_that_has_passed_is_not_checked_again(jobs):
     job = run(jobs, "b.txt")
     commit(jobs.repo, {}, "Change no file")
@@ -97,6 +100,7 @@ def test_a_green_branch_gets_only_the_tree_that_has_passed(jobs, squash):
     assert (jobs.repo / "a.txt").read_text() == "unsaved\n"
 
 
+@pytest.mark.smoke
 def test_a_branch_that_fails_by_itself_gets_the_result(jobs):
     job = run(jobs, "b.txt")
     commit(jobs.repo, {"broken.txt": b"x\n"})

@@ -102,6 +102,7 @@ def in_conflict(tmp_path: Path, then: Callable[[Fleet, LoadedConflict], Awaitabl
     return {path: content for path, (_, content) in tree_of(repo, "out").items()}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("ours", "line"), [(True, b"x = 2"), (False, b"x = 3")])
 def test_a_side_is_taken_where_both_clash_and_git_merges_the_rest(
     tmp_path: Path, ours: bool, line: bytes
@@ -149,6 +150,7 @@ def test_a_conflict_is_shown_only_when_the_workspace_has_the_edit_that_it_clashe
     in_conflict(tmp_path, then)
 
 
+@pytest.mark.extended
 def test_a_content_is_checked_and_lands(tmp_path: Path) -> None:
     async def then(fleet: Fleet, found: LoadedConflict) -> None:
         for wrong in (b"x = (\n", b"<<<<<<< ours\nx = 1\n=======\nx = 2\n>>>>>>> theirs\n"):
@@ -190,6 +192,7 @@ def test_a_commit_that_conflicts_in_an_old_log_is_taken_in_by_a_person(tmp_path:
     assert files == {"a.py": b"x = 9\n\n\n\ny = 1\n", "b.py": b"z = 9\n"}
 
 
+@pytest.mark.extended
 def test_a_conflict_of_a_coding_agent_is_named_by_the_files_that_it_has_edited(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -83,6 +83,7 @@ class Project:
         return {path for path, (_, content) in tree_of(self.repo, "out").items() if content == b"1\n"}
 
 
+@pytest.mark.extended
 def test_each_file_continues_at_the_stage_that_it_had_reached(tmp_path):
     async def run():
         project = Project(tmp_path)
@@ -101,6 +102,7 @@ def test_each_file_continues_at_the_stage_that_it_had_reached(tmp_path):
     asyncio.run(run())
 
 
+@pytest.mark.extended
 def test_a_rejection_takes_back_the_earlier_job_s_edits_and_the_next_retry_knows_why(tmp_path):
     async def run():
         project = Project(tmp_path)
@@ -143,6 +145,7 @@ def read_back(count, earlier):
     return spec, read_job(_as_json(spec), load_roles())
 
 
+@pytest.mark.extended
 def test_thousands_of_unfinished_tasks_fit_into_a_submission():
     spec, read = read_back(6_000, RetriedTask(index=0, is_done=True))
     assert read == spec
@@ -154,6 +157,7 @@ def test_progress_that_fits_no_task_is_refused(earlier):
         read_back(1, earlier)
 
 
+@pytest.mark.extended
 def test_a_repeated_publishing_task_does_not_restore_a_branch_deleted_after_the_job(tmp_path):
     async def run():
         project = Project(tmp_path)

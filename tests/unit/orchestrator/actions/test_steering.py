@@ -96,6 +96,7 @@ def slow(name: str, *needs: str) -> TaskSpec:
     return TaskSpec(role="slow", path=name, id=name, needs=needs)
 
 
+@pytest.mark.extended
 def test_tasks_are_stopped_and_continued_in_their_job_and_after_it(play):
     async def story(fleet):
         job = await fleet.start(slow("one"), slow("two"), slow("three"), slow("last", "two"), slow("rest"))
@@ -128,6 +129,7 @@ def test_tasks_are_stopped_and_continued_in_their_job_and_after_it(play):
     play(story)
 
 
+@pytest.mark.extended
 def test_a_rule_repeats_only_the_work_that_had_begun_and_reaches_the_stronger_role(play):
     async def story(fleet):
         second = TaskSpec(role="slow", path="first", also=("second",))  # it is queued behind the first
@@ -178,6 +180,7 @@ def test_a_command_that_could_be_taken_for_another_is_refused(fields):
         read_command({"job_id": "j", **fields})
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("action", ["retry the job", "retry the task", "tell"])
 def test_the_client_waits_for_a_job_that_is_ending_and_then_continues_it(play, action):
     async def story(fleet):

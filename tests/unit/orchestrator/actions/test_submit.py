@@ -160,6 +160,7 @@ def test_who_names_a_directory_in_a_repository_is_told_its_root(place: Path) -> 
     assert caught.value.remedy == f"Name the root of the repository around it ({place / 'repo'})"
 
 
+@pytest.mark.extended
 def test_a_job_waits_for_a_fleet_that_is_just_starting(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -188,6 +189,7 @@ def test_a_job_waits_for_a_fleet_that_is_just_starting(
     asyncio.run(run())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("chosen", ["", "later"])
 def test_the_json_of_a_submission_always_names_a_workspace(place, monkeypatch, capsys, chosen):
     file = place / "job.yaml"

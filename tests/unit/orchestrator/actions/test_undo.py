@@ -61,6 +61,7 @@ def test_a_job_is_undone_and_the_work_of_others_stays(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.extended
 def test_a_job_that_is_undone_twice_takes_no_later_job_along(tmp_path: Path) -> None:
     """The later job had made the same edits."""
     repo = repository(tmp_path / "repo", {"a.txt": b"one\n"})
@@ -77,6 +78,7 @@ def test_a_job_that_is_undone_twice_takes_no_later_job_along(tmp_path: Path) -> 
     asyncio.run(run())
 
 
+@pytest.mark.extended
 def test_a_job_on_which_others_have_built_is_not_undone(tmp_path: Path) -> None:
     repo = repository(tmp_path / "repo", {"a.txt": b"one\n"})
 

@@ -61,6 +61,7 @@ def test_a_model_role_outlives_its_token(configure, tmp_path, cloud):
     assert PATTERN_REDACTOR(server.token) != server.token
 
 
+@pytest.mark.extended
 def test_bedrocks_errors_are_told_apart(configure, tmp_path):
     script = [status(403, message="no access to this model"), midway("error", "throttlingException")]
     with CloudServer("bedrock", tmp_path, script=script) as server:
@@ -75,6 +76,7 @@ def test_bedrocks_errors_are_told_apart(configure, tmp_path):
     assert "no access to this model" in failures[0].reason
 
 
+@pytest.mark.extended
 def test_claude_codes_commands_for_aws_renew_a_session(configure, tmp_path):
     with CloudServer("bedrock", tmp_path, script=["one", "two"]) as server:
 
@@ -94,6 +96,7 @@ def test_claude_codes_commands_for_aws_renew_a_session(configure, tmp_path):
     assert server.refused == 1
 
 
+@pytest.mark.extended
 def test_missing_credentials_are_reported_at_the_start_and_cost_nothing(configure, tmp_path):
     with CloudServer("bedrock", tmp_path) as server:
         variables = {"CLAUDE_CODE_USE_BEDROCK": "1", "ANTHROPIC_BEDROCK_BASE_URL": server.url}
@@ -243,6 +246,7 @@ def test_an_endpoint_in_the_aws_profile_is_not_bypassed(configure, tmp_path, lin
         reached(configure("claude-code", AWS_PROFILE="work"))
 
 
+@pytest.mark.extended
 def test_the_aws_profile_overrides_other_keys_as_in_claude_code(configure, tmp_path):
     profile = "[{0}]\naws_access_key_id = {0}\naws_secret_access_key = made-up\n"
     (tmp_path / "aws").write_text(profile.format("work") + profile.format("private"))
@@ -339,6 +343,7 @@ def test_gemini_on_vertex_is_refused(configure):
         reached(configure("gemini", GEMINI_API_KEY="k", GOOGLE_GENAI_USE_VERTEXAI="true"))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("variable", ["NODE_EXTRA_CA_CERTS", "CODEX_CA_CERTIFICATE"])
 def test_a_gateway_with_a_private_authority_and_client_certificates(configure, tmp_path, variable):
     authority = trustme.CA()

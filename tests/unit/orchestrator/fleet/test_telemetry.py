@@ -94,6 +94,7 @@ def test_what_is_left_is_sent_at_the_end_and_says_who_sent_it() -> None:
     assert type(get_tracer_provider()).__module__ == "opentelemetry.trace", "no provider is global"
 
 
+@pytest.mark.extended
 def test_a_collector_that_hangs_holds_neither_the_work_nor_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(telemetry, "END_SECONDS", 0.05)
     stuck = Stuck()

@@ -61,6 +61,7 @@ def test_a_bad_plan_is_explained(tasks, message):
         parse_plan(json.dumps({"tasks": tasks}).encode(), ["codex"])
 
 
+@pytest.mark.extended
 @given(st.text("a1ü😀 \t\r\n\x1b\x85\u2028#:-*&'\"|"))
 @example("Fix #12\n  then: this\n")
 def test_a_job_file_holds_exactly_the_job(goal):

@@ -146,6 +146,7 @@ VALUES = st.recursive(
 FIELDS = sorted(JobSpec.__struct_fields__)
 
 
+@pytest.mark.extended
 @given(st.dictionaries(st.sampled_from(FIELDS), VALUES | TEXTS | st.lists(TEXTS, max_size=3), max_size=4))
 def test_whatever_the_fields_hold_it_is_a_job_or_refused(fields: dict[str, Any]) -> None:
     try:

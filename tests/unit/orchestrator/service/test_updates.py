@@ -96,6 +96,7 @@ def test_a_migrated_job_is_not_announced():
     assert read(world) == []
 
 
+@pytest.mark.extended
 def test_the_goals_of_the_largest_job_come_in_records_that_kafka_takes():
     tasks = (TaskSpec(role="agent"),) * MAX_TASKS_PER_JOB
     world = JobWorld(spec(files=(), tasks=tasks, goal="語" * MAX_LINE_CHARS))

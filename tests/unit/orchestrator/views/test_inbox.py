@@ -24,6 +24,8 @@ from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs
 from tests.support.worlds.goal_jobs import goal_jobs
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def jobs(tmp_path: Path) -> Iterator[DailyJobs]:
@@ -72,6 +74,7 @@ def test_the_goals_of_several_jobs_are_one_result_until_git_has_them(jobs, way):
     assert [goal.result for goal in inbox.goals_of_job(inbox.views[0].job.job_id)] == ["applied"]
 
 
+@pytest.mark.smoke
 def test_only_the_goal_that_conflicts_with_a_commit_says_so(jobs):
     jobs.run("a.txt", "1\n")
     jobs.run("b.txt", "2\n")
@@ -81,6 +84,7 @@ def test_only_the_goal_that_conflicts_with_a_commit_says_so(jobs):
     assert inbox.next_command == "convoy update"
 
 
+@pytest.mark.smoke
 def test_each_branch_has_its_own_result_and_a_deleted_one_is_not_advertised(jobs, monkeypatch):
     monkeypatch.chdir(jobs.repo)
     branch, _ = jobs.run("a.txt", "1\n")

@@ -22,6 +22,7 @@ def run(code):
     return subprocess.run(argv, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("statement", ["import {0}.{1} as old", "from {0} import {1} as old"])
 @pytest.mark.parametrize(
     ("package", "name", "new"),

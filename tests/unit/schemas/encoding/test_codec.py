@@ -41,6 +41,7 @@ def test_the_bytes_are_the_golden_ones() -> None:
         assert CODEC.decode(bytes.fromhex(golden[name]), type(record)) == record
 
 
+@pytest.mark.extended
 def test_golden_bytes_of_every_version_are_readable() -> None:
     kinds: dict[str, type[Record]] = {kind.__name__: kind for kind in FILES}
     for file in FOLDER.glob("*.json"):
@@ -228,6 +229,7 @@ def test_released_schemas_are_parsed_only_for_an_unknown_fingerprint() -> None:
         codec.decode(written[:2] + bytes(8) + written[10:], Event)
 
 
+@pytest.mark.extended
 def test_confluent_framing_with_a_registry() -> None:
     registry = ConfluentRegistry.connect("mock://")
     topics = Topics("p")

@@ -182,6 +182,7 @@ def test_a_conflict_waits_for_no_person():
     world.ended(JobStatus.PARTIAL, "conflict")
 
 
+@pytest.mark.extended
 def test_agents_that_achieve_nothing_are_not_given_all_problems():
     world = CampaignWorld(problems_in(200, 20), parallel=2)
     world.play(lambda task: world.void(task, "the key is wrong"))
@@ -373,6 +374,7 @@ def piloted(**fields):
     return world
 
 
+@pytest.mark.extended
 def test_a_pilot_publishes_its_work_forecasts_the_rest_and_waits_for_approval():
     world = piloted()
     view = campaign_of(world.state)
@@ -389,6 +391,7 @@ def test_a_pilot_publishes_its_work_forecasts_the_rest_and_waits_for_approval():
     assert [[one.text for one in task.messages] for task in world.agents] == [["Prefer generics"]] * 10
 
 
+@pytest.mark.extended
 def test_a_pilot_that_nobody_approves_ends_and_its_retry_has_none():
     world = piloted(deadline_seconds=CAMPAIGN_SECONDS)
     world.pass_deadline()

@@ -32,6 +32,7 @@ def tried_files(world):
     return paths
 
 
+@pytest.mark.extended
 def test_retries_begin_with_the_untried_and_then_with_what_has_waited_longest():
     world = CampaignWorld(problems_in(50, 20), parallel=1)
     paths = tried_files(world)

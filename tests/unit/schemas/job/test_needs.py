@@ -115,6 +115,7 @@ def test_a_bad_order_is_refused_before_any_agent_starts(tasks, message):
     assert (dispatched(world), world.state.ends_as) == ("", JobStatus.FAILED)
 
 
+@pytest.mark.extended
 def test_every_accepted_graph_runs_to_its_end():
     accepted = 0
     for rng in map(random.Random, range(400)):

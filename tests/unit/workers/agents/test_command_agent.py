@@ -129,6 +129,7 @@ def test_what_the_encoding_can_not_hold_is_refused_with_the_character() -> None:
 MERGED = b"import os\nimport re\n\n\ndef one():\n    return 3\n\n\ndef two():\n    return 2\n"
 
 
+@pytest.mark.extended
 def test_a_merger_is_told_the_regions_and_answers_them_in_any_form() -> None:
     code = (
         "import json, sys\n"
@@ -204,6 +205,7 @@ def test_a_merger_says_conflict() -> None:
         work(saying({"regions": [{"number": 1, "conflict": "no way"}]}), contexts.merging())
 
 
+@pytest.mark.extended
 def test_each_kind_of_answer() -> None:
     blocks = "a.py\n<<<<<<< SEARCH\n    return 1\n=======\n    return 2\n>>>>>>> REPLACE\n"
     answer = work(saying({"text": blocks}))
@@ -242,6 +244,7 @@ DOCUMENTED: dict[str, list[Context]] = {
 }
 
 
+@pytest.mark.extended
 def test_the_documented_answers_are_answers() -> None:
     text = (ROOT / "docs" / "reference" / "roles.md").read_text()
     [block] = [one for one in re.findall(r"```json\n(.*?)```", text, re.DOTALL) if '"regions"' in one]

@@ -116,6 +116,7 @@ def test_a_moved_file_looks_newer_than_a_build_of_two_seconds_before(place: Chec
     assert git(checkout.path, "diff-files") == ""
 
 
+@pytest.mark.extended
 def test_what_tools_leave_behind_hides_no_edit(place: CheckoutWorld) -> None:
     checkout = place.open()
     for name in (".venv/lib/x.py", "pkg/__pycache__/b.pyc", "0/large", "0/small"):
@@ -205,6 +206,7 @@ def test_new_files_never_replace_a_submodule(tmp_path: Path) -> None:
     assert "'libs/module'" in collect(checkout).left_out["libs"]
 
 
+@pytest.mark.extended
 def test_a_large_file_that_nobody_has_edited_takes_no_room(tmp_path: Path) -> None:
     large = bytes(MAX_PROPOSAL_BYTES + 1)
     place = CheckoutWorld(tmp_path, {"a.py": b"1\n", "large": large, "run": large})
@@ -343,6 +345,7 @@ def test_ignored_files_of_an_earlier_round_are_not_lost(place: CheckoutWorld) ->
     assert edits(second) == edits(first) == {"new.log": b"x\n"}
 
 
+@pytest.mark.extended
 def test_edits_that_are_too_large_are_not_overwritten(place: CheckoutWorld) -> None:
     checkout = place.open()
     large = {"a.py": b"x" * MAX_PROPOSAL_BYTES, "run.sh": b"mine\n", "new.py": b"mine\n"}

@@ -76,6 +76,7 @@ def test_git_runs_only_if_the_agent_has_used_it_and_not_for_each_collection(tmp_
     assert git.runs == 1
 
 
+@pytest.mark.extended
 def test_the_patches_bring_the_edits_back(tmp_path):
     checkout = CheckoutWorld(tmp_path, FILES).open()
     as_agent(checkout, f"{SIDE}; git branch copy my/side; printf '\\0' > new; rm d/b; git stash -u")

@@ -14,7 +14,7 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.samples.git_repos import repository
 from tests.support.waits import WAIT_SECONDS
 
-pytestmark = pytest.mark.sandbox
+pytestmark = [pytest.mark.sandbox, pytest.mark.slow]
 
 FILES = {
     ".gitignore": b".env\n*.log\n",
@@ -79,6 +79,7 @@ def test_a_wrong_path_in_an_installed_package_is_a_failing_check(tmp_path):
     assert (result.executed, result.passed) == (True, False)
 
 
+@pytest.mark.smoke
 def test_what_the_sandbox_lacks_is_reported_even_if_the_check_passes(tmp_path, monkeypatch):
     monkeypatch.setenv("CONVOY_SANDBOX_PATHS", str(tmp_path / "sdk"))
     result = preflight(tmp_path, "true")
@@ -86,6 +87,7 @@ def test_what_the_sandbox_lacks_is_reported_even_if_the_check_passes(tmp_path, m
     assert "sdk' does not exist" in result.reason
 
 
+@pytest.mark.smoke
 def test_a_failing_check_has_started(tmp_path):
     result = preflight(tmp_path, "echo 1 failed; exit 1")
     assert (result.executed, result.passed) == (True, False)

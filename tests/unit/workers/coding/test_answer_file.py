@@ -55,6 +55,7 @@ def test_the_agent_gets_the_error_and_corrects_its_answer():
     assert ask("if grep -q Expected; then echo 0; else echo []; fi > $f") == 0
 
 
+@pytest.mark.extended
 @pytest.mark.sandbox
 @pytest.mark.parametrize(
     ("script", "reason"),
@@ -72,6 +73,7 @@ def test_nothing_else_is_an_answer(script, reason):
         ask(script)
 
 
+@pytest.mark.extended
 @pytest.mark.sandbox
 def test_a_failure_names_what_was_denied_in_an_earlier_turn():
     result = {"type": "result", "subtype": "success"}

@@ -197,6 +197,7 @@ def test_the_output_names_the_wait_for_a_core(turn, monkeypatch):
     assert b"waits for a free core" in asyncio.run(first_output())
 
 
+@pytest.mark.extended
 @pytest.mark.sandbox
 @pytest.mark.parametrize(("inputs", "runs"), [(("a.py",), 0), (("package.json",), 1)])
 def test_a_slow_prepare_that_would_run_again_is_left_to_the_gate(turn, monkeypatch, inputs, runs):
@@ -206,6 +207,7 @@ def test_a_slow_prepare_that_would_run_again_is_left_to_the_gate(turn, monkeypat
     assert (turn.end(check), len(turn.runs)) == (None, runs)
 
 
+@pytest.mark.extended
 @pytest.mark.sandbox
 def test_the_running_command_is_shown_by_its_name(turn):
     edits = collect(turn.checkout).edits

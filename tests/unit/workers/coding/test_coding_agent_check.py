@@ -46,6 +46,7 @@ def test_only_a_failure_of_the_edits_is_reported(
     assert (blamed.outcome.cause if blamed else "") == failure
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("fault", ["exit 1", "prepare"])
 @pytest.mark.parametrize("failing", [{1}, {1, 2}, {1, 2, 3}])
 def test_a_flaky_run_or_an_outage_is_not_reported(tmp_path: Path, failing: set[int], fault: str) -> None:
@@ -90,6 +91,7 @@ def test_a_failed_service_is_no_evidence_that_the_check_passes_without_the_edits
     assert not asyncio.run(check.failure(checkout.tree, collect(checkout).edits))
 
 
+@pytest.mark.extended
 def test_each_stored_run_names_its_files_and_its_end(tmp_path: Path) -> None:
     checkout = CheckoutWorld(tmp_path, FILES).open()
     (checkout.path / "a.py").write_bytes(b"x = 2\n")

@@ -66,6 +66,7 @@ def test_a_landed_file_that_is_written_from_memory_keeps_what_others_have_change
     assert agent.content("two.py") == two(3, 2)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_interrupted", [False, True])
 def test_each_round_that_writes_a_file_from_memory_keeps_what_others_have_changed(
     tmp_path: Path, is_interrupted: bool
@@ -297,6 +298,7 @@ def begin_after(tmp_path, script):
     return agent, work
 
 
+@pytest.mark.extended
 def test_an_agent_that_keeps_its_stash_is_sent_back_and_then_fails(tmp_path):
     _, work = begin_after(tmp_path, "echo x > half; git stash -u; c rest")
     with pytest.raises(AgentError, match=r"half \(in stash@\{0\}\).*--diff"):

@@ -37,6 +37,7 @@ def test_the_commits_that_an_agent_has_kept_are_found(tmp_path, script, messages
     assert read_messages(checkout) == messages
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("before", "after", "messages"),
     [

@@ -137,6 +137,7 @@ MERGED = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("case", sampled(MERGED, 4))
 def test_work_that_the_files_lack_is_merged_back_without_another_turn(tmp_path, case):
     changes, script, expected = MERGED[case]
@@ -171,6 +172,7 @@ INNOCENT = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("case", sampled(INNOCENT, 4))
 def test_edits_that_leave_their_lines_land_as_they_are(tmp_path, case):
     change, script = INNOCENT[case]
@@ -205,6 +207,7 @@ ASKED = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("case", sampled(ASKED, 4))
 def test_an_agent_that_does_it_again_after_the_notice_means_it(tmp_path, case):
     change, script = ASKED[case]
@@ -242,6 +245,7 @@ def test_a_line_that_is_joined_with_theirs_is_not_undone(tmp_path):
     assert (len(race.told), race.undone, len(race.proposed.notices)) == (2, [], 1)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("case", sampled(ASKED, 4))
 def test_an_agent_that_ignores_the_notice_undoes_nothing(tmp_path, case):
     change, script = ASKED[case]
@@ -259,6 +263,7 @@ def test_the_notice_shows_their_lines(tmp_path):
     assert files["new"] == b"mine\ntheir words\n"
 
 
+@pytest.mark.extended
 def test_a_notice_of_many_files_fits_into_one_argument(tmp_path):
     race = Race(tmp_path, {f"d/{'long-name-' * 20}{number}": b"their words\n" for number in range(400)})
     race.finish("rm d/long*", "echo 1 > mine")
@@ -289,6 +294,7 @@ def test_a_notice_allows_nothing_for_later_changes(tmp_path):
     assert race.undone == [("d/a", 1)]
 
 
+@pytest.mark.extended
 def test_a_return_to_an_outdated_branch_undoes_nothing(tmp_path):
     race = Race(tmp_path, {"theirs": b"1\n"}, before="c mine; git switch -c try")
     as_agent(race.work.checkout, "git switch convoy-work; git branch -D try")

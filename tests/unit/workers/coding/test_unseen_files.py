@@ -168,6 +168,7 @@ def test_a_notice_is_no_failed_turn(rounds):
     rounds.play(f"w {MONEY}; {EDIT}", conflict, ":", EDIT)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("answer", "new"), [("rm try.txt", ("mine.txt",)), (":", ("mine.txt", "try.txt"))])
 def test_new_files_that_are_missing_from_the_agent_s_commit_are_named(rounds, answer, new):
     result = rounds.play("w mine.txt try.txt; git add mine.txt; git commit -qm Mine", answer)

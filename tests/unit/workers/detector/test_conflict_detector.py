@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 import msgspec
+import pytest
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
@@ -245,6 +246,7 @@ LONG = [f"{number:04}/" + "/".join(["x" * 254] * 4) for number in range(3_000)]
 """The longest paths that there may be."""
 
 
+@pytest.mark.extended
 def test_a_job_ends_also_if_more_files_have_changed_than_a_record_can_name() -> None:
     loop = Loop()
     for at in range(0, len(LONG), 1_000):
@@ -257,6 +259,7 @@ def test_a_job_ends_also_if_more_files_have_changed_than_a_record_can_name() -> 
     assert set(fact.answer.stale) < set(LONG)
 
 
+@pytest.mark.extended
 def test_a_merge_is_reported_also_if_it_has_more_files_than_a_record_can_name() -> None:
     loop = Loop()
     loop.add(proposed(*(edit(path, None, b"1") for path in LONG[:1_000])), task="other")

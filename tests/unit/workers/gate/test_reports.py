@@ -56,6 +56,7 @@ def serve(tmp_path, files, proposals, check=PYTEST, report="report.xml", recheck
     return world
 
 
+@pytest.mark.extended
 def test_on_a_red_head_the_new_failure_alone_finds_its_cause(tmp_path):
     proposals = {name: {name: b"x"} for name in ("bug", "other", "fix")}
     world = serve(tmp_path, {"tests/test_it.py": TESTS}, proposals, recheck=PYTEST)
@@ -68,6 +69,7 @@ def test_on_a_red_head_the_new_failure_alone_finds_its_cause(tmp_path):
     assert log.split() == ["fix:passed", "other:"]
 
 
+@pytest.mark.extended
 def test_mending_an_import_lands_and_breaking_one_does_not(tmp_path):
     files = {"test_it.py": b"import jsno\n" + TESTS, "test_other.py": b"def test_fine(): pass\n"}
     proposals = {"mends": {"test_it.py": TESTS}, "breaks": {"test_other.py": b"import jsno\n"}}
@@ -86,6 +88,7 @@ def test_a_module_whose_report_vanishes_is_a_new_failure(tmp_path):
     assert workspace.round("typo").answer.failed_tests is None
 
 
+@pytest.mark.extended
 def test_a_service_that_fails_on_the_head_too_blames_nobody_and_lets_nothing_land(tmp_path, monkeypatch):
     monkeypatch.setattr(time_limits, "PATIENCE_SECONDS", 0)
     monkeypatch.setattr(time_limits, "MIN_PAUSE_SECONDS", 0)

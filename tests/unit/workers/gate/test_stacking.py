@@ -89,6 +89,7 @@ def merge_pair(path, base, first, second, confirms_merges=True):
     return world.answer("second")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("shape", SHAPES)
 def test_the_later_author_confirms_a_risky_merge_of_one_function_or_class(shape) -> None:
     path, text, first, second, is_confirmed = SHAPES[shape]

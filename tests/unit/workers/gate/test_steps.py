@@ -77,6 +77,7 @@ def test_the_batch_after_a_culprit_is_smaller() -> None:
     assert [request.prefix for request in world.requests[-2:]] == [8, 16]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("has_report", [False, True])
 @pytest.mark.parametrize("width", [1, 3, 12])
 def test_exactly_the_culprits_are_sent_back(width: int, has_report: bool) -> None:
@@ -415,6 +416,7 @@ def test_a_check_that_fails_every_fifth_time_blames_nobody(phase: int) -> None:
     assert world.state.flaky
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("has_report", [False, True])
 @pytest.mark.parametrize("culprit", sampled([0, 3, 9], 1))
 def test_no_outage_gets_a_change_blamed(culprit: int, has_report: bool) -> None:
@@ -562,6 +564,7 @@ def test_a_failed_preflight_makes_a_green_head_red(is_red: bool) -> None:
     assert (final.passed, final.reason) == (not is_red, "by chance" * is_red)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("outcome", [CheckOutcome.NOT_STARTED, CheckOutcome.FAILED])
 def test_a_broken_machine_shows_as_a_red_head(outcome: CheckOutcome) -> None:
     world = fill(GateWorld({"a": b""}), 6)

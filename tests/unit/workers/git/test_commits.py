@@ -155,6 +155,7 @@ def test_a_key_that_can_t_sign_stops_the_job_at_its_start(repo, tmp_path):
     assert "missing" in refusal.reason
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_answered", [True, False])
 @pytest.mark.parametrize("how", ["amend", "rebase"])
 def test_a_commit_that_its_committer_has_rewritten_is_not_taken_for_ours(repo, how, is_answered):
@@ -196,6 +197,7 @@ def test_an_amended_commit_that_conflicts_with_a_running_job_stays(repo):
     assert git(repo, "rev-parse", "out") == theirs
 
 
+@pytest.mark.extended
 def test_dropped_commits_stay_out_and_the_ref_is_merged_again(repo):
     with daily_jobs(repo) as jobs:
         jobs.run("one", branch="out")

@@ -86,6 +86,7 @@ def test_an_undo_is_pending_although_the_branch_has_edited_its_file(repo, was_sq
     assert "t4" in compare(repo).pending_tasks
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_in_squash", [False, True])
 def test_a_follow_up_that_restores_lines_is_applied_only_if_the_squash_has_it(repo, is_in_squash):
     git(repo, "switch", "result")
@@ -96,6 +97,7 @@ def test_a_follow_up_that_restores_lines_is_applied_only_if_the_squash_has_it(re
     assert compare(repo).pending_tasks == (set() if is_in_squash else {"t4"})
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("command", ["merge result", "cherry-pick -x base..result"])
 def test_a_goal_that_repeats_an_undone_one_is_pending(repo, command):
     git(repo, "switch", "result")

@@ -13,6 +13,8 @@ from codeconvoy.workers.git.source import open_source
 from tests.support.samples.git_repos import commit, git, repository, tree_of
 from tests.support.worlds.git_world import GitWorld
 
+pytestmark = pytest.mark.slow
+
 PLAIN = ["plain.txt", "sp ace.txt", "caf\u00e9.txt", "dot..txt", "日本.txt", "aux.txt", "emoji-😀.txt"]
 PLAIN += ["per%cent.txt", "dollar$HOME.txt", "semi;colon.txt", 'quo"te.txt', "d/plain.txt"]
 UNSAFE = [
@@ -48,6 +50,7 @@ def repo(tmp_path: Path) -> Path:
     return repo
 
 
+@pytest.mark.smoke
 def test_one_odd_name_never_fails_a_job(repo: Path) -> None:
     before = tree_of(repo, "main")
     world = GitWorld(repo)
@@ -67,6 +70,7 @@ def test_one_odd_name_never_fails_a_job(repo: Path) -> None:
     git(repo, "fsck", "--strict")
 
 
+@pytest.mark.smoke
 def test_attributes_of_files_without_a_usable_name_are_no_hindrance(repo: Path) -> None:
     (repo / os.fsdecode(b"dir-\xff") / ".gitattributes").write_bytes(b"* text\n")
     commit(repo, {".gitattributes": b"*.txt text\n*.txt. filter=lfs\n"})

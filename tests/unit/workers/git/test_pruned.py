@@ -24,6 +24,7 @@ def repo(tmp_path):
     return repo
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("content", [b"\0base", b"\0taken in"])
 def test_the_work_reaches_the_branch(repo, tmp_path, content):
     place = CheckoutWorld(tmp_path, repo)
@@ -50,6 +51,7 @@ def test_a_job_without_changes_restores_nothing(repo, tmp_path):
     assert pruned not in git(repo, "cat-file", "--batch-all-objects", "--batch-check")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("depth", "loss"), [(1, "true"), (9, "rm -r ../cache")], ids=["shallow", "no copy"])
 def test_work_that_cannot_be_published_is_named(repo, tmp_path, depth, loss):
     git(tmp_path, "clone", f"--depth={depth}", f"file://{repo}", "source")

@@ -80,6 +80,7 @@ def test_a_commit_of_an_agent_that_says_nothing_counts_its_files(repo: Path, wor
     ]
 
 
+@pytest.mark.extended
 def test_directories_go_with_their_last_file_and_files_become_directories(
     repo: Path, world: GitWorld
 ) -> None:
@@ -209,6 +210,7 @@ def test_a_branch_is_never_moved_however_it_is_checked_out(
     assert git(place, "for-each-ref") == before
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_linked", [False, True])
 def test_another_branch_than_the_one_that_is_checked_out_moves(repo: Path, is_linked: bool) -> None:
     place = bare(repo)
@@ -341,6 +343,7 @@ def over_there(remote: Path) -> GitWorld:
     return world
 
 
+@pytest.mark.extended
 def test_a_url_is_pushed_to_and_what_people_push_is_taken_in(remote: Path, repo: Path) -> None:
     world = over_there(remote)
     world.edit({"a.py": b"1\n"})
@@ -357,6 +360,7 @@ def test_a_url_is_pushed_to_and_what_people_push_is_taken_in(remote: Path, repo:
     git(remote, "merge-base", "--is-ancestor", theirs, "out")
 
 
+@pytest.mark.extended
 def test_a_commit_that_its_author_has_amended_is_still_there_for_other_machines(
     remote: Path, repo: Path, tmp_path: Path
 ) -> None:
@@ -385,6 +389,7 @@ def test_a_commit_that_is_lost_is_named(repo: Path, world: GitWorld) -> None:
     assert f"commit {theirs[:12]}, which change 1 has taken in, is gone" in world.refused(PublishWork())
 
 
+@pytest.mark.extended
 def test_a_url_s_branch_that_moves_meanwhile_is_looked_at_again(
     remote: Path, repo: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -402,6 +407,7 @@ def test_a_url_s_branch_that_moves_meanwhile_is_looked_at_again(
     assert contents(remote) == {**FILES, "a.py": b"1\n", "z": b"z\n"}
 
 
+@pytest.mark.extended
 def test_a_remote_that_refuses_is_named(remote: Path) -> None:
     world = over_there(remote)
     (remote / "hooks").mkdir(exist_ok=True)

@@ -15,6 +15,8 @@ from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 from tests.support.worlds.git_world import GitWorld
 
+pytestmark = pytest.mark.slow
+
 SERVE = 'touch "$0.ran"\nunset GIT_CONFIG_PARAMETERS\nfor last; do :; done\nexec sh -c "$last"'
 
 
@@ -59,6 +61,7 @@ class ReadOnly(SimpleHTTPRequestHandler):
         self.wfile.write(b"Write access to repository not granted.\n")
 
 
+@pytest.mark.smoke
 def test_missing_write_access_is_found_before_any_agent_runs(remote, jobs):
     git(remote, "update-server-info")
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(ReadOnly, directory=remote)) as server:
@@ -96,6 +99,7 @@ def test_refused_work_that_conflicts_with_the_ref_does_not_hide_the_ref(tmp_path
     assert texts_of(remote, branch) == {"a": "agent", "two": "agent"}
 
 
+@pytest.mark.smoke
 def test_a_key_that_is_revoked_during_a_job_is_not_waited_for(tmp_path, remote, url):
     world = GitWorld(remote)
     world.repository = url

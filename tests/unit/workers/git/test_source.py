@@ -349,6 +349,7 @@ def remote(monkeypatch: pytest.MonkeyPatch) -> AsRemote:
     return AsRemote(monkeypatch)
 
 
+@pytest.mark.extended
 def test_a_url_is_mirrored_and_brought_up_to_date(repo: Path, remote: AsRemote) -> None:
     first = git(repo, "rev-parse", "HEAD")
     assert remote.open(repo).commit == first

@@ -30,6 +30,7 @@ def squash(repo):
     commit(repo, {}, "Squashed")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_ref_moving", [False, True])
 @pytest.mark.parametrize("text", [None, "second"])
 def test_a_later_edit_of_squashed_work_reaches_the_ref(repo, world, text, is_ref_moving):

@@ -20,6 +20,7 @@ def refusal(of: Role) -> BadInput:
     return caught.value
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("codes", "reason"),
     [

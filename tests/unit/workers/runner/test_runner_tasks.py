@@ -17,7 +17,7 @@ from tests.support.samples.git_repos import repository
 from tests.support.worlds.git_world import GitWorld
 from tests.support.worlds.task_world import a_task
 
-pytestmark = pytest.mark.sandbox
+pytestmark = [pytest.mark.sandbox, pytest.mark.slow]
 
 TEST = b"""import unittest
 
@@ -79,6 +79,7 @@ def test_tests_run_in_the_projects_environment_and_not_in_the_workers(tmp_path: 
     assert made.result.outcome == "passed", made.result.detail
 
 
+@pytest.mark.smoke
 def test_a_check_sees_the_whole_snapshot(tmp_path: Path) -> None:
     made = run(tmp_path, {"b.txt": b"b\n"}, CheckWork(command="echo; cat a.py b.txt; exit 3"))
     assert isinstance(made.result, Checked)
@@ -86,6 +87,7 @@ def test_a_check_sees_the_whole_snapshot(tmp_path: Path) -> None:
     assert made.result.detail == "def one():\n    return 1\nb"
 
 
+@pytest.mark.smoke
 def test_a_last_check_whose_prepare_fails_says_so(tmp_path: Path) -> None:
     work = CheckWork(command="true", prepare="! echo Error: two packages", is_fresh=True)
     made = run(tmp_path, {"b.txt": b"b\n"}, work)

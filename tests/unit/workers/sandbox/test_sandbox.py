@@ -77,6 +77,7 @@ def gone(marker: str) -> bool:
     return False
 
 
+@pytest.mark.extended
 def test_the_interpreter_works_and_imports_from_the_checkout(checkout: Path, either: str) -> None:
     outcome = run(python("import ssl, sqlite3, pkg.mod; print(pkg.mod.VALUE)"), checkout)
     assert (outcome.exit_code, outcome.output, outcome.isolation.is_sandboxed) == (
@@ -105,6 +106,7 @@ def test_the_command_works_on_a_copy_of_the_checkout(checkout: Path, either: str
     assert (checkout / "link").read_text() == "VALUE = 41\n"
 
 
+@pytest.mark.extended
 def test_network_is_unreachable(checkout: Path) -> None:
     listener = "import socket; s = socket.create_server(('127.0.0.1', 0)); print(s.getsockname()[1])"
     assert run(python(listener), checkout).exit_code == 0  # its own loopback is there
@@ -175,6 +177,7 @@ def test_processes_are_bounded(checkout: Path) -> None:
     assert 10 <= int(outcome.output) <= 24
 
 
+@pytest.mark.extended
 def test_a_fork_bomb_ends(checkout: Path) -> None:
     bomb = "import os, sys\nwhile True:\n    try: os.fork()\n    except OSError: pass"
     outcome = run([*python(bomb), "fork-bomb-marker"], checkout, Limits(processes=30, wall_seconds=0.5))
@@ -182,6 +185,7 @@ def test_a_fork_bomb_ends(checkout: Path) -> None:
     assert gone("fork-bomb-marker")
 
 
+@pytest.mark.extended
 def test_memory_is_bounded_for_all_processes_together(checkout: Path) -> None:
     code = (
         "import os, time\n"
@@ -194,6 +198,7 @@ def test_memory_is_bounded_for_all_processes_together(checkout: Path) -> None:
     assert outcome.exit_code == 137 or outcome.output == "True"
 
 
+@pytest.mark.extended
 def test_memory_is_bounded(checkout: Path, either: str) -> None:
     outcome = run(
         python("x = bytearray(400 * 2**20); print('got it')"), checkout, Limits(memory_bytes=150 * MIB)
@@ -216,6 +221,7 @@ def test_file_size_and_cpu_time_are_bounded(checkout: Path, either: str) -> None
     assert not outcome.timed_out
 
 
+@pytest.mark.extended
 def test_of_endless_output_the_end_is_kept(checkout: Path, either: str) -> None:
     begin = Session.begin
     chunks = Session.chunks
@@ -257,6 +263,7 @@ def test_what_is_left_in_the_background_is_killed(checkout: Path, either: str) -
     assert gone(marker)
 
 
+@pytest.mark.extended
 def test_cancelling_kills_all_descendants(checkout: Path, either: str) -> None:
     marker = f"3456.{os.getpid()}{either == 'bubblewrap':d}"
 
@@ -327,6 +334,7 @@ def test_namespaces_that_are_forbidden_are_named(monkeypatch: pytest.MonkeyPatch
         sandbox.bubblewrap.__wrapped__()
 
 
+@pytest.mark.extended
 def test_limits_hold_without_cgroups_too(
     checkout: Path, monkeypatch: pytest.MonkeyPatch, either: str
 ) -> None:
@@ -372,6 +380,7 @@ def test_a_limit_that_nothing_holds_is_named_and_refused(
     )
 
 
+@pytest.mark.extended
 def test_nothing_is_left_behind(checkout: Path, either: str) -> None:
     made: list[cgroups.ControlGroup] = []
     create = cgroups.create

@@ -7,6 +7,8 @@ import sys
 import tempfile
 from pathlib import Path
 
+import pytest
+
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_left_over
 
 DEEP = "import os\nfor _ in range(3000): os.mkdir('d'); os.chdir('d')"
@@ -19,6 +21,7 @@ os.kill(os.getpid(), 9)
 """
 
 
+@pytest.mark.extended
 def test_a_directory_is_removed_however_deep_it_is(tmp_path: Path) -> None:
     made = ScratchDirectory(tmp_path)
     subprocess.run([sys.executable, "-c", DEEP], cwd=made.path, check=True)
@@ -59,6 +62,7 @@ def test_what_a_killed_process_left_is_removed_and_nothing_else(tmp_path: Path) 
     mine.remove()
 
 
+@pytest.mark.extended
 def test_removing_leaves_no_descriptor(tmp_path: Path) -> None:
     gc.collect()  # the garbage of earlier tests may hold descriptors
     before = len(os.listdir("/proc/self/fd"))

@@ -6,6 +6,8 @@ from codeconvoy.workers.snapshots.snapshots import read_commit
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.checkout_world import CheckoutWorld, as_agent, collect, edits, move, shell
 
+pytestmark = pytest.mark.slow
+
 REFS = "git for-each-ref --format='%(refname:short)' refs/heads refs/remotes refs/stash"
 
 
@@ -27,6 +29,7 @@ def clone(tmp_path):
     return clone
 
 
+@pytest.mark.smoke
 def test_comparisons_give_what_they_give_in_the_users_clone(clone, tmp_path):
     checkout = CheckoutWorld(tmp_path, clone, "feature").open()
     asked = "git diff main...HEAD; git diff origin/main; git log origin/HEAD; git diff @{upstream}"
@@ -37,6 +40,7 @@ def test_comparisons_give_what_they_give_in_the_users_clone(clone, tmp_path):
     assert "secret" not in git(checkout.path, "cat-file", "--batch-all-objects", "--batch")
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("ref", ["main", "feature"])
 def test_the_difference_from_the_ref_is_the_work_of_the_job(clone, tmp_path, ref):
     place = CheckoutWorld(tmp_path, clone, ref)

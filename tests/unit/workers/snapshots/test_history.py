@@ -13,6 +13,8 @@ from codeconvoy.workers.snapshots.snapshots import read_commit
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.checkout_world import CheckoutWorld, collect, edits, move, shell
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def repo(tmp_path):
@@ -57,6 +59,7 @@ def test_a_checkout_has_what_a_clone_of_its_ref_has_and_no_more(repo, tmp_path, 
     assert objects(checkout.path) == objects(tmp_path / "clone")
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize(("omitted", "commits"), [("blob:none", "3"), ("tree:0", "1")])
 def test_a_partial_clone_gives_the_history_that_it_has(repo, tmp_path, omitted, commits):
     git(repo, "config", "uploadpack.allowFilter", "true")
@@ -65,6 +68,7 @@ def test_a_partial_clone_gives_the_history_that_it_has(repo, tmp_path, omitted, 
     assert shell(checkout.path, "git status --short; git rev-list --count HEAD") == commits
 
 
+@pytest.mark.smoke
 def test_a_clone_that_was_deepened_gives_its_whole_history(repo, tmp_path):
     git(tmp_path, "clone", "--depth=1", f"file://{repo}", "source")
     CheckoutWorld(tmp_path, tmp_path / "source").open("first")

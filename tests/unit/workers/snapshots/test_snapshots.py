@@ -52,6 +52,7 @@ def snapshots(world: GitWorld) -> Snapshots:
     return Snapshots(FileReader(world.log, world.cache))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("order", [(1, 2, 3, 4, 5, 6), (6, 3), (2, 5, 5, 1)])
 def test_a_snapshot_is_what_git_checks_out(world: GitWorld, tmp_path: Path, order: tuple[int, ...]) -> None:
     reader = snapshots(world)
@@ -91,6 +92,7 @@ def test_a_file_takes_the_place_of_a_directory_and_the_reverse(world: GitWorld, 
         assert (target / path).read_bytes() == b"new"
 
 
+@pytest.mark.extended
 def test_contents_that_no_snapshot_needs_are_given_up(
     world: GitWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -114,6 +116,7 @@ def test_what_only_the_log_holds_is_never_given_up(world: GitWorld, monkeypatch:
         assert asyncio.run(reader.read("w", number)).number == number
 
 
+@pytest.mark.extended
 @given(
     st.dictionaries(
         st.sampled_from(["a", "d/b", "d/e/c"]),

@@ -11,6 +11,8 @@ from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.static_git_server import serve_repositories
 from tests.support.worlds.checkout_world import CheckoutWorld, collect, move, shell
 
+pytestmark = pytest.mark.slow
+
 STATE = "git status --short; git submodule foreach --recursive 'git log; git tag'"
 STATE += "; git grep --recurse-submodules ."
 
@@ -48,6 +50,7 @@ def test_submodules_are_as_in_a_recursive_clone(repo, tmp_path, source):
     assert (found.edits, found.left_out, found.reads) == ((), {}, {"a": 0})
 
 
+@pytest.mark.smoke
 def test_edits_in_a_submodule_are_named_and_apply_as_a_patch(repo, tmp_path):
     checkout = CheckoutWorld(tmp_path, repo).open()
     shell(checkout.path, "echo '# mine' >> .gitmodules; cd libs/lib; echo 2 >> x; mv y new; echo 2 > deep/z")
@@ -64,6 +67,7 @@ def test_edits_in_a_submodule_are_named_and_apply_as_a_patch(repo, tmp_path):
     assert shell(repo, contents).split() == shell(checkout.path, contents).split()
 
 
+@pytest.mark.smoke
 def test_a_staged_commit_of_a_submodule_is_named(repo, tmp_path):
     checkout = CheckoutWorld(tmp_path, repo).open()
     git(checkout.path, "update-index", "--cacheinfo", f"160000,{'1' * 40},libs/lib")

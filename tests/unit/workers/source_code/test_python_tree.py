@@ -10,6 +10,7 @@ import pytest
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 
+@pytest.mark.extended
 def test_threads_do_not_make_each_other_fail() -> None:
     """Whenever the collector runs Python's code, as it does for a finalizer, another thread goes on."""
     content = b"x = (1 + 2) * f(3)\n" * 300

@@ -1,5 +1,6 @@
 """Whatever the bytes: they survive, an exact block does just what it says, a reply never crashes."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -7,6 +8,8 @@ from codeconvoy.workers.agents.model.delimiters import new_id
 from codeconvoy.workers.agents.model.edit_format import propose
 from codeconvoy.workers.source_code.charset import charset_of
 from codeconvoy.workers.source_code.text import Replacement, decode, encode, trimmed
+
+pytestmark = pytest.mark.slow
 
 LINES = st.lists(st.sampled_from(["a", "b", " ", "", "=======", "é", "x = 1", "\t", "\x0c"]), max_size=8)
 ENDS = st.sampled_from([b"\n", b"\r\n"])
@@ -39,6 +42,7 @@ def encoded(draw: st.DrawFn) -> bytes:
     return "".join(line + end for line, end in lines).encode(codec) + draw(st.sampled_from([b"", b"end"]))
 
 
+@pytest.mark.smoke
 @given(CONTENT | encoded())
 def test_content_survives(content: bytes) -> None:
     text = decode(content)
@@ -48,6 +52,7 @@ def test_content_survives(content: bytes) -> None:
     assert everything.lines == ()
 
 
+@pytest.mark.smoke
 @given(encoded(), st.data())
 def test_a_new_line_leaves_the_bytes_of_all_others(content: bytes, data: st.DataObject) -> None:
     text = decode(content)

@@ -138,6 +138,7 @@ def play(seed: int) -> None:
                     workers[random.randrange(WORKERS)] = work()
 
 
+@pytest.mark.extended
 @pytest.mark.seeded
 def test_no_interleaving_overshoots() -> None:
     for seed in seeds(WORLDS):
@@ -162,6 +163,7 @@ def test_where_nothing_is_lost_the_whole_budget_can_be_spent(planned: list[tuple
     assert job.cell.spent == job.log.total == job.spent
 
 
+@pytest.mark.extended
 @given(st.lists(calls, min_size=2, max_size=8))
 def test_what_the_dead_held_counts_as_spent_after_their_time(planned: list[tuple[int, int]]) -> None:
     job = Job()

@@ -1,11 +1,14 @@
 """Whatever the order in which tasks end, a commit never passes one that is not done."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from codeconvoy.workers.runtime.bus.protocol import Committed
 from codeconvoy.workers.runtime.bus.record_limits import MAX_METADATA
 from codeconvoy.workers.runtime.engine.done_offsets import MAX_DONE, MAX_SPAN, Offsets, decode, encode
+
+pytestmark = pytest.mark.slow
 
 OFFSETS = st.integers(0, 10**12)
 
@@ -40,6 +43,7 @@ def test_after_a_crash_exactly_what_was_not_committed_is_done_again(
             assert all(at in committed for at in log if at < base)
 
 
+@pytest.mark.smoke
 def test_what_an_earlier_process_has_done_is_passed_as_it_is_read() -> None:
     """Otherwise the partition would seem to lag for ever, or to span so much that reading has to wait."""
     end = MAX_DONE + 1
@@ -51,6 +55,7 @@ def test_what_an_earlier_process_has_done_is_passed_as_it_is_read() -> None:
     assert not offsets.is_stretched
 
 
+@pytest.mark.smoke
 def test_a_done_record_that_is_gone_from_the_log_does_not_stay_in_the_map() -> None:
     offsets = Offsets(0, 0, {1, 5, 9})
     assert offsets.begin(0)

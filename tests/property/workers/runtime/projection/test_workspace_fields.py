@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -30,6 +31,7 @@ class Hash:
                 self.fields[name] = value
 
 
+@pytest.mark.extended
 @given(logs(), st.lists(st.booleans(), min_size=30, max_size=30))
 def test_a_workspace_that_is_loaded_in_parts_is_folded_as_one_in_memory(
     log: ProposalLog, evicted: list[bool]

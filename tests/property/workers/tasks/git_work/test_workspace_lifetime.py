@@ -171,6 +171,7 @@ class History:
         self.request.builds_on = self.git("rev-parse", "HEAD")
 
 
+@pytest.mark.extended
 @pytest.mark.seeded
 @pytest.mark.parametrize("seed", rotated(seeds(11), 1))
 def test_a_job_starts_from_the_ref_and_the_pending_work(tmp_path, seed):

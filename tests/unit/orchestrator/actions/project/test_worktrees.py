@@ -9,6 +9,8 @@ from codeconvoy.orchestrator.fleet.settings import find_data
 from codeconvoy.schemas.errors import BadInput
 from tests.support.samples.git_repos import commit, git, repository, tree_of
 
+pytestmark = pytest.mark.slow
+
 SCRIPT = b"#!/bin/sh\n"
 BASE = {"app.ini": b"port = 80\n", ".gitignore": b".env\n", ".mcp.json": b"{}\n", "tools/filter": SCRIPT}
 
@@ -44,12 +46,14 @@ def drafted(tmp_path):
     return drafted
 
 
+@pytest.mark.smoke
 def test_a_draft_is_staged_in_a_worktree_that_finds_its_fleet(drafted):
     assert git(drafted.path, "status", "--porcelain").splitlines() == ["M  app.ini", "A  new"]
     assert str(drafted.path) in git(drafted.repo, "worktree", "list")
     assert find_data(drafted.path / "tools") == drafted.repo / ".convoy"
 
 
+@pytest.mark.smoke
 def test_committed_uncommitted_new_and_deleted_files_come_back(drafted):
     commit(drafted.path, {"committed": b"1"})
     (drafted.path / "untracked").write_bytes(b"2")

@@ -25,6 +25,7 @@ from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, decide, spec
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving, replacing
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("spoil", "faults"),
     [

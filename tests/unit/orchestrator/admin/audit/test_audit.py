@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 import pygit2
+import pytest
 
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit, check_line
 from codeconvoy.orchestrator.admin.audit.report import Check, Report
@@ -82,6 +83,7 @@ def after_work(tmp_path: Path, then: Callable[[MemoryFleet, Path], Awaitable[Non
     asyncio.run(run())
 
 
+@pytest.mark.extended
 def test_everything_is_compared(tmp_path: Path) -> None:
     async def then(fleet: MemoryFleet, repo: Path) -> None:
         report = await look(fleet)
@@ -120,6 +122,7 @@ def test_everything_is_compared(tmp_path: Path) -> None:
     after_work(tmp_path, then)
 
 
+@pytest.mark.extended
 def test_what_no_detector_has_answered_is_lost(tmp_path: Path) -> None:
     async def then(fleet: MemoryFleet, repo: Path) -> None:
         late = ProposalRecord(

@@ -41,6 +41,8 @@ from tests.support.worlds import memory_fleet
 from tests.support.worlds.job_world import JobWorld
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
+pytestmark = pytest.mark.slow
+
 FORMER = "former-role"
 """Its queue is still there, and its role is not."""
 CONVOY = Topics("convoy")
@@ -78,6 +80,7 @@ class Broker:
         self.deleted += [topics, groups]
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize(("own", "other"), [(CONVOY, STAGING), (STAGING, CONVOY)])
 def test_only_the_log_of_this_fleet_is_deleted(own: Topics, other: Topics) -> None:
     fleet: Any = SimpleNamespace(topics=own)
@@ -163,6 +166,7 @@ def test_nothing_comes_back_or_runs_again_and_name_and_key_are_free(memory, lost
     asyncio.run(run())
 
 
+@pytest.mark.smoke
 def test_a_task_that_is_still_queued_is_dropped_and_spent_money_still_counts(memory):
     async def is_queued():
         return any((await reader_of(memory.connect()).ends(memory.topics.tasks("writer"))).values())

@@ -77,6 +77,7 @@ def test_a_changed_variable(monkeypatch, name, value, parts):
     assert changes(before, take()) == parts
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("name", "text", "parts"),
     [
@@ -102,6 +103,7 @@ def shared(home, monkeypatch):
     return file
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_file", [True, False])
 def test_a_busy_fleet_on_demand_warns_of_a_changed_shared_file_or_variable(shared, monkeypatch, is_file):
     before = take()
@@ -155,6 +157,7 @@ def test_a_key_that_a_helper_prints_always_gets_a_new_worker(home, monkeypatch):
     assert not warning({TOKENS})  # two jobs may share a worker
 
 
+@pytest.mark.extended
 def test_a_fleet_with_workers_of_two_shells_matches_neither(monkeypatch):
     first = take()
     monkeypatch.setenv("STAGE", "second")
@@ -163,6 +166,7 @@ def test_a_fleet_with_workers_of_two_shells_matches_neither(monkeypatch):
     assert merge_fingerprints(first, first, ()) == first
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("key", ["2", ""])
 def test_a_role_keeps_the_key_of_the_shell_that_started_its_worker(monkeypatch, key):
     first = take()

@@ -105,6 +105,7 @@ def test_broken_settings_are_named(tmp_path):
         find_repositories({"HOME": str(tmp_path)})
 
 
+@pytest.mark.extended
 def test_a_mock_never_replaces_a_broker_that_has_a_history(mirror, tmp_path):
     places = ServicePaths(tmp_path / "data", tmp_path / "cache")
     assert "HTTP 404" in fetch_local_kafka(places)

@@ -121,6 +121,7 @@ def rewrite(log: Path, **changed: object) -> None:
     note_beside(log).write_bytes(msgspec.json.encode({**noted(log), **changed}))
 
 
+@pytest.mark.extended
 def test_the_next_start_ends_what_was_left_over_and_only_that(
     log: Path, left_over: LeftOver, caplog: pytest.LogCaptureFixture
 ) -> None:

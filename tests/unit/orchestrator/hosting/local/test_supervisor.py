@@ -8,6 +8,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from codeconvoy.orchestrator.hosting.local.supervisor import (
     Child,
     Service,
@@ -89,6 +91,7 @@ def gone(pid: int) -> bool:
     return False
 
 
+@pytest.mark.extended
 def test_what_runs_is_probed_and_drains_stage_by_stage(tmp_path: Path) -> None:
     order = tmp_path / "order"
     names = {"reader": 2, "writer": 0, "between": 1}
@@ -115,6 +118,7 @@ def test_what_runs_is_probed_and_drains_stage_by_stage(tmp_path: Path) -> None:
     assert all(gone(pid) for pid in pids)
 
 
+@pytest.mark.extended
 def test_a_process_that_is_killed_is_started_again(tmp_path: Path) -> None:
     supervisor = Supervisor(
         [service(tmp_path, "a", SERVES, str(tmp_path / "order"), "a")], os.environ, times=QUICK
@@ -137,6 +141,7 @@ def test_a_process_that_is_killed_is_started_again(tmp_path: Path) -> None:
     assert watched.last_exit == "ended with SIGKILL: somebody killed it, or the machine has run out of memory"
 
 
+@pytest.mark.extended
 def test_a_process_with_a_component_that_hangs_is_started_again(tmp_path, monkeypatch):
     # With `hangs=0.0`, two late answers would end the healthy process. A user's may be late for 30 s.
     monkeypatch.setattr("codeconvoy.orchestrator.hosting.processes.probe.PROBE_SECONDS", WAIT_SECONDS)
@@ -148,6 +153,7 @@ def test_a_process_with_a_component_that_hangs_is_started_again(tmp_path, monkey
     assert child(supervisor, "works").restarts == 0
 
 
+@pytest.mark.extended
 def test_a_crash_loop_is_shown_with_its_last_line_and_goes_on(tmp_path: Path) -> None:
     states: list[State] = []
     supervisor = Supervisor(
@@ -191,6 +197,7 @@ def test_a_drain_ends_the_pause_before_a_restart(tmp_path: Path) -> None:
     assert watched.restarts <= 1
 
 
+@pytest.mark.extended
 def test_an_added_service_can_be_removed_alone(tmp_path: Path) -> None:
     ended = tmp_path / "ended"
 

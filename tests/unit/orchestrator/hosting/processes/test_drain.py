@@ -77,6 +77,7 @@ def test_a_process_that_drains_in_time_ends_well() -> None:
     assert drained("at once", 500.0, 500.0) == (0, "has drained\n", "")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("program", "status", "last"),
     [(PROCESS, 0, "has drained\n"), (UNWINDING, 128 + signal.SIGTERM, "daemons have ended\n")],

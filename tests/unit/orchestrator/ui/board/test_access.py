@@ -53,6 +53,7 @@ def filled(route):
     return route.replace("{path:.+}", "a").format(job="j", task="t", workspace="w", change=1)
 
 
+@pytest.mark.extended
 def test_every_view_and_action_needs_the_token(ask):
     for method, routes in (("GET", VIEWS), ("POST", ACTIONS)):
         for path in map(filled, routes):
@@ -121,6 +122,7 @@ def test_every_answer_forbids_inline_code_and_frames(ask):
         assert "unsafe" not in policy
 
 
+@pytest.mark.extended
 def test_a_read_only_board_refuses_every_action(tmp_path):
     with board(tmp_path, is_read_only=True) as ask:
         assert {ask("POST", filled(route), **BEARER)[0] for route in ACTIONS} == {403}
@@ -160,6 +162,7 @@ def test_a_board_keeps_its_link_unless_another_program_has_taken_the_port(tmp_pa
     assert {stat.S_IMODE(path.stat().st_mode) for path in tmp_path.glob("board-*")} == {0o600}
 
 
+@pytest.mark.extended
 def test_a_port_in_use_and_a_url_as_a_host_are_refused(tmp_path):
     with listening(load_settings(data=tmp_path)) as taken:
         port = str(taken.listener.getsockname()[1])
@@ -172,6 +175,7 @@ def test_a_port_in_use_and_a_url_as_a_host_are_refused(tmp_path):
             assert said in done.stderr
 
 
+@pytest.mark.extended
 def test_a_board_without_visitors_loads_no_web_server():
     script = (
         "import sys\n"

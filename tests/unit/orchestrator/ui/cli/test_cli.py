@@ -120,6 +120,7 @@ def test_a_command_line_loads_only_its_command() -> None:
     assert commands_for([]) == commands_for(["unknown"]) == tuple(COMMANDS)
 
 
+@pytest.mark.extended
 def test_version(tmp_path: Path) -> None:
     done = convoy(tmp_path, "--version")
     assert done.returncode == 0
@@ -147,6 +148,7 @@ def test_a_redis_that_is_away_is_said(tmp_path: Path) -> None:
     assert "secret" not in done.stderr
 
 
+@pytest.mark.extended
 def test_a_broker_that_is_away_is_said(tmp_path: Path, redis_url: str) -> None:
     port = CLOSED_PORT
     services = {"CONVOY_KAFKA": f"127.0.0.1:{port}", "CONVOY_REDIS": redis_url}
@@ -177,6 +179,7 @@ def test_a_role_that_can_not_run_here_is_not_brought_up(tmp_path: Path) -> None:
     assert not (tmp_path / ".convoy" / "fleet.json").exists()
 
 
+@pytest.mark.extended
 def test_a_dry_run_shows_the_plan_and_needs_no_fleet(job: Path) -> None:
     done = convoy(job.parent, "submit", "job.yaml", "--dry-run", "-o", "json")
     assert done.returncode == 0, done.stderr
@@ -234,6 +237,7 @@ def roles_file(directory: Path, url: str, model: str = "m") -> str:
     return str(path)
 
 
+@pytest.mark.extended
 def test_a_key_or_model_that_is_not_known_is_said_at_start(tmp_path: Path) -> None:
     with endpoint("m") as server:
         roles = roles_file(tmp_path, server.url)
@@ -252,6 +256,7 @@ def test_a_key_or_model_that_is_not_known_is_said_at_start(tmp_path: Path) -> No
     assert "key and model are known: openai:127.0.0.1:" in model["says"]
 
 
+@pytest.mark.extended
 def test_the_doctor_shows_breakers_and_whether_limits_are_shared(tmp_path: Path, redis_url: str) -> None:
     port = CLOSED_PORT
     roles = roles_file(tmp_path, f"http://127.0.0.1:{port}")
@@ -289,6 +294,7 @@ def test_without_bubblewrap_a_job_with_a_check_is_refused_before_it_starts(job: 
     assert "Error: Sandbox: bubblewrap is not installed" in done.stderr
 
 
+@pytest.mark.extended
 def test_roles_and_doctor_speak_json(tmp_path: Path) -> None:
     roles = {role["name"]: role for role in json.loads(convoy(tmp_path, "roles", "-o", "json").stdout)}
     assert roles["isort"]["can_run"]

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 import typer
 from typer.testing import CliRunner
 
@@ -15,6 +16,7 @@ def paths(command, *path):
         yield from paths(below, *path, name)
 
 
+@pytest.mark.extended
 def test_values_have_names_and_flags_have_none():
     app = make_app()
     pages = {

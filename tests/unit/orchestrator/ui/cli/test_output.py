@@ -56,6 +56,7 @@ def test_the_problem_of_a_process_hides_no_other_on_a_narrow_terminal() -> None:
     ]
 
 
+@pytest.mark.extended
 def test_a_terminal_that_lacks_a_character_gets_its_number() -> None:
     environment = os.environ | {"PYTHONIOENCODING": "ascii"}
     argv = [sys.executable, "-c", PROGRAM]

@@ -65,6 +65,7 @@ def test_the_label_of_the_group_is_not_one_of_the_ten(tmp_path):
     assert planned(root, label=labels).spec.labels == labels
 
 
+@pytest.mark.extended
 @pytest.mark.sandbox
 def test_only_the_problems_in_the_folder_count(tmp_path):
     files = {"convoy.toml": b'check = "test -d lib"\n', "cart/a.py": b"old\n", "lib/b.py": b"old\n"}
@@ -72,6 +73,7 @@ def test_only_the_problems_in_the_folder_count(tmp_path):
     assert try_target(load_settings(), job) == TargetTrial("ready", 1)
 
 
+@pytest.mark.extended
 @pytest.mark.sandbox
 @pytest.mark.parametrize(
     ("until", "state"),
@@ -137,6 +139,7 @@ def test_with_pull_requests_a_clone_without_a_remote_is_unusable(tmp_path):
     assert "git remote add" in plan(root, pr=True)[1][str(root)]
 
 
+@pytest.mark.extended
 @pytest.mark.node
 @pytest.mark.sandbox
 def test_a_dry_run_takes_the_options_of_the_guide(hosted, tmp_path, monkeypatch):

@@ -64,6 +64,7 @@ def test_a_screen_looks_as_recorded_and_fits_every_terminal(scene):
         assert all(cell_len(line) <= width and line.isprintable() for line in lines)
 
 
+@pytest.mark.extended
 def test_the_chosen_goal_is_marked_and_never_left_out():
     view = five_hundred_goals()
     goals = goals_of(view)

@@ -64,6 +64,7 @@ def test_a_wheel_that_is_there_is_not_fetched_again(tmp_path: Path) -> None:
     assert download(pin(tmp_path, sha256(made.read_bytes()).hexdigest()), tmp_path) == made
 
 
+@pytest.mark.extended
 def test_a_wheel_with_another_hash_is_never_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     wheel(tmp_path, {"a.py": ""})
     monkeypatch.setenv("PIP_NO_INDEX", "1")

@@ -58,6 +58,7 @@ def after_work(tmp_path: Path, look: Callable[[Fleet], Awaitable[T]]) -> T:
     return asyncio.run(run())
 
 
+@pytest.mark.extended
 def test_a_task_is_found_by_the_beginning_of_its_id(tmp_path: Path) -> None:
     async def look(fleet: Fleet) -> None:
         projection = fleet.jobs()
@@ -86,6 +87,7 @@ def test_several_tasks_that_begin_alike_are_named() -> None:
     assert task_in(jobs, "id-abd")[1] is tasks["abd"]
 
 
+@pytest.mark.extended
 def test_every_call_of_a_task_is_shown_the_failed_ones_too(tmp_path: Path) -> None:
     turns = asyncio.run(talked(FAILED, DONE, AGAIN))
     lines = list(turn_lines(turns, texts=False))
@@ -127,6 +129,7 @@ def test_a_call_without_a_known_price_is_not_called_free() -> None:
     assert cost_of(unpriced).startswith(f"{USAGE.tokens_in} tokens")
 
 
+@pytest.mark.extended
 def test_a_line_names_its_prompt_and_says_whether_it_is_kept(tmp_path: Path) -> None:
     found = after_work(tmp_path, lambda fleet: ask(fleet, 2))
     assert found.proposed is not None

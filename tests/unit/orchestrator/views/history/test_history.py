@@ -62,6 +62,7 @@ def test_a_file_at_any_moment_and_what_happened_to_it(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.extended
 def test_a_time_that_was_printed_names_the_change_that_was_made_then(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -82,6 +83,7 @@ def test_a_time_that_was_printed_names_the_change_that_was_made_then(
         time.tzset()
 
 
+@pytest.mark.extended
 def test_the_causes_of_a_line(tmp_path: Path) -> None:
     async def run() -> None:
         fleet = await worked(tmp_path)
@@ -107,6 +109,7 @@ def test_the_causes_of_a_line(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
+@pytest.mark.extended
 @given(st.lists(st.tuples(st.integers(0, 30), st.integers(0, 3), st.integers(0, 3)), max_size=8))
 def test_the_writer_of_a_line(steps: list[tuple[int, int, int]]) -> None:
     """Lines are inserted and removed; each knows which version brought it."""

@@ -195,6 +195,7 @@ def test_they_run_under_pytest_and_as_a_program_too(tmp_path: Path) -> None:
     assert run(tmp_path, test_path).returncode == 0
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "path", ["src/pkg/inner/mod.py", "lib/pkg/mod.py", "pkg/__init__.py", "scripts/mod.py"]
 )

@@ -85,6 +85,7 @@ def test_encoding_and_bom_survive() -> None:
     assert tidy(b"\xef\xbb\xbfa; b\n")[0] == b"\xef\xbb\xbfa\nb\n"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("text", [b"print 'a'\n", b"\xff", b"x = " + b"-" * 1500 + b"1"])
 def test_what_can_not_be_read_is_one_kind_of_error(text: bytes) -> None:
     with pytest.raises(AgentError):
@@ -134,6 +135,7 @@ blocks = st.recursive(
 )
 
 
+@pytest.mark.extended
 @given(blocks, st.lists(expressions, min_size=1, max_size=4))
 def test_the_program_stays_the_same(lines: list[str], operands: list[str]) -> None:
     body = [line.replace("{}", operands[number % len(operands)]) for number, line in enumerate(lines)]

@@ -69,6 +69,7 @@ def work(
     return asyncio.run(run())
 
 
+@pytest.mark.extended
 def test_a_merge_fills_the_regions_alone() -> None:
     provider = Scripted(FILLED)
     answer = work(contexts.merging(), provider, kind=RoleKind.MERGE)
@@ -91,6 +92,7 @@ def test_a_merge_fills_the_regions_alone() -> None:
     assert "SEARCH" not in call.system
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("reply", "reason"),
     [

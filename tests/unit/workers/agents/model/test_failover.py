@@ -165,6 +165,7 @@ def test_a_merge_has_its_tries_in_all(does: Does, asked: list[int]) -> None:
     virtually(go)
 
 
+@pytest.mark.extended
 def test_while_the_first_breaker_is_open_the_next_one_does_the_work_and_then_the_first_again() -> None:
     async def go() -> None:
         made = fleet(lambda now: DOWN if now < 300 else GOOD, always(GOOD))

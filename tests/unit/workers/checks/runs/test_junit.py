@@ -87,6 +87,7 @@ def test_what_ctest_could_not_run_has_failed():
     assert sorted(map(str, report.failed)) == ["fails", "lacks_file", "lacks_fixture", "not_built"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("suite", "attempts", "status", "has_failed"),
     [
@@ -152,6 +153,7 @@ def test_only_regular_files_that_the_command_wrote_count(tmp_path):
     assert "exceed 64 MiB" in files.read().problem
 
 
+@pytest.mark.extended
 @pytest.mark.sandbox
 @pytest.mark.parametrize("printing", ["printf '[%s]'\n", "printf '[%s]' \"$@\"; true"])
 def test_names_are_arguments_and_the_report_overrules_the_exit_status(tmp_path, printing):

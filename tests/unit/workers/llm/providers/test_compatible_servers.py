@@ -469,6 +469,7 @@ def test_a_limit_that_a_server_does_not_know_is_never_left_out_by_itself() -> No
         assert ask(Make("chat")(server.url, max_tokens_field="none")).text == "done"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("api", ["messages", "responses"])
 def test_the_other_apis_do_without_what_is_refused_too(api: str) -> None:
     field = "output_config" if api == "messages" else "text"

@@ -45,6 +45,7 @@ every = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.extended
 @every
 def test_a_reply_its_usage_in_one_convention_and_what_was_sent(make: Make) -> None:
     with ModelServer([Said("hello")]) as server:

@@ -54,6 +54,7 @@ def asked(spans: Spans, make: Make, server: ModelServer, path: str, **parts: obj
     asyncio.run(go())
 
 
+@pytest.mark.extended
 @each
 def test_a_call_by_the_conventions(make: Make, provider: str, path: str) -> None:
     spans = Spans()

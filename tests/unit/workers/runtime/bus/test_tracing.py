@@ -188,6 +188,7 @@ async def written(fleet: MemoryFleet) -> list[Record]:
     return found
 
 
+@pytest.mark.extended
 def test_a_job_is_one_connected_trace_from_submit_to_publish(tmp_path: Path) -> None:
     spans = Spans()
     fleet = a_job(tmp_path, spans)
@@ -207,6 +208,7 @@ def test_a_job_is_one_connected_trace_from_submit_to_publish(tmp_path: Path) -> 
         assert int(context_in(record.headers)[TRACEPARENT][36:52], 16) in known
 
 
+@pytest.mark.extended
 def test_what_the_spans_of_a_job_say(tmp_path: Path) -> None:
     spans = Spans()
     a_job(tmp_path, spans)
@@ -347,6 +349,7 @@ def test_a_dead_letter_keeps_its_trace_until_it_is_put_back() -> None:
 # Names ----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_names_are_those_of_the_conventions(tmp_path: Path) -> None:
     spans = Spans()
     a_job(tmp_path, spans)

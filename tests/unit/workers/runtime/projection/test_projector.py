@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import Mapping, Sequence
 
+import pytest
+
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.topics import Topics
@@ -49,6 +51,7 @@ class Partition:
         return len(read), len(written)
 
 
+@pytest.mark.extended
 def test_a_landing_costs_the_same_after_a_thousand_changes_as_after_ten() -> None:
     partition = Partition({f"{i}": b"0" for i in range(200)})
     costs = [

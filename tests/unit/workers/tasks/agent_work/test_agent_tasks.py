@@ -271,6 +271,7 @@ def test_a_moved_script_stays_executable(path, content, mode):
     }
 
 
+@pytest.mark.extended
 def test_edits_over_the_limit_go_back_to_their_program_and_are_kept(tmp_path):
     feedback = []
     large = b"x" * 9_000_000
@@ -294,6 +295,7 @@ def test_edits_over_the_limit_go_back_to_their_program_and_are_kept(tmp_path):
     assert "over the limit of 8 MB: a (9,000,000 bytes). Leave out" in feedback[0]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("path", "packages", "root"),
     [

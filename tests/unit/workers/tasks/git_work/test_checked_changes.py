@@ -54,6 +54,7 @@ def test_a_workspace_that_was_never_green_is_published_only_at_the_end(repo, wor
     assert names(repo) == "a"
 
 
+@pytest.mark.extended
 def test_a_red_head_has_a_branch_of_its_own(repo, world):
     land(world, "a", passed=True)
     land(world, "b", passed=False)
@@ -71,6 +72,7 @@ def test_a_red_head_has_a_branch_of_its_own(repo, world):
     assert names(repo, "out-red") == "abcdp"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [(), ("--amend",)])
 @pytest.mark.parametrize("is_known", [False, True], ids=["new", "an agent made the same edit"])
 def test_the_branch_waits_until_green_includes_a_push(repo, world, options, is_known):

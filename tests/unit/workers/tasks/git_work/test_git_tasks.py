@@ -64,6 +64,7 @@ def test_only_contents_that_are_not_on_the_log_are_carried(world: GitWorld) -> N
     assert world.imported("*.py").files == ("a.py", "docs/deep/c.py", "new.py"), "as the workspace is now"
 
 
+@pytest.mark.extended
 def test_contents_take_as_many_records_as_they_need(repo: Path) -> None:
     large = {f"large/{number}": bytes([65 + number]) * (MAX_PROPOSAL_BYTES // 3) for number in range(7)}
     commit(repo, large)
@@ -205,6 +206,7 @@ def test_a_tag_is_not_taken_for_the_branch_of_the_same_name(repo: Path) -> None:
     assert contents(repo)["z"] == b"z\n"
 
 
+@pytest.mark.extended
 def test_a_merged_branch_brings_only_what_is_new(repo: Path, world: GitWorld) -> None:
     """The branch is merged by people, who go on; meanwhile agents have, too."""
     commit(repo, {"more.py": b"m\n"})
@@ -260,6 +262,7 @@ def test_a_commit_that_conflicts_on_the_branch_is_never_left_behind(repo: Path, 
     assert git(repo, "rev-parse", "out") == theirs
 
 
+@pytest.mark.extended
 def test_a_commit_may_have_any_size(repo: Path, world: GitWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(workspace_access, "MAX_PROPOSAL_BYTES", 10_000)
     world.edit({"text": line(3)})
@@ -301,6 +304,7 @@ def test_names_that_clash_may_be_committed(repo: Path, world: GitWorld) -> None:
     assert {"A.py", "a.py", "ok"} <= world.files().keys()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", ["empty commit", "same as the workspace"])
 def test_a_commit_that_changes_nothing_stays_on_the_branch(repo: Path, world: GitWorld, kind: str) -> None:
     world.edit({"a.py": b"1\n"})
@@ -468,6 +472,7 @@ def test_a_workspace_that_is_not_open(repo: Path) -> None:
     assert "is not open" in GitWorld(repo).refused(PublishWork())
 
 
+@pytest.mark.extended
 def test_a_job_of_more_files_than_a_proposal_may_have_is_undone_in_parts(world: GitWorld) -> None:
     made = [f"new/{number}" for number in range(MAX_EDITS + 5)]
     for at in (0, MAX_EDITS):

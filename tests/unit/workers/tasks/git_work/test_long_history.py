@@ -58,6 +58,7 @@ def add_history(jobs, numbers, owner=""):
     jobs.wait(jobs.fleet.settle())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("fields", [{"owner": "ann"}, {"branch": "out"}], ids=["owner", "branch"])
 def test_pending_work_is_found_behind_any_number_of_workspaces_also_after_a_rebuild(jobs, fields):
     git(jobs.repo, "branch", "-D", jobs.run("deleted", ref="main", **fields)[0])

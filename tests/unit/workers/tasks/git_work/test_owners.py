@@ -20,6 +20,8 @@ from codeconvoy.workers.tasks.git_work import choose_workspace
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import daily_jobs
 
+pytestmark = pytest.mark.slow
+
 ANN = {"owner": "ann", "has_default_owner": True}
 BOB = {"owner": "bob", "has_default_owner": True}
 
@@ -100,6 +102,7 @@ def test_only_the_owners_work_is_carried_and_a_follow_up_inherits_the_owner(repo
     assert pending(repo, jobs.run("b2", **BOB)[0]) == ["b1", "b2"]
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("second", [BOB, {}], ids=["login", "ownerless"])
 def test_a_job_says_whose_result_it_leaves_out(jobs, second):
     branch, _ = jobs.run("a1", **ANN)
@@ -107,6 +110,7 @@ def test_a_job_says_whose_result_it_leaves_out(jobs, second):
     assert start.endswith(f": {branch} belongs to ann")
 
 
+@pytest.mark.smoke
 def test_naming_the_branch_of_another_owner_is_refused(jobs):
     jobs.run("a1", branch="out", **ANN)
     assert "name that workspace" in jobs.fail("b1", branch="out", **BOB)

@@ -15,6 +15,8 @@ from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 
+pytestmark = pytest.mark.slow
+
 TEXT = "".join(f"line {number}\n" for number in range(20))
 
 
@@ -33,6 +35,7 @@ def pending(repo, branch):
     return git(repo, "diff", "--name-only", "HEAD", branch).split()
 
 
+@pytest.mark.smoke
 def test_pending_work_is_continued_under_any_spelling_of_the_ref(repo, jobs):
     first, _ = jobs.run("one")
     assert first == f"convoy/{workspace_for(str(repo), 'HEAD')}"
@@ -44,6 +47,7 @@ def test_pending_work_is_continued_under_any_spelling_of_the_ref(repo, jobs):
     assert pending(repo, first) == ["one", "two0", "two1", "two2"]
 
 
+@pytest.mark.smoke
 def test_a_squash_is_known_though_others_edited_the_file_before_and_reverted_it_after(repo, jobs):
     first, _ = jobs.run("a", TEXT.replace("line 2\n", "agent\n"))
     commit(repo, {"a": TEXT.replace("line 15", "person").encode()})

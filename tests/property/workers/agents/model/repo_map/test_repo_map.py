@@ -40,6 +40,7 @@ def outlines(files: dict[str, bytes]) -> dict[str, Outline]:
     return {path: OUTLINER.outline(source) for path, source in files.items()}
 
 
+@pytest.mark.extended
 @given(repositories, goals, st.integers(0, 2_000), st.integers(0, 3))
 def test_a_map_is_within_its_limit_and_every_file_is_counted_once(
     files: dict[str, bytes], goal: str, limit: int, in_full: int
@@ -65,6 +66,7 @@ def test_a_map_does_not_depend_on_the_order_of_files(
     assert make(outlines(dict(items)), "a.py", own, goal, 100, len(files)) == first
 
 
+@pytest.mark.extended
 @given(repositories, st.integers(1, 400), st.integers(0, 2_000))
 def test_a_prompt_is_within_its_limit_and_the_map_within_its_own(
     files: dict[str, bytes], budget: int, room: int

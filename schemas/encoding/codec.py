@@ -112,6 +112,7 @@ class SchemaSet:
     released: Iterable[tuple[type[Record], str]] = ()
 
     @classmethod
+    @cache
     def of_package(cls) -> Self:
         """Load the `.avsc` files that this package ships."""
         folder = resources.files("codeconvoy.schemas")

@@ -2,26 +2,50 @@
 a process that has them. (So SSL_CERT_FILE in the environment of a fork comes too late.)"""
 
 import gc
+from contextlib import suppress
 from importlib import import_module
 
-from codeconvoy.orchestrator.ui.cli import make_app
-from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.workers.llm.providers.tls import ssl_context
+gc.disable()  # loading modules leaves no garbage
 
 LATE = (
     "aiohttp.web",
-    "anthropic",
+    "anthropic.resources.messages",
     "codeconvoy.orchestrator.ui.cli.standing_fleet",
     "codeconvoy.workers.roles.handlers",
+    "encodings.idna",
     "genai_prices.data_snapshot",
-    "openai",
+    "multiprocessing.popen_forkserver",
+    "openai.resources.chat",
+    "openai.resources.responses",
+    "pytest",  # each fork runs the imports of its parent's script
+    "tests.support.processes.command_line",
 )
 
-gc.disable()
-make_app()
-for name in LATE:
-    import_module(name)
-ssl_context()
-Codec.create()
+
+def _load() -> None:
+    from codeconvoy.orchestrator.fleet.build import build_name
+    from codeconvoy.orchestrator.fleet.settings import load_settings
+    from codeconvoy.orchestrator.ui.cli import make_app
+    from codeconvoy.schemas.encoding.codec import Codec
+    from codeconvoy.schemas.errors import BadInput, Undecodable
+    from codeconvoy.schemas.events import Event
+    from codeconvoy.workers.coding.programs.presets import presets
+    from codeconvoy.workers.llm.providers.tls import DEFAULT_TLS, ssl_context
+    from codeconvoy.workers.roles.registry import ROLES_GROUP, entry_points
+
+    make_app()
+    for name in LATE:
+        import_module(name)
+    ssl_context(DEFAULT_TLS)
+    build_name()
+    presets()
+    entry_points(group=ROLES_GROUP)
+    with suppress(BadInput):  # the test that starts this process may have set a wrong variable
+        load_settings()
+    with suppress(Undecodable):  # at an unknown fingerprint, the codec computes those of all released schemas
+        Codec.create().decode(b"\xc3\x01" + bytes(8), Event)
+
+
+_load()
 gc.freeze()  # a fork that looks through all this for garbage would copy it
 gc.enable()

@@ -47,16 +47,17 @@ def fleet(recording, server, kafka, redis_url, prefix):
         yield fleet
 
 
-def run(fleet, recorded):
-    """Run a recorded command. Return the values that it printed then and now, by their paths."""
-    done = fleet.convoy(*recorded["arguments"], "-o", "json")
-    name = recorded["arguments"][0]
-    assert done.status == recorded["status"], (recorded["arguments"], done, fleet.logs())
-    now = {
-        path: value.replace(fleet.prefix, PREFIX) if isinstance(value, str) else value
-        for path, value in leaves(done.json(), name)
-    }
-    return dict(leaves(recorded["json"], name)), now
+def run(fleet, outputs):
+    """Run recorded commands. Yield the values that each printed then and now, by their paths."""
+    ended = fleet.in_turn(*([*recorded["arguments"], "-o", "json"] for recorded in outputs))
+    for recorded, done in zip(outputs, ended, strict=True):
+        name = recorded["arguments"][0]
+        assert done.status == recorded["status"], (recorded["arguments"], done, fleet.logs())
+        now = {
+            path: value.replace(fleet.prefix, PREFIX) if isinstance(value, str) else value
+            for path, value in leaves(done.json(), name)
+        }
+        yield dict(leaves(recorded["json"], name)), now
 
 
 def assert_same_answers(fleet, recording, ignored):
@@ -64,8 +65,7 @@ def assert_same_answers(fleet, recording, ignored):
     differences = []
     if any("paused_seconds" in str(recorded["json"]) for recorded in recording.outputs("before")):
         ignored += f"|{AFTER_PAUSE}"
-    for recorded in recording.outputs("before"):
-        then, now = run(fleet, recorded)
+    for then, now in run(fleet, recording.outputs("before")):
         differences += [
             (path, value, now.get(path, "gone"))
             for path, value in then.items()
@@ -97,8 +97,7 @@ def test_a_fleet_goes_on_where_the_released_one_stopped(fleet, recording, server
 
     fleet.start("late")
     fleet.job_file(NEXT_JOB)
-    for recorded in recording.outputs("after"):
-        then, now = run(fleet, recorded)
+    for then, now in run(fleet, recording.outputs("after")):
         assert keys(then) - keys(now) == set()
 
     assert [asked.path for asked in server.asked] == ["waiting.py"], "finished work is not paid for again"

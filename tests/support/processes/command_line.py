@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from multiprocessing.connection import Connection
 from multiprocessing.connection import wait as wait_for
 from multiprocessing.context import ForkServerContext
@@ -21,6 +22,7 @@ from tests.support.servers.ports import CLOSED
 from tests.support.waits import WAIT_SECONDS
 
 SECONDS = WAIT_SECONDS
+_NEXT = "\n--- the next command ---\n"
 
 
 def forks() -> ForkServerContext:
@@ -96,10 +98,16 @@ class ForkedProcess:
 class Command:
     """`convoy` in this directory, with this environment alone, by the side."""
 
-    def __init__(self, directory: Path, arguments: Sequence[str], environment: Mapping[str, str]) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        arguments: Sequence[str],
+        environment: Mapping[str, str],
+        program: Callable[[], None] = run_command_line,
+    ) -> None:
         self._texts = TemporaryDirectory()
         self._out, self._err = (Path(self._texts.name, name) for name in ("out", "err"))
-        self._process = ForkedProcess(arguments, directory, environment, self._out, self._err)
+        self._process = ForkedProcess(arguments, directory, environment, self._out, self._err, program)
         self._process.end_input()
 
     @property
@@ -148,6 +156,30 @@ class Command:
             raise AssertionError(f"{self._process.args} hangs:\n{said}") from None
         finally:
             self.kill()
+
+
+def run_in_turn(
+    directory: Path, commands: Sequence[Sequence[str]], environment: Mapping[str, str]
+) -> list[tuple[int, str, str]]:
+    """Run commands in one process. Return the exit status, stdout and stderr of each."""
+    done = Command(directory, (), environment, partial(_run_each, commands)).end()
+    assert done.returncode == 0, done
+    *outs, statuses = done.stdout.split(_NEXT)
+    errs = done.stderr.split(_NEXT)[:-1]
+    return list(zip(map(int, statuses.split()), outs, errs, strict=True))
+
+
+def _run_each(commands: Sequence[Sequence[str]]) -> None:
+    statuses = []
+    for arguments in commands:
+        sys.argv[1:] = arguments
+        try:
+            run_command_line()
+        except SystemExit as end:
+            statuses.append(end.code or 0)
+        for stream in (sys.stdout, sys.stderr):
+            stream.write(_NEXT)
+    sys.stdout.write(" ".join(map(str, statuses)))
 
 
 def _run(

@@ -85,21 +85,13 @@ def other_name(url):
     return url.replace("127.0.0.1", "localhost")
 
 
-class Project:
-    """A repository on the Gitea, and a user's clone of it."""
+class LocalProject:
+    """A user's repository, and the commands in it."""
 
-    def __init__(self, world, directory, access="write"):
+    def __init__(self, world, directory):
         self.world = world
-        self.ann = world.ann
-        self.name = f"ann/{directory.name}"
-        self.api = f"/repos/{self.name}"
         self.clone = directory / "clone"
-        self.ann("POST", "/user/repos", name=directory.name, default_branch="main")
-        self.ann("PUT", f"{self.api}/collaborators/bot", permission=access)
         repository(self.clone, {"list.txt": b"".join(b"line %d\n" % n for n in range(1, 21))})
-        git(self.clone, "push", "--quiet", self.ann.git_url(self.name), "main")
-        git(self.clone, "remote", "add", "origin", f"{self.ann.url}/{self.name}.git")
-        until(lambda: not self.ann("GET", self.api)["empty"], "Gitea has seen the push")
 
     def start(self, *arguments, **environment):
         return Command(self.clone, arguments, {**self.world.fleet.environment, **environment})
@@ -113,6 +105,21 @@ class Project:
 
     def succeed(self, *arguments):
         return self.run(*arguments).good().json()
+
+
+class Project(LocalProject):
+    """A repository on the Gitea, and a user's clone of it."""
+
+    def __init__(self, world, directory, access="write"):
+        super().__init__(world, directory)
+        self.ann = world.ann
+        self.name = f"ann/{directory.name}"
+        self.api = f"/repos/{self.name}"
+        self.ann("POST", "/user/repos", name=directory.name, default_branch="main")
+        self.ann("PUT", f"{self.api}/collaborators/bot", permission=access)
+        git(self.clone, "push", "--quiet", self.ann.git_url(self.name), "main")
+        git(self.clone, "remote", "add", "origin", f"{self.ann.url}/{self.name}.git")
+        until(lambda: not self.ann("GET", self.api)["empty"], "Gitea has seen the push")
 
     def issue(self, person, title, command):
         return str(person("POST", f"{self.api}/issues", title=title, body=f"RUN {command}")["number"])
@@ -496,10 +503,11 @@ def test_another_host_gets_the_branch_and_its_link_is_printed(world, project):
     assert project.pulls() == []
 
 
-def test_github_with_outages(world, project):
+def test_github_with_outages(world, tmp_path):
+    project = LocalProject(world, tmp_path)
     github = world.github
     git(project.clone, "clone", "--quiet", "--bare", ".", str(github.root / "acme" / "shop.git"))
-    git(project.clone, "remote", "set-url", "origin", f"{github.url}/acme/shop.git")
+    git(project.clone, "remote", "add", "origin", f"{github.url}/acme/shop.git")
     github.issues[12] = {"title": "Add one", "body": "RUN echo 1 > one.txt", "user": {"login": "ann"}}
 
     github.failures = [Failure("POST .*/pulls$", Reply(403, {"message": "Resource not accessible"}))]
@@ -566,11 +574,12 @@ def test_github_with_outages(world, project):
     assert TOKEN not in (world.fleet.directory / "credentials").read_text() + world.fleet["git"].log()
 
 
-def test_gitlab_from_an_issue_to_a_fixed_merge_request(world, project):
+def test_gitlab_from_an_issue_to_a_fixed_merge_request(world, tmp_path):
+    project = LocalProject(world, tmp_path)
     gitlab = world.gitlab
     bare = world.gitlab.root / f"{PROJECT}.git"
     git(project.clone, "clone", "--quiet", "--bare", ".", str(bare))
-    git(project.clone, "remote", "set-url", "origin", f"{gitlab.url}/{PROJECT}.git")
+    git(project.clone, "remote", "add", "origin", f"{gitlab.url}/{PROJECT}.git")
     gitlab.add_issue(12, "ann", "Add one", "RUN echo 1 > one.txt")
     job = project.succeed("--issue", "12")
     [request] = gitlab.merge_requests

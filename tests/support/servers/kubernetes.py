@@ -3,15 +3,17 @@
 The cluster has no nodes: pods are admitted and stay pending. `pods.py` runs their containers.
 """
 
-import json
 import os
 import shutil
 import socket
+import ssl
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import cached_property
 from pathlib import Path
 
+import httpx2
 import yaml
 
 from codeconvoy.orchestrator.hosting.local.daemons import Daemon
@@ -29,6 +31,15 @@ REQUIRED = {
     "redis": {"existingSecret": "redis"},
 }
 """The values that have no default."""
+_GROUPS = {
+    "api/v1": ("configmaps", "pods", "secrets", "services"),
+    "apis/apps/v1": ("deployments", "replicasets"),
+    "apis/keda.sh/v1alpha1": ("scaledobjects",),
+    "apis/monitoring.coreos.com/v1": ("podmonitors", "prometheusrules"),
+    "apis/networking.k8s.io/v1": ("ingresses",),
+    "apis/policy/v1": ("poddisruptionbudgets",),
+}
+_PATHS = {kind: f"{group}/{kind}" for group, kinds in _GROUPS.items() for kind in kinds}
 
 
 def program(name):
@@ -40,7 +51,7 @@ def program(name):
 
 def _run(name, arguments, kubeconfig, given=""):
     """Run a client that knows no cluster but that of `kubeconfig`."""
-    environment = {"KUBECONFIG": str(kubeconfig), "HOME": str(kubeconfig.parent)}
+    environment = {"KUBECONFIG": str(kubeconfig), "HOME": str(kubeconfig.parent), "GOGC": "800"}
     argv = [program(name), *map(str, arguments)]
     return subprocess.run(
         argv, input=given, env=environment, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False
@@ -75,10 +86,13 @@ def render(directory, *layers, release="convoy"):
 
 
 class Cluster:
-    """The clients of an API server."""
+    """The clients of an API server. Reads go over HTTP: a test repeats them, and kubectl is slow to start."""
 
-    def __init__(self, directory):
+    def __init__(self, directory, port):
         self._directory = directory
+        self._port = port
+        self.server = f"https://127.0.0.1:{port}"
+        self.certificate = directory / "certificates" / "apiserver.crt"
         self.kubeconfig = directory / "kubeconfig"
 
     def kubectl(self, *arguments, given=""):
@@ -91,17 +105,22 @@ class Cluster:
     def apply(self, *objects):
         self.kubectl("apply", "--server-side", "-f", "-", given=yaml.safe_dump_all(objects))
 
-    def list(self, kind, release=""):
-        """Return the objects of a kind in all namespaces, or those of a release."""
-        selector = ["-l", f"app.kubernetes.io/instance={release}"] if release else []
-        return json.loads(self.kubectl("get", kind, "--all-namespaces", *selector, "-o", "json"))["items"]
+    def list(self, kinds, release=""):
+        """Return the objects of comma-separated kinds in all namespaces, or those of a release."""
+        selector = f"?labelSelector=app.kubernetes.io/instance={release}" if release else ""
+        found = []
+        for kind in kinds.split(","):
+            answer = self._get(_PATHS[kind] + selector).raise_for_status().json()
+            found += [{"kind": answer["kind"].removesuffix("List"), **one} for one in answer["items"]]
+        return found
 
     def create_namespace(self, name, level):
         """Create a namespace that enforces a level of Pod Security."""
         labels = {"pod-security.kubernetes.io/enforce": level}
         self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
         # Until then pods would be refused for another reason.
-        until(lambda: self._answers("-n", name, "get", "serviceaccount/default"), "it has an account")
+        account = f"api/v1/namespaces/{name}/serviceaccounts/default"
+        until(lambda: self._get(account).is_success, "it has an account")
 
     def create_secret(self, namespace, name, data):
         metadata = {"name": name, "namespace": namespace}
@@ -119,28 +138,36 @@ class Cluster:
         }
         header = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
         self.apply({**header, "metadata": {"name": f"{plural}.{group}"}, "spec": spec})
-        until(lambda: self._answers("get", f"{plural}.{group}"), f"{kind} is served")
+        until(lambda: self._get(f"apis/{group}/{version}/{plural}").is_success, f"{kind} is served")
 
     def is_ready(self):
-        return self._answers("get", "--raw", "/readyz")
+        try:
+            return self.certificate.exists() and _listens(self._port) and self._get("readyz").is_success
+        except (httpx2.TransportError, ssl.SSLError):  # the server listens before it has its certificate
+            return False
 
-    def _answers(self, *arguments):
-        return _run("kubectl", arguments, self.kubeconfig).returncode == 0
+    @cached_property
+    def _tls(self):
+        return ssl.create_default_context(cafile=self.certificate)
+
+    def _get(self, path):
+        headers = {"Authorization": f"Bearer {TOKEN}"}
+        url = f"{self.server}/{path}"
+        return httpx2.get(url, headers=headers, verify=self._tls, trust_env=False, timeout=WAIT_SECONDS)
 
 
 @contextmanager
 def kubernetes(directory) -> Iterator[Cluster]:
     """Run etcd, the API server, and the controllers that make pods of Deployments."""
-    cluster = Cluster(directory)
     client, peer, port = (reserve_port() for _ in range(3))
+    cluster = Cluster(directory, port)
     etcd = f"http://127.0.0.1:{client}"
-    server = f"https://127.0.0.1:{port}"
+    server = cluster.server
     key = directory / "accounts.key"
     tokens = directory / "tokens.csv"
-    certificates = directory / "certificates"
     subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
     tokens.write_text(f"{TOKEN},admin,1,system:masters\n")
-    trusted = {"server": server, "certificate-authority": str(certificates / "apiserver.crt")}
+    trusted = {"server": server, "certificate-authority": str(cluster.certificate)}
     config = {
         "clusters": [{"name": "test", "cluster": trusted}],
         "users": [{"name": "test", "user": {"token": TOKEN}}],
@@ -152,6 +179,7 @@ def kubernetes(directory) -> Iterator[Cluster]:
     options = {
         "etcd": {
             "data-dir": directory / "etcd",
+            "unsafe-no-fsync": "true",
             "listen-client-urls": etcd,
             "advertise-client-urls": etcd,
             "listen-peer-urls": f"http://127.0.0.1:{peer}",
@@ -162,7 +190,8 @@ def kubernetes(directory) -> Iterator[Cluster]:
             "advertise-address": "127.0.0.1",
             "secure-port": port,
             "endpoint-reconciler-type": "none",
-            "cert-dir": certificates,
+            "cert-dir": cluster.certificate.parent,
+            "enable-priority-and-fairness": "false",
             "token-auth-file": tokens,
             "authorization-mode": "RBAC",
             "service-cluster-ip-range": "127.1.0.0/24",
@@ -179,7 +208,7 @@ def kubernetes(directory) -> Iterator[Cluster]:
     }
     with ExitStack() as running:
         for name, flags in options.items():
-            argv = [program(name), *(f"--{flag}={value}" for flag, value in flags.items())]
+            argv = ["env", "GOGC=400", program(name), *(f"--{flag}={value}" for flag, value in flags.items())]
             daemon = Daemon(name, argv, directory / f"{name}.log")
             running.callback(daemon.kill)
             daemon.start((lambda: _listens(client)) if name == "etcd" else cluster.is_ready, WAIT_SECONDS)

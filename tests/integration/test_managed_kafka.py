@@ -37,7 +37,8 @@ def managed(tmp_path_factory):
     for jar in kafka_jars(jar_cache()).glob("*.jar"):
         (jars / jar.name).symlink_to(jar)
     (jars / "Policy.java").write_text(POLICY)
-    subprocess.run(["javac", "--release", "17", "-cp", java_classpath(), "Policy.java"], cwd=jars, check=True)
+    javac = ["javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "--release", "17"]
+    subprocess.run([*javac, "-cp", java_classpath(), "Policy.java"], cwd=jars, check=True)
     subprocess.run(["jar", "cf", "policy.jar", "Policy.class"], cwd=jars, check=True)
     properties = {"create.topic.policy.class.name": "Policy"}
     broker = LocalKafka(jars, tmp_path_factory.mktemp("kafka"), properties)

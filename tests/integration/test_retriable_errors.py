@@ -25,6 +25,7 @@ class Codes {
 
 def test_exactly_the_errors_that_kafka_calls_retriable_are_retried(tmp_path):
     (tmp_path / "Codes.java").write_text(PROGRAM)
-    printed = subprocess.check_output(["java", "-cp", java_classpath(), tmp_path / "Codes.java"])
+    java = ["java", "-XX:TieredStopAtLevel=1"]  # a short run gains nothing by optimising
+    printed = subprocess.check_output([*java, "-cp", java_classpath(), tmp_path / "Codes.java"])
     ours = [code for code in range(-1, 1_000) if is_retriable(KafkaError(code))]
     assert ours == list(map(int, printed.split()))

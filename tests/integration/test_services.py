@@ -219,7 +219,7 @@ def test_a_kafka_that_was_left_over_is_ended_before_the_next_has_its_data(tmp_pa
     for jar in kafka_jars(jar_cache()).glob("*.jar"):
         (jars / jar.name).symlink_to(jar)
     start = "service = LocalKafka(*paths); service.start(); address = service.bootstrap"
-    old, address = left_over(start, jars, data)
+    old, address = left_over(start, kafka_jars(jar_cache()), data)
     settings = {"bootstrap.servers": address}
     assert kafka_answers(settings, WAIT_SECONDS)
 
@@ -240,7 +240,8 @@ def test_a_kafka_that_was_left_over_is_ended_before_the_next_has_its_data(tmp_pa
     finally:
         new.stop()
     assert list(jars.glob("classes-*.jsa")), "the next broker loads its classes from an archive"
-    old, _ = left_over(start, jars, data)
+    old, _ = left_over(start.replace("start()", "launch()"), jars, data)
+    assert not ended(old)
     with only_here(tmp_path):
         assert ended(old)
 

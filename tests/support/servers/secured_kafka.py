@@ -91,8 +91,9 @@ class SecuredKafka:
         directory = self.directory / "tools"
         directory.mkdir(exist_ok=True)
         script = directory / "kafka-acls.sh"
+        java = "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC"  # a short run gains nothing by optimising
         script.write_text(
-            f'#!/bin/sh\nexec java -cp "{java_classpath()}" org.apache.kafka.tools.AclCommand "$@"\n'
+            f'#!/bin/sh\nexec {java} -cp "{java_classpath()}" org.apache.kafka.tools.AclCommand "$@"\n'
         )
         script.chmod(0o755)
         settings = {

@@ -19,8 +19,6 @@ from tests.support.processes.fleets import CORE, EDITORS, Done, ProcessFleet, un
 from tests.support.samples.git_repos import commit, git, repository, tree_of
 from tests.support.servers.ports import CLOSED
 
-pytestmark = pytest.mark.smoke
-
 ACCOUNTS = '''"""Accounts."""
 import sys
 import os

@@ -2,8 +2,6 @@
 
 from pathlib import Path
 
-import pytest
-
 from tests.support.models.llm_server import Asked, ModelServer, helpful
 from tests.support.models.llm_shapes import Said
 from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
@@ -36,7 +34,6 @@ def expensive(asked: Asked) -> Said:
     return Said(answer, usage=TOLD)
 
 
-@pytest.mark.smoke
 def test_a_job_stops_at_its_budget_with_its_work_on_the_branch(
     kafka: str, redis_server: str, tmp_path: Path
 ) -> None:

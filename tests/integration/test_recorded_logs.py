@@ -8,7 +8,6 @@ import pytest
 
 from tests.record.released_fleet import ENVIRONMENT, KEY, TEXT, model
 from tests.record.scenario import COMPONENTS, NEXT_JOB, roles
-from tests.support.extended import sampled
 from tests.support.models.llm_server import ModelServer
 from tests.support.processes.fleets import FOLDS, ProcessFleet, forked
 from tests.support.processes.recordings import PREFIX, RECORDINGS, Recording, leaves, run_with_clock
@@ -22,7 +21,7 @@ AFTER_PAUSE = r"jobs\[0\]\.(updated_at|facts|paused_seconds)|(tasks|conflicts)(\
 ONLY_IN_REDIS = r"why\.calls.*"
 
 
-@pytest.fixture(params=sampled(COMMITS, 1))
+@pytest.fixture(params=COMMITS)
 def recording(request, kafka, prefix):
     recording = Recording(request.param)
     with recording.empty_home():
@@ -78,7 +77,6 @@ def keys(values):
     return {re.sub(r"\[\d+\]", "[]", path) for path in values}
 
 
-@pytest.mark.smoke
 def test_the_logs_alone_give_the_same_answers(fleet, recording):
     fleet.share(*FOLDS)
     assert_same_answers(fleet, recording, f"{VARIES}|{ONLY_IN_REDIS}")

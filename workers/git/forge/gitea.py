@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.git.forge.api import ForgeRefusal, skipping
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import (
     PostJson,
     PullJson,
@@ -32,6 +32,8 @@ from codeconvoy.workers.git.forge.protocol import (
 _LIMIT = "limit=50"
 _DRAFT = "WIP: "
 _DRAFT_PREFIX = re.compile(r"\A(?:WIP:|\[WIP\])\s*", re.IGNORECASE)
+_FIRST_PUSH_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
+"""The seconds between looks at a repository whose first push Gitea has not processed yet."""
 
 
 class _Review(ReviewJson, kw_only=True):
@@ -70,6 +72,10 @@ class _Access(msgspec.Struct):
     permissions: _Permissions
 
 
+class _Content(msgspec.Struct):
+    empty: bool = False
+
+
 class _Team(msgspec.Struct):
     permission: str = ""
     units_map: dict[str, str] | None = None
@@ -84,6 +90,18 @@ T = TypeVar("T")
 
 class GiteaForge(RestForge):
     """A repository on Gitea."""
+
+    @override
+    async def check_access(self, base: str) -> None:
+        # Gitea processes a push in the background. Until the first one is done, it answers 404 for pull
+        # requests, as if the token lacked a right.
+        pauses = iter(_FIRST_PUSH_PAUSES)
+        while (await self._api.read(self._path, _Content)).empty:
+            if (seconds := next(pauses, None)) is None:
+                reason = f"{self.url} is empty, or Gitea has not processed its first push yet"
+                raise Unavailable(SERVICE, reason, f"Push {base}, or try again later")
+            await self._api.sleep(seconds)
+        await super().check_access(base)
 
     @override
     async def check_head(self, head: RepositoryName) -> None:

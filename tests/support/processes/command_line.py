@@ -57,12 +57,14 @@ class ForkedProcess:
         """It begins a session, and appends to `out` and `err`. Its standard input stays open as long as this
         process lives. `program` is a function of a module, or a partial of one."""
         self.args = ("convoy", *arguments)
+        # Started from a clone, `convoy up` looks for Docker. It must not find the daemon of this machine.
+        variables = {**environment, "DOCKER_HOST": f"tcp://{CLOSED}"}
         context = forks()
         given, self._input = context.Pipe(duplex=False)
         with given:
             self._process = context.Process(
                 target=_run,
-                args=(program, self.args, str(directory), dict(environment), given, str(out), str(err)),
+                args=(program, self.args, str(directory), variables, given, str(out), str(err)),
                 daemon=True,
             )
             with self._looks:
@@ -202,8 +204,7 @@ def _run(
         os.close(file)
     os.chdir(directory)
     os.environ.clear()
-    # Started from a clone, `convoy up` looks for Docker. It must not find the daemon of this machine.
-    os.environ.update(environment, DOCKER_HOST=f"tcp://{CLOSED}")
+    os.environ.update(environment)
     tempfile.tempdir = None
     sys.argv[:] = arguments
     program()

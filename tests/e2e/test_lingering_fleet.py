@@ -5,8 +5,7 @@ import os
 import socket
 import subprocess
 import sys
-import threading
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
@@ -14,13 +13,14 @@ import psutil
 import pytest
 
 from codeconvoy.orchestrator.hosting.local.data_directory import fleet_process
-from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.reservations import socket_address
+from tests.support.processes.command_line import Command
 from tests.support.processes.fleets import until
+from tests.support.processes.own_fleet import link_jars
+from tests.support.processes.terminal_command import TerminalCommand
 from tests.support.processes.tmux import terminal
 from tests.support.samples.git_repos import git, repository, tree_of
 from tests.support.servers.ports import CLOSED
-from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
 
 AGENT = """#!/bin/sh
@@ -30,55 +30,44 @@ CLIENT = """
 import sys
 from codeconvoy.orchestrator.client import Client
 
-Client(on_note=print).start("RUN sleep 2; echo 1 > one.txt", agent="script")
+Client("~/shop").start("RUN sleep 2; echo 1 > one.txt", agent="script")
 assert not [name for name in sys.modules if ".ui." in name]
 """
-CONVOY = ("-m", "codeconvoy.orchestrator")
 
 
 class User:
     def __init__(self, home):
         self.repository = repository(home / "shop", {"README": b"Shop\n"})
-        self.shown = bytearray()
+        self.commands = []
         self.data = self.repository / ".convoy"
         self.fleets = set()
         (self.data / "kafka" / "logs").mkdir(parents=True)  # so that Docker is not chosen
-        for folder in ("agent", "cache"):
-            (home / folder).mkdir()
+        (home / "agent").mkdir()
         (agent := home / "agent" / "script").write_text(AGENT)
         agent.chmod(0o755)
-        (home / "roles.toml").write_text(
-            f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = ["{agent}"]\n'
-        )
-        jars = kafka_jars(jar_cache())
-        (home / "cache" / jars.name).symlink_to(jars)
+        self.script_role = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = ["{agent}"]\n'
+        self.roles = home / "roles.toml"
+        self.roles.write_text(self.script_role)
+        link_jars(home / "cache")
         self.environment = {
             "HOME": str(home),
             "LANG": "C.UTF-8",
             "PATH": os.environ["PATH"],
             "CONVOY_CACHE": str(home / "cache"),
-            "CONVOY_ROLES": str(home / "roles.toml"),
+            "CONVOY_ROLES": str(self.roles),
             "CONVOY_PARTITIONS": "2",
             "CONVOY_SANDBOX_VARIABLES": "COLOUR",
         }
 
+    @property
+    def shown(self):
+        """What the latest command has written to its terminal."""
+        return self.commands[-1].shown
+
     def type(self, *arguments, **variables):
         """Start a command on a pseudo-terminal."""
-        outer, inner = os.openpty()
-        shown = self.shown = bytearray()
-
-        def read():
-            with suppress(OSError), open(outer, "rb", buffering=0) as terminal:
-                while part := terminal.read(4096):
-                    shown.extend(part)
-
-        streams = dict.fromkeys(("stdin", "stdout", "stderr"), inner)
-        argv = (sys.executable, *CONVOY, *arguments)
-        environment = self.environment | variables
-        process = subprocess.Popen(argv, cwd=self.repository, env=environment, **streams)
-        os.close(inner)
-        threading.Thread(target=read, daemon=True).start()
-        return process
+        self.commands.append(TerminalCommand(self.repository, arguments, self.environment | variables))
+        return self.commands[-1]
 
     def sees(self, text):
         """Wait for a text of the latest command. The terminal may be read after the command has ended."""
@@ -88,15 +77,8 @@ class User:
         assert self.type("run", "--agent", "script", f"RUN {line}", **variables).wait(300) == 0, self.shown
 
     def script(self, *arguments, **variables):
-        """Run Python without a terminal, and return its output."""
-        done = subprocess.run(
-            (sys.executable, *arguments),
-            cwd=self.repository,
-            env=self.environment | variables,
-            capture_output=True,
-            text=True,
-            timeout=300,
-        )
+        """Run a command without a terminal, and return its output."""
+        done = Command(self.repository, arguments, self.environment | variables).end()
         assert done.returncode == 0, done.stderr
         return done.stdout
 
@@ -124,22 +106,48 @@ def has_ended(process):
     return True
 
 
-@pytest.fixture
-def user(tmp_path):
-    user = User(tmp_path)
+@contextmanager
+def at_home(home):
+    user = User(home)
     yield user
     user.fleet()
+    for command in user.commands:
+        command.kill()
     for fleet in user.fleets:
         with suppress(psutil.NoSuchProcess):
             fleet.terminate()
         until(lambda fleet=fleet: has_ended(fleet), "the fleet has stopped")
 
 
+@pytest.fixture
+def user(tmp_path):
+    """A user whose first command starts a fleet."""
+    with at_home(tmp_path) as user:
+        yield user
+
+
+@pytest.fixture(scope="module")
+def owner_of_shared_fleet(tmp_path_factory):
+    with at_home(tmp_path_factory.mktemp("home")) as user:
+        user.environment["CONVOY_DATA"] = str(user.data)
+        yield user
+
+
+@pytest.fixture
+def returning_user(owner_of_shared_fleet, tmp_path):
+    """A user in a new repository, whose fleet may linger from an earlier test."""
+    user = owner_of_shared_fleet
+    user.repository = repository(tmp_path / "shop", {"README": b"Shop\n"})
+    user.roles.write_text(user.script_role)
+    user.environment["PATH"] = os.environ["PATH"]  # it has the programs that this test has declared
+    return user
+
+
 def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     user.run_goal("echo $COLOUR > first.txt", COLOUR="red")
     fleet = user.fleet()
     workers = user.processes("script")
-    status = json.loads(user.script(*CONVOY, "status", "-o", "json"))
+    status = json.loads(user.script("status", "-o", "json"))
     assert workers
     assert status["pid"] == fleet.pid
     assert 0 < status["stops_in_seconds"] <= 600
@@ -154,7 +162,6 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     killed = user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="blue")
     [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown))
     killed.kill()
-    killed.wait()
     until(lambda: has_ended(agent) and not user.processes("script"), "the workers have stopped")
     assert user.type("watch").wait(WAIT_SECONDS) == 3
     assert user.fleet() == fleet
@@ -163,79 +170,38 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     # As after an upgrade. Like any script, this one leaves no fleet that it has started.
     with socket.socket(socket.AF_UNIX) as starting_too, socket_address(user.data) as address:
         starting_too.connect(address)
-        assert "running" in user.script(*CONVOY, "jobs", CONVOY_KAFKA_OPTIONS='{"acks": -1}')
+        assert "running" in user.script("jobs", CONVOY_KAFKA_OPTIONS='{"acks": -1}')
     assert has_ended(fleet)
     assert user.fleet() is None
 
 
-def test_a_job_on_busy_workers_runs_and_is_warned_of_their_values(user):
-    user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="red", TMUX_PANE="%1")
-    [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown), 300)
-    user.run_goal("echo $COLOUR > second.txt", COLOUR="blue", TMUX_PANE="%2")
-    user.sees("their values of: toolchains and shared files, COLOUR.")
-    assert "+red" in git(user.repository, "log", "--all", "-p", "--", "second.txt")
-
-    roles = user.repository.with_name("roles.toml")
-    roles.write_text(roles.read_text() + roles.read_text().replace("roles.script", "roles.added"))
-    added = user.type("run", "--agent", "added", "RUN echo 3 > third.txt", COLOUR="red")
-    assert added.wait(300) == 0, user.shown
-    assert not has_ended(agent)
-    user.script(*CONVOY, "down")
-
-
-def test_busy_workers_refuse_a_job_only_if_its_own_role_differs(user):
-    roles = user.repository.with_name("roles.toml")
-    paid = roles.read_text().replace("roles.script", "roles.paid")
-    paid += f'options.key = "shop"\noptions.base_url = "http://{CLOSED}/v1"\n'
-    roles.write_text(roles.read_text() + paid)
-    user.type("run", "--agent", "paid", "RUN sleep 54321", SHOP_API_KEY="first-key")
-    [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown), 300)
-
-    def run_paid(key):
-        return user.type("run", "--agent", "paid", "RUN echo 2 > two.txt", SHOP_API_KEY=key).wait(300)
-
-    assert run_paid("second-key") == 3
-    user.sees("another key or server of role paid")
-    assert b"-key" not in user.shown
-    user.run_goal("echo 1 > one.txt")  # this shell has no key, and its role needs none
-    assert run_paid("first-key") == 0, user.shown
-    roles.write_text(roles.read_text().replace("/v1", "/v2"))
-    assert run_paid("first-key") == 3
-    user.sees("another definition of role paid")
-    assert not has_ended(agent)
-    user.script(*CONVOY, "down")
-
-
 def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
     up = user.type("up", "--no-view", "--roles", "script", STAGE="red", ONLY_THERE="1")
-    shown = user.shown
-    until(lambda: b"The fleet is up" in shown, lambda: repr(shown), 300)
+    user.sees("The fleet is up")
     workers = user.processes("script")
     user.run_goal("echo 1 > one.txt", STAGE="blue", ONLY_HERE="1")
     user.sees("their values of: STAGE.")
     assert user.processes("script") == workers
     assert up.poll() is None
-    user.script(*CONVOY, "down")
+    user.script("down")
     assert up.wait(WAIT_SECONDS) == 0
     assert not (user.data / "fleet.sock").exists()
 
 
-def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user):
-    user.script("-c", CLIENT, CONVOY_LINGER_SECONDS="2")
+def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user, tmp_path):
+    environment = user.environment | {"CONVOY_LINGER_SECONDS": "2"}
+    argv = (sys.executable, "-c", CLIENT)
+    done = subprocess.run(argv, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=300)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert not (tmp_path / ".convoy").exists()
     until(lambda: user.fleet() is None and all(map(has_ended, user.fleets)), "the fleet has stopped", 300)
     assert user.published("one.txt") == "1"
 
 
-def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
+def test_a_lingering_fleet_of_readers_ends_with_its_directory(user):
     assert user.type("jobs").wait(300) == 0
-    fleet = user.fleet()
     assert user.processes("projector")
     assert not user.processes("orchestrator") | user.processes("runner")
-    assert user.type("clean").wait(300) == 0, user.shown
-    assert has_ended(fleet)
-    assert user.fleet() is None
-
-    assert user.type("jobs").wait(300) == 0
     processes = {user.fleet(), *user.fleet().children(recursive=True)}
     old = user.repository
     user.repository = user.repository.rename(user.repository.with_name("renamed"))
@@ -251,9 +217,42 @@ def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
     assert not user.data.exists()
 
 
+def test_busy_workers_warn_a_job_of_their_values_and_refuse_it_only_if_its_own_role_differs(returning_user):
+    user = returning_user
+    paid = user.script_role.replace("roles.script", "roles.paid")
+    paid += f'options.key = "shop"\noptions.base_url = "http://{CLOSED}/v1"\n'
+    user.roles.write_text(paid)
+
+    def run_paid(line, **changed):
+        variables = {"COLOUR": "red", "TMUX_PANE": "%1", "SHOP_API_KEY": "first-key"} | changed
+        return user.type("run", "--agent", "paid", f"RUN {line}", **variables)
+
+    busy = run_paid("sleep 54323")
+    [agent] = until(lambda: user.processes("54323"), lambda: repr(user.shown), 300)
+    assert run_paid("echo $COLOUR > one.txt", COLOUR="blue", TMUX_PANE="%2").wait(300) == 0, user.shown
+    user.sees("their values of: toolchains and shared files, COLOUR.")
+    assert "+red" in git(user.repository, "log", "--all", "-p", "--", "one.txt")
+
+    assert run_paid("echo 2 > two.txt", SHOP_API_KEY="second-key").wait(300) == 3
+    user.sees("another key or server of role paid")
+    assert b"-key" not in user.shown
+
+    user.roles.write_text(paid + user.script_role)
+    user.run_goal("echo 3 > three.txt")  # this shell has no key, and its new role needs none
+    assert run_paid("echo 2 > two.txt").wait(300) == 0, user.shown
+    user.roles.write_text(paid.replace("/v1", "/v2") + user.script_role)
+    assert run_paid("echo 2 > two.txt").wait(300) == 3
+    user.sees("another definition of role paid")
+    assert not has_ended(agent)
+    [job] = (job for job in json.loads(user.script("jobs", "-o", "json")) if job["status"] == "running")
+    user.script("cancel", job["job_id"])
+    assert busy.wait(WAIT_SECONDS) == 1
+
+
 @pytest.mark.tmux
-def test_one_terminal_is_enough(user):
-    convoy = f"{sys.executable} {' '.join(CONVOY)}"
+def test_one_terminal_is_enough(returning_user):
+    user = returning_user
+    convoy = f"{sys.executable} -m codeconvoy.orchestrator"
     slow = "RUN echo searching; sleep 54321"
     with terminal(user.repository, user.environment) as shell:
         shell.run(f"{convoy} run --agent script '{slow}'")
@@ -300,27 +299,28 @@ def test_one_terminal_is_enough(user):
     assert user.published("banner.txt") == "hello"
 
 
-def test_a_user_takes_over_a_task_hands_it_back_and_applies_it_on_the_board(user):
+def test_a_user_takes_over_a_task_hands_it_back_and_applies_it_on_the_board(returning_user):
+    user = returning_user
     for key, value in (("user.name", "Ann"), ("user.email", "ann@example.org")):
         git(user.repository, "config", key, value)
     goal = "RUN echo run >> draft; echo {} > .mcp.json; sleep 54322"
     run = user.type("run", "--agent", "script", "--check", "test ! -e draft || test -e mine", goal)
     until(lambda: user.processes("54322"), lambda: repr(user.shown), 300)
-    board = json.loads(user.script(*CONVOY, "status", "-o", "json"))["board"]
+    board = json.loads(user.script("status", "-o", "json"))["board"]
     shown = user.shown
     assert board.partition("?")[0].encode() in shown
-    tasks = json.loads(user.script(*CONVOY, "tasks", "-o", "json"))
+    tasks = json.loads(user.script("tasks", "-o", "json"))
     [task] = [task["task_id"][:8] for task in tasks if task["role"] == "script"]
 
-    worktree = Path(user.script(*CONVOY, "open", task).strip())
+    worktree = Path(user.script("open", task).strip())
     assert run.wait(WAIT_SECONDS) == 1
     assert not user.processes("54322")
     assert git(worktree, "status", "--porcelain").split() == ["A", "draft"]
     (worktree / "mine").write_text("by hand\n")
-    assert user.script(*CONVOY, "open", task).strip() == str(worktree)
+    assert user.script("open", task).strip() == str(worktree)
     assert user.type("retry", task).wait(300) == 0, user.shown
 
-    job = json.loads(user.script(*CONVOY, "status", "-o", "json"))["jobs"][0]["job_id"]
+    job = json.loads(user.script("status", "-o", "json"))["jobs"][0]["job_id"]
     address, token = board.split("?token=")
     apply = Request(f"{address}jobs/{job}/apply", b"branch=main", {"Authorization": f"Bearer {token}"})
     apply.add_header("Accept", "application/json")
@@ -328,8 +328,11 @@ def test_a_user_takes_over_a_task_hands_it_back_and_applies_it_on_the_board(user
     files = {path: content for path, (_, content) in tree_of(user.repository, "main").items()}
     assert files == {"README": b"Shop\n", "draft": b"run\n", ".mcp.json": b"{}\n", "mine": b"by hand\n"}
 
-    result = Path(user.script(*CONVOY, "open").strip())
+    result = Path(user.script("open").strip())
     (result / "unsaved").touch()
-    user.script(*CONVOY, "clean")
+    fleet = user.fleet()
+    assert user.type("clean").wait(300) == 0, user.shown
+    assert has_ended(fleet)
+    assert user.fleet() is None
     assert (result / "mine").exists()
     assert not worktree.exists()

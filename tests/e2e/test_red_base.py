@@ -1,16 +1,13 @@
 """Jobs on a repository whose check fails without them, from the command line."""
 
 import json
-import os
 import re
-import subprocess
-import sys
-from contextlib import suppress
 
 import pytest
 
-from tests.support.processes.command_line import SECONDS, Command
-from tests.support.processes.fleets import CORE, ProcessFleet
+from tests.support.processes.command_line import Command
+from tests.support.processes.fleets import CORE, ProcessFleet, until
+from tests.support.processes.terminal_command import TerminalCommand
 from tests.support.samples.git_repos import git, repository
 
 AGENT = """#!/bin/sh
@@ -45,27 +42,14 @@ def run(fleet, repo, check, script):
 
 def run_at_terminal(fleet, repo, check, script, answer):
     """Return the exit status, and all that the terminal has shown."""
-    outer, inner = os.openpty()
-    argv = [
-        "timeout",
-        str(SECONDS),
-        sys.executable,
-        "-m",
-        "codeconvoy.orchestrator",
-        *arguments(check, script),
-    ]
-    shown = bytearray()
-    with subprocess.Popen(
-        argv, cwd=repo, env=fleet.environment, stdin=inner, stdout=inner, stderr=inner
-    ) as one:
-        os.close(inner)
-        with open(outer, "rb", buffering=0) as terminal, suppress(OSError):  # the end of the command
-            while part := terminal.read(4096):
-                shown.extend(part)
-                if answer and b"[y/N]" in shown:  # earlier, the live view would take it for a key
-                    os.write(outer, f"{answer}\n".encode())
-                    answer = ""
-    return one.returncode, shown.decode()
+    command = TerminalCommand(repo, arguments(check, script), fleet.environment)
+    try:
+        # Earlier, the live view would take the answer for a key.
+        until(lambda: b"[y/N]" in command.shown, lambda: repr(command.shown))
+        command.enter(answer)
+        return command.end()
+    finally:
+        command.kill()
 
 
 def result_branches(repo):

@@ -8,12 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from tests.support.pages import ROOT, blocks
 from tests.support.processes.fleets import until
+from tests.support.processes.own_fleet import link_jars
 from tests.support.processes.tmux import terminal
 from tests.support.samples.git_repos import git
-from tests.support.servers.services import jar_cache
 from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.tmux
@@ -55,9 +54,7 @@ def pattern_of(printed):
 @pytest.fixture
 def shell(tmp_path):
     """A user in a clone, with a git identity and no settings of codeconvoy."""
-    (cache := tmp_path / "cache").mkdir()
-    jars = kafka_jars(jar_cache())
-    (cache / jars.name).symlink_to(jars)
+    link_jars(cache := tmp_path / "cache")
     (home := tmp_path / "home").mkdir()
     (home / ".gitconfig").write_text("[user]\nname = Ann\nemail = ann@example.org\n")
     environment = {

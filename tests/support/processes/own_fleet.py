@@ -38,6 +38,13 @@ options = {{ argv = ["{agent}"] }}
 """
 
 
+def link_jars(cache: Path) -> None:
+    """Give a new cache the tests' jars of Kafka, and with them the archive that lets Java start quickly."""
+    jars = kafka_jars(jar_cache())
+    cache.mkdir(parents=True)
+    (cache / jars.name).symlink_to(jars)
+
+
 @dataclass
 class Agent:
     """The agent of one task. It writes a line, sleeps until it is released, and writes another one."""
@@ -92,13 +99,12 @@ class OwnFleet:
         agent = directory / "agent" / "script"
         roles = directory / "roles.toml"
         cache = disk / "cache"
-        for folder in (agent.parent, self.repo, cache):
+        for folder in (agent.parent, self.repo):
             folder.mkdir(parents=True)
         agent.write_text(_AGENT)
         agent.chmod(0o755)
         roles.write_text(_ROLES.format(agent=agent))
-        jars = kafka_jars(jar_cache())
-        (cache / jars.name).symlink_to(jars)
+        link_jars(cache)
         (self.data / "kafka" / "logs").mkdir(parents=True)  # so that Docker is not chosen
         self.environment = {
             **{name: value for name, value in os.environ.items() if not name.startswith("CONVOY_")},

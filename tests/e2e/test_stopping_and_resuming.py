@@ -12,8 +12,10 @@ from codeconvoy.orchestrator.fleet.file_locks import is_locked
 from codeconvoy.orchestrator.hosting.local.jars import KAFKA_LOCK, kafka_jars, read_lock
 from tests.support.processes.command_line import Command
 from tests.support.processes.fleets import until
+from tests.support.processes.own_fleet import link_jars
 from tests.support.samples.git_repos import git
 from tests.support.servers.maven_mirror import maven_mirror
+from tests.support.servers.ports import CLOSED
 from tests.support.servers.services import jar_cache
 
 AGENT = """#!/bin/sh
@@ -26,8 +28,7 @@ ENDLESS = "RUN echo 2 > draft.txt; sleep 500"
 
 
 class User:
-    def __init__(self, home, mirror):
-        self.mirror = mirror
+    def __init__(self, home):
         self.commands = []
         self.repository = home / ("a long päth " * 9).strip()
         for directory in (self.repository, home / "agent"):
@@ -46,7 +47,6 @@ class User:
             "HOME": str(home),
             "LANG": "C.UTF-8",
             "PATH": os.environ["PATH"],  # it has no Java, Maven, Docker or Redis
-            "MVNW_REPOURL": mirror.url,
             "CONVOY_ROLES": str(home / "roles.toml"),
             "CONVOY_PARTITIONS": "2",
         }
@@ -101,11 +101,10 @@ class User:
 
 
 @pytest.fixture
-def user(tmp_path):
-    jars = kafka_jars(jar_cache())
-    with maven_mirror({jar.path: (jars / jar.name).read_bytes() for jar in read_lock(KAFKA_LOCK)}) as mirror:
-        user = User(tmp_path, mirror)
-        yield user
+def newcomer(tmp_path):
+    """A user with an empty cache."""
+    user = User(tmp_path)
+    yield user
     for command in user.commands:
         command.kill()
     if user.has_fleet():
@@ -113,7 +112,24 @@ def user(tmp_path):
     until(lambda: not user.has_fleet(), "the fleet has stopped")
 
 
-def test_ctrl_c_publishes_and_the_printed_command_continues(user):
+@pytest.fixture
+def user(newcomer, tmp_path):
+    """A user who has run a fleet before. The first start takes twice the CPU time."""
+    link_jars(tmp_path / ".cache" / "codeconvoy")
+    newcomer.environment["MVNW_REPOURL"] = f"http://{CLOSED}"
+    return newcomer
+
+
+@pytest.fixture
+def mirror(newcomer):
+    jars = kafka_jars(jar_cache())
+    with maven_mirror({jar.path: (jars / jar.name).read_bytes() for jar in read_lock(KAFKA_LOCK)}) as mirror:
+        newcomer.environment["MVNW_REPOURL"] = mirror.url
+        yield mirror
+
+
+def test_ctrl_c_publishes_and_the_printed_command_continues(newcomer, mirror):
+    user = newcomer
     running = user.start_two_goals()
     running.signal(signal.SIGINT)
     stopped = running.end()
@@ -125,7 +141,7 @@ def test_ctrl_c_publishes_and_the_printed_command_continues(user):
     assert "echo 1 > one.txt" in user.run("why", "one.txt:1").stdout
     assert "Clean" in audit.end().stdout
     assert not user.has_fleet()
-    assert len(user.mirror.requests) == len(user.mirror.files)
+    assert len(mirror.requests) == len(mirror.files)
 
 
 def test_the_job_of_a_killed_command_resumes_only_after_an_announcement(user):
@@ -135,8 +151,9 @@ def test_the_job_of_a_killed_command_resumes_only_after_an_announcement(user):
     assert "was interrupted. It resumes" in later.stderr
 
 
-def test_runs_share_a_fleet_that_stops_after_the_last_and_a_mock_is_announced(user):
-    user.mirror.files.clear()
+def test_runs_share_a_fleet_that_stops_after_the_last_and_a_mock_is_announced(newcomer, mirror):
+    user = newcomer
+    mirror.files.clear()
     del user.environment["CONVOY_PARTITIONS"]  # the mock has a count of its own
     first = user.start_two_goals()
     assert (

@@ -1,8 +1,10 @@
-"""Chromium drives the board of a real fleet, in which Claude Code and Codex work against a scripted model."""
+"""Chromium drives the board of a real fleet.
 
-import json
+Claude Code and Codex work against a scripted model where a test needs a transcript, a cost or a held reply.
+Elsewhere the agents are shell scripts.
+"""
+
 import re
-import shlex
 import threading
 from collections import defaultdict
 from dataclasses import dataclass, replace
@@ -34,10 +36,27 @@ options = {{ argv = ["{agents}/claude"], base_url = "{url}" }}
 [roles.codex]
 model = "gpt-5.4"
 options = {{ argv = ["{agents}/codex"], base_url = "{url}/v1", price_in = 3, price_out = 15 }}
+[roles.script]
+kind = "edit"
+provider = "agent"
+options.argv = ["sh", "-c", '''
+  prompt=$(cat)
+  last() {{ printf '%s\\n' "$prompt" | sed -n "s/^$1 //p" | tail -1; }}
+  eval "$(last RUN)"; last SAY''']
 [roles.fixer]
 kind = "edit"
 provider = "agent"
 options = {{ argv = ["sh", "-c", "grep -o ' [abc][.]py' | sort -u | xargs -r sed -i 's/  # TODO//'"] }}
+[roles.lenient]
+kind = "review"
+provider = "agent"
+options.argv = ["sh", "-c", 'echo "$0" > ~/convoy-vote.json', '{{"approved": true, "comments": []}}']
+[roles.strict]
+kind = "review"
+provider = "agent"
+options.argv = [
+  "sh", "-c", 'echo "$0" > ~/convoy-vote.json', '{{"approved": false, "comments": ["Use spaces"]}}'
+]
 """
 DEFAULTS = b'agent = "claude-code"\ncheck = "echo checking; ! grep -rs BROKEN notes.txt"\nbudget = 50\n'
 CALL_USD = 0.015
@@ -45,10 +64,7 @@ MARKUP = "<img src=x onerror=alert(1)>"
 
 
 class ScriptedModel:
-    """Follows the steps in its prompts. After `HOLD name`, its last reply waits for the test.
-
-    As a reviewer, Codex rejects everything and Claude Code nothing.
-    """
+    """Follows the steps in its prompts. After `HOLD name`, its last reply waits for the test."""
 
     def __init__(self):
         self.held = set()
@@ -58,11 +74,7 @@ class ScriptedModel:
     def __call__(self, asked):
         script = prompts_in(asked)
         self.calls.append(script)
-        if "convoy-vote.json" in script:
-            comments = ["Use spaces"] * ("under the name codex" in script)
-            vote = json.dumps({"approved": not comments, "comments": comments})
-            script = f"RUN printf %s {shlex.quote(vote)} > ~/convoy-vote.json"
-        elif results(asked) == 1 and (hold := re.search(r"^HOLD (\w+)", script, re.MULTILINE)):
+        if results(asked) == 1 and (hold := re.search(r"^HOLD (\w+)", script, re.MULTILINE)):
             release = self.released[hold[1]]
             self.held.add(hold[1])
             release.wait(4 * JOB_SECONDS)
@@ -95,7 +107,7 @@ def world(kafka, redis_server, tmp_path_factory):
         ) as fleet:
             board = Command(project, ["board"], fleet.environment)
             try:
-                fleet.share(*CORE, "claude-code", "codex", "fixer")
+                fleet.share(*CORE, "claude-code", "codex", "script", "fixer", "lenient", "strict")
                 yield BoardSession(fleet, server, model, project, printed_link(board))
                 assert "Traceback" not in board.errors()
             finally:
@@ -112,10 +124,17 @@ def browser():
         yield started
 
 
-@pytest.fixture
-def page(browser, world):
+@pytest.fixture(scope="module")
+def window(browser, world):
+    """One for all tests: a new window takes Chromium more CPU time than most of them need."""
     with opened(browser, world.link) as page:
         yield page
+
+
+@pytest.fixture
+def page(window):
+    window.goto("/")
+    return window
 
 
 @pytest.fixture
@@ -123,7 +142,7 @@ def place(world, tmp_path):
     return Place(world.fleet, world.server, tmp_path)
 
 
-def task(goal, *steps, role="claude-code", **fields):
+def task(goal, *steps, role="script", **fields):
     return {"role": role, "goal": "\n".join((goal, *steps)), **fields}
 
 
@@ -165,7 +184,7 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     page.get_by_role("link", name="New job").click()
     expect(page.get_by_label("Budget in dollars")).to_have_value("50")
     expect(page.get_by_role("group", name="Agents").get_by_label("claude-code")).to_be_checked()
-    expect(page.get_by_role("group", name="Agents").get_by_role("checkbox")).to_have_count(3)
+    expect(page.get_by_role("group", name="Agents").get_by_role("checkbox")).to_have_count(4)
     page.get_by_text("can't run now").click()
     expect(page.locator(".unable")).to_contain_text("convoy worker aider")
     inspect(page, "new-job")
@@ -231,7 +250,7 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
 
 def test_a_question_is_answered_by_keyboard_and_a_finished_agent_follows_up(page, place):
     asking = task("Add a store", "RUN echo draft >> store", "SAY QUESTION: Which database?", id="store")
-    waiting = task("Add an API", "RUN cat store >> api", role="codex", needs=["store"])
+    waiting = task("Add an API", "RUN cat store >> api", needs=["store"])
     job_id = place.fleet.submit(place.job(asking, waiting, human={"wait_for_answers": True}))
     expect(page.locator("#needs")).to_contain_text("Which database?")
     expect(page).to_have_title(re.compile(r"\(1\) Needs you"))
@@ -259,7 +278,7 @@ def test_a_question_is_answered_by_keyboard_and_a_finished_agent_follows_up(page
 
 
 def test_a_split_vote_is_rejected_and_then_approved(page, place):
-    accept = {"reviewers": ["claude-code", "codex"], "arbiter": "human"}
+    accept = {"reviewers": ["lenient", "strict"], "arbiter": "human"}
     job_id = place.fleet.submit(place.job(task("Add a style", "RUN echo tabs >> style"), accept=accept))
     expect(page.locator("#needs")).to_contain_text("Use spaces")
     inspect(page, "overview-vote")
@@ -354,7 +373,8 @@ def test_a_short_link_leads_to_a_job_whose_checked_versions_are_marked(page, pla
 
 
 def test_a_job_is_cancelled_and_retried(world, page, place):
-    job_id = place.fleet.submit(place.job(task("Add a note", "RUN echo two >> notes.txt", "HOLD note")))
+    note = task("Add a note", "RUN echo two >> notes.txt", "HOLD note", role="claude-code")
+    job_id = place.fleet.submit(place.job(note))
     world.model.wait_until_held("note")
     page.goto(f"/jobs/{job_id}")
     cancelled = click(page, "Cancel job")
@@ -370,7 +390,10 @@ def test_a_job_is_cancelled_and_retried(world, page, place):
 
 
 def test_a_task_is_stopped_and_continued_while_its_job_goes_on(world, page, place):
-    tasks = (task(f"Write {name}", f"RUN echo {name} >> {name}", f"HOLD {name}") for name in ("wild", "calm"))
+    tasks = (
+        task(f"Write {name}", f"RUN echo {name} >> {name}", f"HOLD {name}", role="claude-code")
+        for name in ("wild", "calm")
+    )
     job_id = place.fleet.submit(place.job(*tasks, budget={"usd": 20}))
     world.model.wait_until_held("wild", "calm")
     page.goto(f"/jobs/{job_id}")
@@ -416,7 +439,7 @@ def test_a_pilot_is_approved_beside_its_diff_and_the_count_falls(page, place):
 def test_the_draft_of_a_failed_task_is_rescued(page, place):
     failing = task("Add a guide", "RUN echo sloppy >> guide")
     job = place.fleet.ended(
-        place.fleet.submit(place.job(failing, accept={"reviewers": ["codex"]}, max_rounds=1))
+        place.fleet.submit(place.job(failing, accept={"reviewers": ["strict"]}, max_rounds=1))
     )
     expect(page.locator("#needs")).to_contain_text("The reviewers rejected the change")
     inspect(page, "overview-failed")
@@ -437,7 +460,8 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     logo = task("Add a logo", r"RUN printf '\0\1' > logo.png; seq 900 > sizes.txt; git rm -q old.txt")
     broken = task("Break the notes", "RUN echo BROKEN >> notes.txt")
     check = "! grep BROKEN notes.txt"
-    spec = place.job(fix, logo, broken, check=check, max_rounds=1)
+    goals = (goal | {"role": "claude-code"} for goal in (fix, logo, broken))
+    spec = place.job(*goals, check=check, max_rounds=1)
     calls_before = len(world.model.calls)
     job = place.fleet.ended(place.fleet.submit(spec))
     repo = Path(spec["repository"])

@@ -1,13 +1,9 @@
 """A real Chromium for the board, with the accessibility checker axe."""
 
-import os
 import re
 import shutil
-import subprocess
-import sys
-import threading
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import urljoin
 
@@ -16,6 +12,7 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.processes.command_line import Command
 from tests.support.processes.fleets import until
+from tests.support.processes.terminal_command import TerminalCommand
 
 WAIT_MS = 180_000
 DESKTOP = {"width": 1280, "height": 800}
@@ -73,30 +70,17 @@ def printed_link(board: Command) -> str:
 @contextmanager
 def at_terminal(
     arguments: Sequence[str], environment: Mapping[str, str]
-) -> Iterator[tuple[subprocess.Popen, str]]:
-    """Run a command on a pseudo-terminal. Yields its process, and the link that it has printed."""
-    outer, inner = os.openpty()
-    shown = bytearray()
-
-    def read() -> None:
-        with (
-            suppress(OSError),
-            open(outer, "rb", buffering=0) as terminal,
-        ):  # the end of the command is an error
-            while part := terminal.read(4096):
-                shown.extend(part)
-
-    argv = [sys.executable, "-m", "codeconvoy.orchestrator", *arguments]
-    with subprocess.Popen(argv, env=environment, stdin=inner, stdout=inner, stderr=inner) as process:
-        os.close(inner)
-        threading.Thread(target=read, daemon=True).start()
-        try:
-            found = until(
-                lambda: re.search(rb"Board: (\S+)\s", bytes(shown)), lambda: repr(shown), WAIT_MS / 1000
-            )
-            yield process, found[1].decode()
-        finally:
-            process.kill()
+) -> Iterator[tuple[TerminalCommand, str]]:
+    """Run a command on a pseudo-terminal. Yields it, and the link that it has printed."""
+    command = TerminalCommand(Path.cwd(), arguments, environment)
+    shown = command.shown
+    try:
+        found = until(
+            lambda: re.search(rb"Board: (\S+)\s", bytes(shown)), lambda: repr(shown), WAIT_MS / 1000
+        )
+        yield command, found[1].decode()
+    finally:
+        command.kill()
 
 
 def inspect(page: Page, name: str) -> None:
@@ -115,7 +99,7 @@ def inspect(page: Page, name: str) -> None:
         options = {"resultTypes": ["violations"], "preload": False}
         if scheme == "dark":  # only the colours differ
             options["runOnly"] = ["color-contrast", "link-in-text-block"]
-        found = page.evaluate("options => axe.run(options)", options)["violations"]
+        found = page.evaluate("async options => (await axe.run(options)).violations", options)
         serious = [one for one in found if one["impact"] in ("serious", "critical")]
         if is_too_wide or serious:
             page.screenshot(path=SCREENSHOTS / f"{name}-{look}.png", full_page=True, caret="initial")

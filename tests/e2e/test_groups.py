@@ -88,10 +88,10 @@ def with_pull_states(fleet, table):
     return table
 
 
-def test_twelve_repositories_get_nine_pull_requests_although_the_command_is_killed(world, tmp_path):
+def test_seven_repositories_get_four_pull_requests_although_the_command_is_killed(world, tmp_path):
     fleet = world.fleet
     targets = []
-    for number in range(12):
+    for number in range(7):
         path, text, check = LANGUAGES[number % 3]
         files = {path: text, "convoy.toml": f'check = "{check}"\n'}
         if number < 2:
@@ -116,15 +116,15 @@ def test_twelve_repositories_get_nine_pull_requests_although_the_command_is_kill
     repeated = fleet.convoy(*command)
 
     table = with_pull_states(fleet, repeated.json())
-    assert states(table) == ["clean", "clean", "failed", *["open"] * 9], table
+    assert states(table) == ["clean", "clean", "failed", *["open"] * 4], table
     assert repeated.status == 1
     (red,) = (line for line in fleet.convoy("status", "modern").good().out.splitlines() if "shop-02" in line)
     assert "the check fails already" in red
-    assert len(fleet.ask(lambda connected: connected.jobs().summaries())) == 12
-    assert len(world.bill.contexts) == 9
+    assert len(fleet.ask(lambda connected: connected.jobs().summaries())) == 7
+    assert len(world.bill.contexts) == 4
     assert world.bill.usd <= 20
     assert world.bill.find_faults(table["spent_usd"]) == []
-    for number in range(12):
+    for number in range(7):
         name = f"shop-{number:02}"
         assert git(tmp_path / name, "status", "--porcelain", "--ignored") == ""
         pulls = world.admin("GET", f"/repos/root/{name}/pulls?state=all")

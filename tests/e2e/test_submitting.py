@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -24,6 +23,8 @@ from tests.support.waits import WAIT_SECONDS
 
 DOCS = Path(__file__).parents[2] / "docs"
 EXAMPLES = DOCS / "examples" / "submit"
+QUICK_START = "-XX:TieredStopAtLevel=1"
+"""Java's optimizing compiler only costs time in a program that runs for a second."""
 
 
 @pytest.fixture
@@ -46,6 +47,14 @@ def run(fleet: ProcessFleet, argv: Sequence[str], directory: Path) -> "subproces
         timeout=WAIT_SECONDS,
         check=False,
     )
+
+
+def compiled_example(classes: Path) -> list[str]:
+    """Compile the Java example once, and return the command that runs it."""
+    jars = java_classpath()
+    javac = ["javac", f"-J{QUICK_START}", "-proc:none", "-cp", jars, "-d", classes, EXAMPLES / "Submit.java"]
+    subprocess.run(javac, check=True, timeout=WAIT_SECONDS)
+    return ["java", QUICK_START, "-cp", f"{classes}:{jars}", "Submit"]
 
 
 def answers(fleet: ProcessFleet) -> list[tuple[str, dict[str, Any]]]:
@@ -115,7 +124,7 @@ def test_a_program_submits_a_job_and_waits_for_the_answer(
 ) -> None:
     program = {
         "python": lambda: [sys.executable, str(EXAMPLES / "submit.py")],
-        "java": lambda: [shutil.which("java"), "-cp", java_classpath(), str(EXAMPLES / "Submit.java")],
+        "java": lambda: compiled_example(tmp_path / "classes"),
     }[language]()
     (tmp_path / "job.json").write_text(json.dumps(job, indent=2))
     (tmp_path / "bad.json").write_text(json.dumps({**job, "repository": str(tmp_path / "gone")}))

@@ -331,7 +331,10 @@ def test_a_user_takes_over_a_task_hands_it_back_and_applies_it_on_the_board(retu
     result = Path(user.script("open").strip())
     (result / "unsaved").touch()
     fleet = user.fleet()
-    assert user.type("clean").wait(300) == 0, user.shown
+    clean = user.type("clean")
+    user.sees("Delete them? [y/N]")
+    clean.enter("n")
+    assert clean.wait(300) == 0, user.shown
     assert has_ended(fleet)
     assert user.fleet() is None
     assert (result / "mine").exists()

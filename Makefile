@@ -47,10 +47,10 @@ test: check ## run the checks, the fast tests, and a few jobs on a real Kafka, R
 
 test-all: programs test test-extended ## run every test
 
-# Fleets wait for much of their time, so it takes two tests to keep a core busy.
+# Fleets wait for much of their time, so it takes three tests to keep two cores busy.
 test-extended: programs ## run only the tests that `make test` leaves out (ROTATE=COMMIT: CI's share of the seeds)
 	deploy/kafka/lock.sh | diff $(KAFKA_LOCK) -
-	$(PYTEST) -n $$((2 * $(CORES))) -m extended --servers system $(if $(ROTATE),--rotate $(ROTATE))
+	$(PYTEST) -n $$((3 * $(CORES) / 2)) -m extended --servers system $(if $(ROTATE),--rotate $(ROTATE))
 
 # `make test` uses the Valkey of the product's wheels, and `make test-extended` the system's Redis.
 programs: $(VENV)/.dev ## install the outside programs that tests need

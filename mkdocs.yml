@@ -50,6 +50,7 @@ nav:
           - guides/pull-requests.md
           - guides/bulk-edits.md
           - guides/troubleshooting.md
+          - guides/known-issues.md
       - Set up:
           - guides/toolchains.md
           - guides/models.md

@@ -26,13 +26,20 @@ def adopt_orphans() -> None:
 
 def measure_descendants(root: psutil.Process) -> float:
     """Return the CPU seconds of all descendants of a process, including those that it has waited for."""
-    own = root.cpu_times()
-    total = own.children_user + own.children_system
-    for process in root.children(recursive=True):
-        with suppress(psutil.NoSuchProcess):
-            times = process.cpu_times()
-            total += times.user + times.system + times.children_user + times.children_system
-    return total
+    while True:
+        reaped = _measure_reaped(root)
+        unreaped = 0.0
+        for process in root.children(recursive=True):
+            with suppress(psutil.NoSuchProcess):
+                times = process.cpu_times()
+                unreaped += times.user + times.system + times.children_user + times.children_system
+        if _measure_reaped(root) == reaped:  # else a child has moved from one sum to the other
+            return reaped + unreaped
+
+
+def _measure_reaped(process: psutil.Process) -> float:
+    times = process.cpu_times()
+    return times.children_user + times.children_system
 
 
 def _wait_for(command: int) -> int:

@@ -211,26 +211,30 @@ def normal_wait(job: JobState, observed: Observations, quiet_seconds: float) -> 
     if observed.absent_roles:
         return ""
     usual = observed.usual_seconds
-    for subject, seconds in _running_checks(job, observed, quiet_seconds):
+    for subject, seconds, commands in _running_checks(job, observed, quiet_seconds):
         if seconds <= (USUAL_FACTOR * usual or FIRST_CHECK_SECONDS):
-            return f"{subject}, for {describe_elapsed(seconds, usual)}"
+            return f"{subject}, for {describe_elapsed(seconds, usual)}{_list_commands(commands)}"
     return ""
+
+
+def _list_commands(commands: tuple[str, ...]) -> str:
+    return f": {short_line(', '.join(commands))}" if commands else ""
 
 
 def _running_checks(
     job: JobState, observed: Observations, quiet_seconds: float
-) -> Iterator[tuple[str, float]]:
-    """Yield each check that runs, with the seconds for which it has been running."""
+) -> Iterator[tuple[str, float, tuple[str, ...]]]:
+    """Yield each check that runs, the seconds for which it has been running, and its current commands."""
     for run in observed.gate.running if observed.gate else ():
-        yield f"The fleet is {describe_run(job, run)}", (observed.now - run.since) / 1000
+        yield f"The fleet is {describe_run(job, run)}", (observed.now - run.since) / 1000, run.commands
     for task_id, activity in observed.activities.items():
         if activity.check_since:
             subject = f"Checking the edits of {plain(label_of(job.tasks[task_id]))}"
-            yield subject, (observed.now - activity.check_since) / 1000
+            yield subject, (observed.now - activity.check_since) / 1000, activity.checks
     for state in job.tasks.values():
         is_check = kind_of(state.task.work).result is Checked
         if is_check and state.status is TaskStatus.DISPATCHED and not state.troubles:
-            yield f"Running {_describe_work(state.task)}", quiet_seconds
+            yield f"Running {_describe_work(state.task)}", quiet_seconds, ()
 
 
 def standstill(job: JobState, observed: Observations) -> str:
@@ -246,7 +250,7 @@ def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     agents = [(job.tasks[task_id], activity) for task_id, activity in observed.activities.items()]
     yield from (describe_activity(state, activity) for state, activity in agents if activity.waiting)
     for run in observed.gate.running if observed.gate else ():
-        yield f"The fleet is {describe_run(job, run)}"
+        yield f"The fleet is {describe_run(job, run)}{_list_commands(run.commands)}"
     yield from (short_line(str(trouble)) for trouble in troubles_of(job) if trouble.status.is_open)
     yield from (describe_activity(state, activity) for state, activity in agents)
     yield from (f"Waiting for {_describe_work(task)}. See `convoy tasks`" for task in _tasks_for_workers(job))

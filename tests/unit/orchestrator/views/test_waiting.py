@@ -4,7 +4,13 @@ import pytest
 
 from codeconvoy.orchestrator.views.gate import with_usual_time
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Observations, WaitCause, normal_wait
+from codeconvoy.orchestrator.views.waiting import (
+    NO_WORKER_YET,
+    Observations,
+    WaitCause,
+    normal_wait,
+    standstill,
+)
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TaskSpec
@@ -84,6 +90,15 @@ def test_a_check_within_its_usual_time_is_a_normal_wait(usual, elapsed, absent, 
     gate = GateState(running=(RunningCheck(run_id="r", head=0, tasks=(), since=0),), usual_seconds=usual)
     observed = Observations(gate=gate, now=1000 * elapsed, absent_roles=absent)
     assert normal_wait(JobState(job_id="j"), observed, 61) == line
+
+
+def test_a_long_check_names_what_it_is_doing():
+    commands = ("make test", "builds Go's standard library")
+    run = RunningCheck(run_id="r", head=0, tasks=(), since=0, commands=commands)
+    observed = Observations(gate=GateState(running=(run,)), now=61_000)
+    job = JobState(job_id="j")
+    for line in (normal_wait(job, observed, 61), standstill(job, observed)):
+        assert line.endswith(": make test, builds Go's standard library")
 
 
 @pytest.mark.parametrize(("measured", "has_passed", "usual"), [(0, True, 72), (50, True, 50), (0, False, 0)])

@@ -8,6 +8,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.schemas.budget import RAISE_CEILING
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -36,13 +37,18 @@ def is_fruitless_follow_up(job: JobState) -> bool:
     return is_follow_up and job.ended and has_stopped and not job.tally.changes
 
 
+def needs_budget(status: JobStatus, reason: str) -> bool:
+    """Return whether a job has ended at a limit that `--budget` raises, and not at a ceiling."""
+    return status is JobStatus.BUDGET_EXHAUSTED and RAISE_CEILING not in reason
+
+
 def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
     """Yield a label and a command for each way to go on with an ended job as a whole."""
     if not job.ended or job.spec is None or job.refusal is not None:
         return
     short = job.job_id[:SHORT_ID]
     if has_work_left(job):
-        budget = " --budget DOLLARS" if job.status is JobStatus.BUDGET_EXHAUSTED else ""
+        budget = " --budget DOLLARS" if needs_budget(job.status, job.reason) else ""
         yield "continue", f"convoy retry {short}{budget}"
     publishing = [state for state in job.tasks.values() if kind_of(state.task.work).result is Published]
     last = max(publishing, key=lambda state: state.number, default=None)

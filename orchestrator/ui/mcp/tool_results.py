@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.views.history.history import Causes
 from codeconvoy.orchestrator.views.inbox import BranchInbox
 from codeconvoy.orchestrator.views.job_report import JobReport, OpenQuestion
 from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.orchestrator.views.left_work import needs_budget
 from codeconvoy.orchestrator.views.result_goals import most_urgent
 from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.errors import BadInput, ConvoyError
@@ -324,7 +325,9 @@ def _next_steps(report: JobReport, goals: Sequence[GoalView]) -> Iterator[str]:
     elif report.has_succeeded or (ResultState.DROPPED in states and states <= _SETTLED):
         yield "Read the diff. Report any warnings, and its notes, which name what is left undone."
         yield f"If the user wants it merged: `convoy apply {short}`."
-    elif report.status is JobStatus.BUDGET_EXHAUSTED:
+    elif needs_budget(report.status, report.reason):
         yield f"Work is left. Only the user can allow more: `convoy retry {short} --budget DOLLARS`."
+    elif report.status is JobStatus.BUDGET_EXHAUSTED:
+        yield "Work is left, so tell the user. A retry helps only once the operator has raised the ceiling."
     else:
         yield "Work is left, so tell the user. diff shows what is ready, and retry continues the rest."

@@ -8,7 +8,7 @@ import math
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from codeconvoy.schemas.budget import Amounts, Ceilings, dollars, exceeds, has_cap, of_budget
+from codeconvoy.schemas.budget import RAISE_CEILING, Amounts, Ceilings, dollars, exceeds, has_cap, of_budget
 from codeconvoy.schemas.errors import CeilingReached, OverBudget
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Origin
@@ -69,7 +69,7 @@ def day_scopes(ceilings: Ceilings, owner: str, day: int) -> list[Scope]:
             name=name,
             budget=Budget(usd=usd),
             title=f"the daily ceiling of {dollars(usd)} for {subject}",
-            remedy=f"The operator can raise {setting}",
+            remedy=f"{RAISE_CEILING} {setting}",
             day=day,
         )
         for name, usd, subject, setting in entries
@@ -98,7 +98,7 @@ def _account_scope(origin: Origin) -> Scope:
     """Return the ceiling for a job, or the budget that the jobs of its account share if that is less."""
     usd = origin.ceilings.job_usd
     title = f"the ceiling of {dollars(usd)} for a job with its retries and follow-ups"
-    remedy = "The operator can raise CONVOY_CEILING_JOB_USD"
+    remedy = f"{RAISE_CEILING} CONVOY_CEILING_JOB_USD"
     if 0 < origin.account_usd < (usd or math.inf):
         usd = origin.account_usd
         title = "the budget of the job with its retries and follow-ups"

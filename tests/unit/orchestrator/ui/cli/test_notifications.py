@@ -12,12 +12,15 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.ui.cli import notifications
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier, notifications_of, run_command
 from codeconvoy.orchestrator.views.left_work import job_commands
+from codeconvoy.schemas.budget import Amounts, Ceilings
 from codeconvoy.schemas.job.state import JobState, Tally, TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import Budget, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.tasks import EditWork, PublishWork, Task
+from codeconvoy.workers.llm.provider import Origin
+from codeconvoy.workers.llm.safeguards.budget_scopes import ANYTHING, refusal, scopes_of
 from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
 from tests.support.fakes.jobs import projection_of
 
@@ -95,6 +98,14 @@ def test_a_command_that_fails_or_hangs_is_reported(monkeypatch):
 def test_each_end_names_the_commands_for_its_work(status, publishing, commands):
     job = replace(job_with(publishing, PublishWork()), status=status, tally=Tally(changes=1))
     assert [command for _, command in job_commands(job)] == commands
+
+
+@pytest.mark.parametrize(("ceiling", "option"), [(5, ""), (0, " --budget DOLLARS")])
+def test_a_larger_budget_is_advised_only_if_it_helps(ceiling, option):
+    origin = Origin("w", "j", "t", 1, Budget(usd=20), ceilings=Ceilings(job_usd=ceiling))
+    reason = refusal(scopes_of(origin, 0)[0], Amounts(), ANYTHING, 0).reason
+    job = replace(job_with(TaskStatus.DONE, PublishWork()), status=JobStatus.BUDGET_EXHAUSTED, reason=reason)
+    assert list(job_commands(job)) == [("continue", f"convoy retry j{option}")]
 
 
 def test_a_fleet_notifies_of_every_end_if_many_jobs_end_at_once(monkeypatch):

@@ -197,21 +197,28 @@ def test_the_cause_of_a_wait_and_an_assumed_price_are_shown(place):
     assert "claude-opus-9-9 has no list price" in done.out
 
 
-def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_budget(
-    place, kafka, redis_url, prefix
-):
+@pytest.fixture(scope="module")
+def subscribed(shared, kafka, redis_server, tmp_path_factory):
+    """A second fleet, whose user has a subscription instead of a key."""
     names = ("HOME", "PATH", "ANTHROPIC_BASE_URL", "CONVOY_OWN_MACHINE")
-    environment = {**{name: place.fleet.environment[name] for name in names}, "CLAUDE_CODE_OAUTH_TOKEN": KEY}
+    environment = {**{name: shared[0].environment[name] for name in names}, "CLAUDE_CODE_OAUTH_TOKEN": KEY}
+    prefix = unique_prefix()
+    directory = tmp_path_factory.mktemp("subscribed")
+    with ProcessFleet(kafka, redis_server, prefix, directory, environment=environment) as fleet:
+        fleet.share(*CORE, "claude-code")
+        yield fleet
+    erase_prefix(redis_server, prefix)
+
+
+def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_budget(place, subscribed):
     place.server.model = lambda asked: replace(editor(asked), usage=(1_000, 0, 100_000))
     ignored = json.dumps({"env": {"ANTHROPIC_BASE_URL": f"{place.server.url}/elsewhere"}})
     repository(place.directory / "repo", {".claude/settings.json": ignored.encode()})
-    with ProcessFleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
-        fleet.share(*CORE, "claude-code")
-        goals = ("RUN touch first", "RUN touch second")
-        tasks = [{"role": "claude-code", "goal": goal} for goal in goals]
-        job = place.job(*tasks, budget={"usd": 0.5}, parallel=1)
-        done = fleet.convoy("run", fleet.job_file(job), "-o", "json")
-        shared = fleet.convoy("worker", "claude-code", CONVOY_OWN_MACHINE="false")
+    goals = ("RUN touch first", "RUN touch second")
+    tasks = [{"role": "claude-code", "goal": goal} for goal in goals]
+    job = place.job(*tasks, budget={"usd": 0.5}, parallel=1)
+    done = subscribed.convoy("run", subscribed.job_file(job), "-o", "json")
+    shared = subscribed.convoy("worker", "claude-code", CONVOY_OWN_MACHINE="false")
     assert shared.status == 2
     assert "a shared worker can't use a subscription" in " ".join(shared.err.split())
     ended = done.json()
@@ -228,13 +235,9 @@ def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_
     assert "second" not in tree
 
 
-def test_a_loop_is_stopped_with_a_subscription(place, kafka, redis_url, prefix):
-    names = ("HOME", "PATH", "ANTHROPIC_BASE_URL", "CONVOY_OWN_MACHINE")
-    environment = {**{name: place.fleet.environment[name] for name in names}, "CLAUDE_CODE_OAUTH_TOKEN": KEY}
+def test_a_loop_is_stopped_with_a_subscription(place, subscribed):
     place.server.model = lambda asked: perform(asked, "RUN pwd\n" * 300)
-    with ProcessFleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
-        fleet.share(*CORE, "claude-code")
-        job = fleet.ended(fleet.submit(place.job({"role": "claude-code", "goal": "Look around"})))
+    job = subscribed.ended(subscribed.submit(place.job({"role": "claude-code", "goal": "Look around"})))
     assert job.status == "failed", job.reason
     assert "stopped in a loop" in job.reason, job.reason
     assert "You have repeated" in str(place.server.asked[-1].body)

@@ -4,6 +4,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from codeconvoy.orchestrator.fleet import fleet as connected
+from codeconvoy.schemas.job.state import JobState, TaskStatus
+from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from tests.support.models.llm_server import Asked, ModelServer
 from tests.support.processes.fleets import ProcessFleet
 from tests.support.samples.git_repos import repository, tree_of
@@ -54,3 +57,27 @@ class Place:
     def asked(self, since: int = 0) -> list[Asked]:
         """The requests that the model's server got from this test's agents."""
         return [one for one in self.server.asked[since:] if self.directory.name in str(one.messages)]
+
+
+def activity(fleet: ProcessFleet, task_id: str) -> Activity:
+    """What the agent of a task does now."""
+
+    async def read(parts: connected.Fleet) -> Activity:
+        found = await RedisActivities(parts.redis, parts.redis_prefix).read([task_id])
+        return found.get(task_id, Activity())
+
+    return fleet.ask(read)
+
+
+def state_of(job: JobState, goal: str) -> tuple[str, TaskStatus, str]:
+    """Id, status and reason of the task with this in its goal."""
+    return next(
+        (state.task.task_id, state.status, state.reason)
+        for state in job.tasks.values()
+        if goal in state.task.goal
+    )
+
+
+def authors(job):
+    """The first task of each unit of a job."""
+    return [job.tasks[unit.authors[0]] for unit in job.units.values()]

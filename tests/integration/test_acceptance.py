@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
+from codeconvoy.schemas.job.state import JobState
 from tests.support.models.llm_server import ModelServer
 from tests.support.processes.agent_jobs import FILES, KEY, Place
 from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix
@@ -228,38 +229,44 @@ def test_a_change_that_a_person_has_rejected_goes_back_to_that_person(place: Pla
     assert fleet.audit().kept == []
 
 
-@pytest.mark.parametrize(
-    ("path", "resolve", "is_same"),
-    [
-        ("calc.py", "false", True),
-        ("notes.txt", "sed -i '/^[<=>|]/d' notes.txt", True),
-        ("notes.txt", "sed -i '/^[<=>|]/d' notes.txt; echo more >> notes.txt", False),
-    ],
-    ids=["rules", "rework", "rework with other lines"],
-)
-def test_changes_at_one_place_are_reviewed_again_only_if_their_lines_change(
-    place: Place, path: str, resolve: str, is_same: bool
-) -> None:
-    lines = [f"print({number})" for number in range(3)]
+def test_changes_at_one_place_are_reviewed_again_only_if_their_lines_change(place: Place) -> None:
     split = {"first": "vote true", "second": "vote false risky"}
-    tasks = [
-        task(author=f"if grep -q '^<<<' {path}; then {resolve}; else echo '{line}' >> {path}; fi", **split)
-        for line in lines
-    ]
+
+    def append(path: str, resolve: str) -> dict[str, Any]:
+        return task(
+            author=f"if grep -q '^<<<' {path}; then {resolve}; else echo 'print(1)' >> {path}; fi", **split
+        )
+
+    paths = ("calc.py", "notes.txt", "old.txt")
+    earliest = task(author=f"echo 'print(0)' | tee -a {' '.join(paths)}", **split)
+    by_rules = append("calc.py", "false")
+    same_lines = append("notes.txt", "sed -i '/^[<=>|]/d' notes.txt")
+    other_lines = append("old.txt", "sed -i '/^[<=>|]/d' old.txt; echo more >> old.txt")
     fleet = place.fleet
     accept = {"reviewers": list(split), "arbiter": "human"}
-    job_id = fleet.submit(place.job(*tasks, accept=accept, check="true"))
-    # Nothing lands until all changes are made, so each conflicts with those before it.
-    job = fleet.wait_job(job_id, lambda job: len(open_decisions(job)) == 3, "all votes")
-    asked = set()
-    while not job.ended:
-        for decision in open_decisions(job):
-            asked.add(decision.task_id)
-            fleet.convoy("approve", decision.task_id).good()
-        job = fleet.wait_job(
-            job_id, lambda job: job.ended or {one.task_id for one in open_decisions(job)} - asked, "a vote"
-        )
-    assert job.status == "succeeded", job.reason
-    assert (len(asked) == 3) is is_same
-    assert set(lines) <= set(place.files(f"convoy/{place.directory.name}")[path].decode().splitlines())
+    job_id = fleet.submit(place.job(earliest, by_rules, same_lines, other_lines, accept=accept, check="true"))
+    # Nothing lands until all changes are made, so each conflicts with the earliest.
+    job = fleet.wait_job(job_id, lambda job: len(open_decisions(job)) == 4, "all votes")
+    asked = {one.goal: one.task_id for one in open_decisions(job)}
+    fleet.convoy("approve", asked.pop(earliest["goal"])).good()
+    fleet.wait_job(
+        job_id,
+        lambda job: any(one.changed and one.task.goal == earliest["goal"] for one in job.tasks.values()),
+        "the earliest change lands",
+    )
+    for task_id in asked.values():
+        fleet.convoy("approve", task_id).good()
+
+    def further(job: JobState) -> list[OpenDecision]:
+        return [one for one in open_decisions(job) if one.task_id not in asked.values()]
+
+    (again,) = further(fleet.wait_job(job_id, lambda job: job.ended or further(job), "another vote"))
+    assert again.goal == other_lines["goal"]
+    asked["again"] = again.task_id
+    fleet.convoy("approve", again.task_id).good()
+    job = fleet.wait_job(job_id, lambda job: job.ended or further(job), "the end")
+    assert (job.status, further(job)) == ("succeeded", []), job.reason
+    files = place.files(f"convoy/{place.directory.name}")
+    for path in paths:
+        assert {b"print(0)", b"print(1)"} <= set(files[path].splitlines())
     assert fleet.audit().kept == []

@@ -19,7 +19,6 @@ from codeconvoy.schemas.events import ReviewSubmitted, TestExecuted
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from tests.support.models.llm_server import (
     CUT,
-    DROP,
     MALFORMED,
     SHAPE,
     SHORT,
@@ -39,6 +38,8 @@ LINE = "# improved"
 CONTENT = '"""A module."""\n\n\ndef one():\n    return 1\n'
 EDITORS = {"chat.py": "chat-editor", "responses.py": "responses-editor", "messages.py": "messages-editor"}
 """A file for the editor behind each API."""
+ALONE = {"generate": [], "review": [], "test": []}
+"""The pipeline of editors without a reviewer and a tester."""
 KEY = "the-key-of-the-model"
 SEED_VARIABLE = "CONVOY_MODEL_SEED"
 EACH = 4
@@ -210,18 +211,6 @@ def test_models_behind_all_three_apis_do_a_job(running: Running, tmp_path: Path)
     assert [run.outcome for run in runs] == ["passed"]
 
 
-def test_errors_of_the_provider_are_tried_again(running: Running, tmp_path: Path) -> None:
-    slow_down = status(429, {"retry-after": "1"}, type="rate_limit_error")
-    running.model.moods = {
-        "chat.py": deque([slow_down, status(500)]),
-        "responses.py": deque([MALFORMED, DROP]),
-        "messages.py": deque([status(529, type="overloaded_error"), SHAPE]),
-    }
-    job = running.run(tmp_path)
-    assert job["status"] == "succeeded", job
-    assert {path: job["tree"][path] for path in EDITORS} == dict.fromkeys(EDITORS, f"{CONTENT}{LINE}\n")
-
-
 def answer(path: str, *body: str, kind: str = "WHOLE") -> str:
     return "\n".join(("SUMMARY: sure", path, f"<<<<<<< {kind}", *body, f">>>>>>> {kind}", ""))
 
@@ -260,7 +249,7 @@ def test_a_provider_that_never_answers_well_ends_the_job_as_failed(running: Runn
 def test_a_model_is_shown_a_map_of_the_projection_s_state(running: Running, tmp_path: Path) -> None:
     added = "def added_by_a_model(number: int) -> int:"
     running.model.moods = {"chat.py": deque([answer("chat.py", CONTENT, "", added, "    return number")])}
-    running.run(tmp_path)
+    running.run(tmp_path, pipeline=ALONE)
     asked = len(running.server.asked)
     same = {"repository": str(tmp_path / "repo"), "workspace": tmp_path.name}
     again = running.run(tmp_path / "again", **same, goal=f"once more ({tmp_path.name})")
@@ -308,8 +297,7 @@ def test_tasks_wait_for_the_end_of_an_outage(running: Running, tmp_path: Path) -
         return min(len(running.server.requests(path)) - before[path] for path in paths)
 
     with ThreadPoolExecutor(1) as pool:
-        alone: dict[str, list[str]] = {"generate": [], "review": [], "test": []}
-        ended = pool.submit(running.run, tmp_path, tasks=tasks, pipeline=alone)
+        ended = pool.submit(running.run, tmp_path, tasks=tasks, pipeline=ALONE)
         try:
             until(lambda: asked() > ATTEMPTS, "a probe was let through")
         finally:

@@ -331,23 +331,6 @@ def test_an_update_and_a_watch_merge_the_base_without_a_force_push(world, projec
     assert len(project.pulls()) == 1
 
 
-def test_jobs_that_end_together_share_one_pull_request(project):
-    options = ("run", "--agent", "script", "--pr", "-o", "json")
-    running = [project.start(*options, f"RUN echo {name} > {name}.txt") for name in ("a", "b")]
-    ended = [command.end() for command in running]
-    assert [one.returncode for one in ended] == [0, 0], [one.stdout[-3_000:] for one in ended]
-    branch = json.loads(ended[0].stdout.splitlines()[-1])["branch"]
-    assert len(project.pulls()) == 1
-    assert project.tip(branch) == git(project.clone, "rev-parse", branch)
-
-    # The user amends the local branch, which the next job pushes.
-    git(project.clone, "switch", "--quiet", branch)
-    git(project.clone, "commit", "--quiet", "--amend", "-m", "Reworded")
-    git(project.clone, "switch", "--quiet", "main")
-    project.convoy("publish").good()
-    assert git(project.clone, "log", "-1", "--format=%s", project.tip(branch)) == "Reworded"
-
-
 def test_the_board_opens_one_pull_request_and_a_clone_applies_the_job_of_a_url(project):
     job = project.convoy("run", "--agent", "script", "-o", "json", "RUN echo 1 > one.txt").good().json()
     board = project.start("board")
@@ -441,7 +424,7 @@ def test_a_strangers_issue_is_shown_and_needs_consent(world, project):
     assert project.pulls() == []
 
 
-def test_ci_files_and_uncommitted_files_need_a_flag(project):
+def test_ci_files_and_uncommitted_files_need_a_flag_and_an_amended_commit_does_not(project):
     job = project.run("RUN mkdir -p .gitea/workflows; echo 1 > .gitea/workflows/ci.yml").json()
     assert job["status"] == "failed"
     assert "--allow-ci-changes" in job["reason"]
@@ -450,6 +433,13 @@ def test_ci_files_and_uncommitted_files_need_a_flag(project):
     assert project.convoy("publish", job["job_id"]).status == 1
     assert "/pulls/1" in project.convoy("publish", job["job_id"], "--allow-ci-changes").good().out
     assert project.succeed("RUN echo 2 > two.txt")["pull_request"]["number"] == 1
+
+    # The user amends the local branch, which the next job pushes.
+    git(project.clone, "switch", "--quiet", job["branch"])
+    git(project.clone, "commit", "--quiet", "--amend", "-m", "Reworded")
+    git(project.clone, "switch", "--quiet", "main")
+    project.convoy("publish").good()
+    assert git(project.clone, "log", "-1", "--format=%s", project.tip(job["branch"])) == "Reworded"
 
     (project.clone / "notes.txt").write_text("mine\n")
     refused = project.run("--include-uncommitted", "RUN echo 3 > three.txt")

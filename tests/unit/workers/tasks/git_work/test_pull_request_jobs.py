@@ -71,7 +71,9 @@ def test_jobs_that_are_submitted_together_share_one_pull_request(jobs, github, s
         422
     ) == 4
     assert len(github.pulls) == 1
-    assert len(texts_of(server, ended[0].published.branch)) == 6
+    branch = ended[0].published.branch
+    assert len(texts_of(server, branch)) == 6
+    assert git(server, "rev-parse", branch) == git(jobs.repo, "rev-parse", branch)
 
 
 def test_after_a_squash_the_next_job_starts_from_the_remote(jobs, github, server):

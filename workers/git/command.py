@@ -36,6 +36,8 @@ _OFF = {
 }
 _HOOK = re.compile(r"(hook\..*)\.event")
 """Since git 2.54, settings can declare a hook. `core.hooksPath` does not apply to it."""
+_SHELL_COMMAND = re.compile(r"filter\..*\.(clean|smudge|process)|merge\..*\.driver")
+_PYTHON_MODULE = re.compile(r"python[\d.]*['\"]?\s+(?:-\w+\s+)*-m\s*(\w+)")
 _ELSEWHERE = (
     # They would aim git at another repository than ours.
     "GIT_ALTERNATE_OBJECT_DIRECTORIES",
@@ -133,6 +135,8 @@ def git(
         # Read for each command, since the one before may have changed a file that the settings include.
         configured = _list_config(repository, config, directory, deadline)
         settings |= _switched_off(configured)
+        if directory is not None:
+            settings |= _with_safe_imports(configured, directory)
         if arguments[0] in _CONNECTING and not _has_ssh_command(configured):
             environment["GIT_SSH_COMMAND"] = "ssh -oBatchMode=yes"
     command = ["git"]
@@ -199,6 +203,21 @@ def _switched_off(configured: Sequence[ConfigEntry]) -> dict[str, str]:
             settings[f"{hook[1]}.enabled"] = "false"
         elif entry.key == "core.alternaterefscommand":
             settings[entry.key] = "true"  # lists no refs, which only makes a fetch larger
+    return settings
+
+
+def _with_safe_imports(configured: Sequence[ConfigEntry], root: Path) -> dict[str, str]:
+    """Return the commands that run an installed Python module, changed to import nothing from `root`.
+
+    `python -m nbstripout` would take an agent's `json.py` there for the standard library's.
+    """
+    commands = {entry.key: entry.value for entry in configured if _SHELL_COMMAND.fullmatch(entry.key)}
+    settings = {}
+    for key, command in commands.items():
+        modules = [root / name for name in _PYTHON_MODULE.findall(command)]
+        is_projects = any(module.is_dir() or module.with_suffix(".py").exists() for module in modules)
+        if modules and not is_projects:
+            settings[key] = f"export PYTHONSAFEPATH=1; {command}"
     return settings
 
 

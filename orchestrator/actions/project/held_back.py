@@ -34,6 +34,10 @@ _PROGRAMS = re.compile(
 """The settings for programs that a merge or a checkout needs. In a partial clone, either may fetch."""
 _INCLUDE = re.compile(r"include(if\..*)?\.path")
 _WORD = re.compile(r"[^\s'\";|&<>()=!`]+")
+_COMMAND_NAME = re.compile(r"(^|[;&|(!`]|\{\s)\s*\w[\w-]*(?=\s)")
+"""The shell looks for it on the PATH, not in the working tree."""
+_BELOW_EXPANSION = re.compile(rf"(?:\$\w+|[)}}`])['\"]*/({_WORD.pattern})")
+"""A path that may be relative to the root, as in `$PWD/lint` and `$(git rev-parse --show-toplevel)/lint`."""
 _QUOTED = re.compile(r"(['\"])(.+?)\1")
 _MODULE = re.compile(r"\s-m\s*([\w.]+)")
 
@@ -81,19 +85,19 @@ def _program_words(config: Sequence[ConfigEntry]) -> Iterator[tuple[str, str]]:
 def _words(command: str) -> Iterator[str]:
     """Yield the parts of a shell command that may be paths."""
     yield command
-    yield from _WORD.findall(command)
-    yield from (quoted for _, quoted in _QUOTED.findall(command))
+    yield from _WORD.findall(_COMMAND_NAME.sub(r"\1 ", command))
+    yield from (f"./{path}" for path in _BELOW_EXPANSION.findall(command))
+    for _, quoted in _QUOTED.findall(command):
+        yield quoted
+        if quoted.startswith("$") and "/" in quoted:  # as in "$PWD/my tools/lint"
+            yield f"./{quoted.partition('/')[2]}"
     yield from (f"./{module.replace('.', '/')}" for module in _MODULE.findall(command))
 
 
 def _names(word: str, root: Path) -> set[str]:
     """Return the paths in a working tree that a word may stand for, in lower case."""
-    spellings = {word}
-    if word.startswith(("/", "$")):  # as in `$PWD/lint` and `$(git rev-parse --show-toplevel)/lint`
-        spellings.add(word.partition("/")[2])
-    full = [os.path.join(root, os.path.expanduser(spelling)) for spelling in spellings]
-    names = {os.path.relpath(path, root) for path in full}
-    names |= {os.path.relpath(os.path.realpath(path), root.resolve()) for path in full}
+    full = os.path.join(root, os.path.expanduser(word))
+    names = (os.path.relpath(full, root), os.path.relpath(os.path.realpath(full), root.resolve()))
     return {name.lower() for name in names}
 
 

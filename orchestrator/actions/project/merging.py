@@ -37,6 +37,8 @@ _IN_PROGRESS = {
 }
 """git's unfinished operations, by their entries in the git directory."""
 _FILTER = re.compile(r"filter\.(.*)\.(?:clean|smudge|process|required)")
+_STORAGE_FILTER = re.compile(r"lfs|git-crypt(-.+)?")
+"""Without these, the stash that `git merge` makes would store large files and unencrypted secrets."""
 _CHECK_TRAILER = re.compile(rb"^Convoy-Check: .*\n", re.MULTILINE)
 
 
@@ -207,8 +209,8 @@ class MergeTarget:
         paths = b"".join(os.fsencode(path) + b"\0" for path in touched)
         needed = self._git("check-attr", "-z", "--stdin", "filter", given=paths).split("\0")[2::3]
         filters = (_FILTER.fullmatch(entry.key) for entry in read_config(None, directory=self.root))
-        # Without LFS, the stash that `git merge` makes would store each edited large file.
-        return {match[0]: "" for match in filters if match and match[1] not in (*needed, "lfs")}
+        unneeded = (match for match in filters if match and match[1] not in needed)
+        return {match[0]: "" for match in unneeded if not _STORAGE_FILTER.fullmatch(match[1])}
 
     # Uncommitted work -----------------------------------------------------------------------------
 

@@ -1,5 +1,6 @@
 """A merge into the user's working tree runs no file of an agent, and works with any kind of index."""
 
+import sys
 from pathlib import Path
 
 import pytest
@@ -111,6 +112,38 @@ def test_the_filter_of_other_files_does_not_run_once_the_agents_files_are_there(
     assert result.ran.exists()
 
 
+COPY = b"import shutil, sys; shutil.copyfileobj(sys.stdin, sys.stdout)"
+
+
+def test_an_installed_python_filter_imports_no_module_of_an_agent(tmp_path, monkeypatch):
+    (tmp_path / "strip.py").write_bytes(COPY)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    result = Result(tmp_path, {"shutil.py": f"open('{tmp_path}/ran', 'w')".encode()})
+    command = f'"{sys.executable}" -m strip'
+    result.configure(
+        {"filter.own.clean": command, "filter.own.smudge": command}, "*.txt filter=own\n*.py filter=own"
+    )
+    result.apply()
+    assert not result.ran.exists()
+
+
+def test_a_python_filter_of_the_project_still_runs(tmp_path):
+    result = Result(tmp_path, {})
+    commit(result.repo, {"strip.py": COPY})
+    settings = dict.fromkeys(("filter.own.clean", "filter.own.smudge"), f"{sys.executable} -m strip")
+    result.configure(settings | {"filter.own.required": "true"}, "a.txt filter=own")
+    result.apply()
+
+
+def test_an_edited_secret_is_not_stored_unencrypted(tmp_path):
+    result = Result(tmp_path, {})
+    result.configure({"filter.git-crypt.clean": "tr A-Z a-z"}, "secret filter=git-crypt")
+    (result.repo / "secret").write_bytes(b"PASSWORD\n")
+    unencrypted = git(result.repo, "hash-object", "--no-filters", "secret")
+    result.apply()
+    assert unencrypted not in git(result.repo, "cat-file", "--batch-all-objects", "--batch-check")
+
+
 def test_the_filter_of_a_merged_file_applies(tmp_path):
     result = Result(tmp_path)
     result.configure({"filter.own.smudge": "tr o O", "filter.own.clean": "tr O o"}, "a.txt filter=own")
@@ -126,12 +159,17 @@ def test_the_filter_of_a_merged_file_applies(tmp_path):
         ("{root}/tools/run", "tools/run", True),
         ("$(git rev-parse --show-toplevel)/tools/run", "tools/run", True),
         ('"$PWD/tools/run"', "tools/run", True),
+        ('"$(git rev-parse --show-toplevel)"/tools/run', "tools/run", True),
+        ('sh "${{ROOT}}/my tools/run"', "my tools/run", True),
+        ("cat | sh test %f", "test", True),
         ("sh link", "tools/run", True),
         ("sh tools/run", "tools", True),
         ("node tools/run", "tools/run.js", True),
         ("python -m tools.strip", "tools/strip/__main__.py", True),
         ("python -m nbstripout", "nbstripout.py", True),
         ("sh tools/run", "tools/other", False),
+        ("ssh -F /dev/null 2>/dev/null", "dev", False),
+        ('!f() {{ test "$1" = get && echo password=x; }}; f', "test", False),
         ("git-lfs clean -- %f", "clean/data.py", False),
         ("convoy merge %O %A %B", "merge.py", False),
         ("/usr/bin/python strip.py", "python/app.py", False),

@@ -64,6 +64,14 @@ def default_remote(source: Source) -> str:
     return find_remotes(source.repo, ref_name(source, "HEAD"), PullRequestSpec()).remote
 
 
+def branch_on_server(repo: pygit2.Repository, ref: str) -> str:
+    """Return the name that a server would have for a ref: `main` for both `main` and `origin/main`."""
+    remote, _, branch = ref.partition("/")
+    if remote in repo.remotes.names():
+        return branch
+    return ref
+
+
 def without_login(url: str) -> str:
     return _LOGIN.sub(r"\1", url)
 

@@ -12,7 +12,8 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
-from codeconvoy.workers.git.source import Source, open_source, ref_name
+from codeconvoy.workers.git.remotes import branch_on_server
+from codeconvoy.workers.git.source import Source, open_source, ref_name, ref_tip
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace, take_in_ref
@@ -23,7 +24,7 @@ from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 async def open_target(
     access: WorkspaceAccess, task: Task, work: ImportWork, environment: Mapping[str, str]
 ) -> tuple[Source, str]:
-    """Open the repository of a group's job, and name its ref. The ref stands for the remote's base branch.
+    """Open the repository of a group's job, and name its ref. `HEAD` stands for the remote's base branch.
 
     Raises:
         BadInput: there is no such repository, or its server has no default branch.
@@ -38,11 +39,12 @@ async def open_target(
             raise
         # git may have pruned the ref while the job waited.
         return await asyncio.to_thread(open_source, work.repository, "HEAD", access.cache), work.ref
-    if work.ref != "HEAD" or work.chooses_workspace:
+    if work.ref != "HEAD":
         return source, await asyncio.to_thread(ref_name, source, work.ref)
-    await access.workspaces.catch_up(task.workspace)
-    if (known := await access.workspaces.view(task.workspace)) is not None:
-        return source, known.base.ref
+    if not work.chooses_workspace:
+        await access.workspaces.catch_up(task.workspace)
+        if (known := await access.workspaces.view(task.workspace)) is not None:
+            return source, known.base.ref
     base = await asyncio.to_thread(
         fetch_base, source, wanted, environment, follows_user=access.identity.follows_user
     )
@@ -60,6 +62,7 @@ async def enter_for_pull_request(
         Unavailable: a server can't be reached.
     """
     await remote.check_rights(asked.branch)
+    await _check_ref_of_group(remote, task, work, asked.ref)
     if work.chooses_workspace:
         source = remote.newest_source
         asked = msgspec.structs.replace(asked, commit=source.commit)
@@ -77,6 +80,25 @@ async def enter_for_pull_request(
     return Entered(await remote.access.view(view.name), start, entered.commit)
 
 
+async def _check_ref_of_group(remote: PullRequestRemote, task: Task, work: ImportWork, ref: str) -> None:
+    """Refuse a ref whose commits a group would leave out, unless it is a clone's copy of the same branch."""
+    source = remote.source
+    start = remote.group_start
+    if start is None or branch_on_server(source.repo, ref) == start.branch:
+        return
+    commit = await asyncio.to_thread(ref_tip, source, ref)
+    if commit is None or contains(source.repo, start.tip, commit):
+        return
+    if not work.chooses_workspace:
+        await remote.access.workspaces.catch_up(task.workspace)
+        if await remote.access.workspaces.view(task.workspace) is not None:
+            return  # it has begun, and `check_branch` judges what it builds on
+    reason = (
+        f"{ref!a} has commits that the remote's {start.branch} lacks, and a group pushes only its own work"
+    )
+    raise BadInput("ref", reason, "Name a branch that the remote has, or leave `ref` out")
+
+
 async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base) -> Entered:
     access = remote.access
     source = remote.newest_source
@@ -92,7 +114,7 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
             # Reviewers expect only the fix, and the ref may have commits that its user has not pushed.
             source = replace(source, commit=known.base.commit)
             start = f"continues {known.base.branch} as it is, to fix the feedback on its pull request"
-        elif remote.is_for_group and not contains(source.repo, source.commit, known.base.commit):
+        elif remote.group_start and not contains(source.repo, source.commit, known.base.commit):
             source = replace(source, commit=known.base.commit)
             start = f"continues {known.base.branch} as it is: the remote's base lacks its first commit"
     asked = msgspec.structs.replace(asked, commit=source.commit)
@@ -113,8 +135,8 @@ async def _merge_base(
 
 
 def _describe_ref(remote: PullRequestRemote, ref: str) -> str:
-    if remote.is_for_group:
-        return f"; a group builds on the remote's {remote.target.base}, at {remote.base_tip[:12]}"
+    if start := remote.group_start:
+        return f"; a group builds on the remote's {start.branch}, at {start.tip[:12]}"
     if not remote.is_local or remote.source.commit == remote.base_tip:
         return ""
     if remote.newest_source.commit == remote.base_tip:

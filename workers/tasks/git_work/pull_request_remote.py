@@ -16,7 +16,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import check_outgoing
 from codeconvoy.workers.git.publish import branch_tip, move_branch
 from codeconvoy.workers.git.remote_access import read_transport
-from codeconvoy.workers.git.remotes import PullRequestTarget, find_target, without_login
+from codeconvoy.workers.git.remotes import PullRequestTarget, branch_on_server, find_target, without_login
 from codeconvoy.workers.git.source import Local, Source
 from codeconvoy.workers.git.transfer import GitServer
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -25,6 +25,17 @@ from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
 def link_of(view: WorkspaceView) -> PullRequestLink:
     return (view.published.pull_request if view.published else None) or PullRequestLink()
+
+
+@dataclass(frozen=True, slots=True)
+class GroupStart:
+    """The server's branch that a group's job builds on: the one that its ref names, or else the base.
+
+    A group publishes only its own work, so the commits of a clone never count.
+    """
+
+    branch: str
+    tip: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,8 +54,8 @@ class PullRequestRemote:
     forge: Forge | None
     """None if the host is not a known forge. The branch is then only pushed."""
     head: RepositoryName | None
-    is_for_group: bool = False
-    """A group publishes only its own work, so its jobs build on the base branch, whatever their ref holds."""
+    group_start: GroupStart | None = None
+    """None unless the job belongs to a group."""
 
     @property
     def is_local(self) -> bool:
@@ -53,9 +64,11 @@ class PullRequestRemote:
 
     @property
     def newest_source(self) -> Source:
-        """The source at the tip of the base branch, for a group, or if the user's clone is only behind it."""
+        """The source at a group's start, or at the tip of the base branch if the clone is only behind it."""
+        if self.group_start:
+            return replace(self.source, commit=self.group_start.tip)
         is_behind = self.is_local and contains(self.source.repo, self.base_tip, self.source.commit)
-        if is_behind or self.is_for_group:
+        if is_behind:
             return replace(self.source, commit=self.base_tip)
         return self.source
 
@@ -85,11 +98,13 @@ class PullRequestRemote:
             remedy = "Name the same remote as before, or use another --workspace"
             raise BadInput("pull_request.remote", f"the workspace has the pull request {link.url}", remedy)
         pushed = await self.pushed(view) if link.commit else None
-        if self.is_for_group:
-            await self._check_only_own_work(view, tip, pushed)
+        if self.group_start:
+            await self._check_only_own_work(view, tip, pushed, self.group_start)
         await asyncio.to_thread(check_outgoing, self.source.repo, tip, self.base_tip, pushed, self.wanted)
 
-    async def _check_only_own_work(self, view: WorkspaceView, tip: str, pushed: str | None) -> None:
+    async def _check_only_own_work(
+        self, view: WorkspaceView, tip: str, pushed: str | None, start: GroupStart
+    ) -> None:
         """Refuse commits of the ref that the server lacks.
 
         A force push may have removed them from the base, and earlier versions started from the clone.
@@ -97,10 +112,10 @@ class PullRequestRemote:
         repo = self.source.repo
         changes = await self.access.workspaces.changes(view.name)
         taken = [change.commit for change in changes if change.taken_from == view.base.ref]
-        public = [self.base_tip, *filter(None, [pushed])]
+        public = [self.base_tip, start.tip, *filter(None, [pushed])]
         for commit in dict.fromkeys((view.base.commit, *taken)):
             if contains(repo, tip, commit) and not any(contains(repo, known, commit) for known in public):
-                base = self.target.base
+                base = start.branch
                 reason = f"the work builds on commit {commit[:12]}, which the remote's {base} does not have"
                 remedy = f"Push that commit to {base}, or start this target again with another --name"
                 raise BadInput("pull_request", reason, remedy)
@@ -238,8 +253,15 @@ async def open_remote(
     bases = await asyncio.to_thread(upstream.branches, source)
     base_tip = await asyncio.to_thread(upstream.fetch_base, source, target.base, bases)
     branches = bases if server == upstream else await asyncio.to_thread(server.branches, source)
+    start = None
+    if is_for_group:
+        named = branch_on_server(source.repo, ref)
+        start = GroupStart(target.base, base_tip)
+        if named != target.base and named in bases:
+            await asyncio.to_thread(upstream.fetch, source, named, bases[named])
+            start = GroupStart(named, bases[named])
     async with AsyncExitStack() as stack:
         forge = await stack.enter_async_context(open_forge(host, target.base_url)) if host else None
         yield PullRequestRemote(
-            access, source, wanted, target, server, branches, base_tip, forge, head, is_for_group
+            access, source, wanted, target, server, branches, base_tip, forge, head, start
         )

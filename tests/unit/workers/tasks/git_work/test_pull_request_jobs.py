@@ -109,7 +109,7 @@ ON_MAIN = {"pull_request": PullRequestSpec(base="main")}
 
 
 def run_in_group(jobs, path, text, status=JobStatus.SUCCEEDED, **fields):
-    job_id = jobs.submit(path, text, group=GroupSpec(name="modern"), workspace="modern-shop", **fields)
+    job_id = jobs.submit(path, text, group=GroupSpec(name="modern"), **{"workspace": "modern-shop", **fields})
     jobs.wait(jobs.fleet.until(lambda: jobs.fleet.jobs().job(job_id)))
     jobs.wait(jobs.fleet.tell(job_id, JobAdmitted()))
     job = jobs.end_of(job_id)
@@ -138,6 +138,31 @@ def test_a_group_builds_on_the_base_of_the_forge(jobs, github, server, switch, f
     run_in_group(jobs, "b.txt", "two", **fields)
     assert texts_of(server, branch) == {"a.txt": "one", "b.txt": "two", "theirs.txt": "newer"}
     assert jobs.audit().clean
+
+
+def test_a_group_builds_on_the_branch_of_the_forge_that_its_ref_names(jobs, server):
+    git(jobs.repo, "switch", "--quiet", "--create", "release")
+    commit(jobs.repo, {"release.txt": b"public"})
+    git(server, "fetch", "--quiet", str(jobs.repo), "release:release")
+    commit(jobs.repo, {"private.txt": b"notes"})
+    branch = run_in_group(jobs, "a.txt", "one", ref="release", **ON_MAIN).published.branch
+    assert git(server, "rev-parse", f"{branch}~") == git(server, "rev-parse", "release")
+
+
+def test_a_group_refuses_a_ref_that_it_would_leave_out(jobs):
+    git(jobs.repo, "switch", "--quiet", "--create", "spike")
+    commit(jobs.repo, {"private.txt": b"notes"})
+    refused = run_in_group(jobs, "a.txt", "one", JobStatus.FAILED, ref="spike", **ON_MAIN)
+    assert "'spike' has commits that the remote's main lacks" in refused.reason
+    assert not jobs.seen
+
+
+def test_a_group_without_a_workspace_ignores_the_checked_out_branch(jobs, server):
+    git(jobs.repo, "switch", "--quiet", "--create", "spike")
+    commit(jobs.repo, {"spike.txt": b"notes"})
+    git(server, "fetch", "--quiet", str(jobs.repo), "spike:spike")
+    branch = run_in_group(jobs, "a.txt", "one", workspace="", **PR).published.branch
+    assert git(server, "rev-parse", f"{branch}~") == git(server, "rev-parse", "main")
 
 
 def test_a_group_does_not_push_the_private_commit_that_a_workspace_began_with(jobs, github):

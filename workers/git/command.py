@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.errors import BadInput, Exhausted, Unavailable
 from codeconvoy.workers.disk_space import NO_ROOM_MESSAGE
+from codeconvoy.workers.git.python_commands import imported_modules, searches_working_directory
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 DEADLINE_SECONDS = 600.0
@@ -37,7 +38,6 @@ _OFF = {
 _HOOK = re.compile(r"(hook\..*)\.event")
 """Since git 2.54, settings can declare a hook. `core.hooksPath` does not apply to it."""
 _SHELL_COMMAND = re.compile(r"filter\..*\.(clean|smudge|process)|merge\..*\.driver")
-_PYTHON_MODULE = re.compile(r"python[\d.]*['\"]?\s+(?:-\w+\s+)*-m\s*(\w+)")
 _ELSEWHERE = (
     # They would aim git at another repository than ours.
     "GIT_ALTERNATE_OBJECT_DIRECTORIES",
@@ -207,16 +207,16 @@ def _switched_off(configured: Sequence[ConfigEntry]) -> dict[str, str]:
 
 
 def _with_safe_imports(configured: Sequence[ConfigEntry], root: Path) -> dict[str, str]:
-    """Return the commands that run an installed Python module, changed to import nothing from `root`.
+    """Return the commands that run only installed Python modules, changed to import nothing from `root`.
 
     `python -m nbstripout` would take an agent's `json.py` there for the standard library's.
     """
     commands = {entry.key: entry.value for entry in configured if _SHELL_COMMAND.fullmatch(entry.key)}
     settings = {}
     for key, command in commands.items():
-        modules = [root / name for name in _PYTHON_MODULE.findall(command)]
+        modules = [root / name.partition(".")[0] for name in imported_modules(command)]
         is_projects = any(module.is_dir() or module.with_suffix(".py").exists() for module in modules)
-        if modules and not is_projects:
+        if searches_working_directory(command) and not is_projects:
             settings[key] = f"export PYTHONSAFEPATH=1; {command}"
     return settings
 

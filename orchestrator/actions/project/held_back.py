@@ -4,11 +4,12 @@ import os
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from pathspec import GitIgnoreSpec
 
 from codeconvoy.workers.git.command import ConfigEntry
+from codeconvoy.workers.git.python_commands import imported_modules
 
 _SETTINGS = (
     *(
@@ -91,7 +92,11 @@ def _words(command: str) -> Iterator[str]:
         yield quoted
         if quoted.startswith("$") and "/" in quoted:  # as in "$PWD/my tools/lint"
             yield f"./{quoted.partition('/')[2]}"
-    yield from (f"./{module.replace('.', '/')}" for module in _MODULE.findall(command))
+    for module in (*_MODULE.findall(command), *imported_modules(command)):
+        path = module.replace(".", "/")
+        yield f"./{path}"
+        for package in PurePosixPath(path).parents[:-1]:  # Python runs these on its way to the module
+            yield from (f"./{package}.py", f"./{package}/__init__.py")
 
 
 def _names(word: str, root: Path) -> set[str]:

@@ -115,11 +115,12 @@ def test_the_filter_of_other_files_does_not_run_once_the_agents_files_are_there(
 COPY = b"import shutil, sys; shutil.copyfileobj(sys.stdin, sys.stdout)"
 
 
-def test_an_installed_python_filter_imports_no_module_of_an_agent(tmp_path, monkeypatch):
+@pytest.mark.parametrize("options", ["-m strip", "-X utf8 -um strip", f"-c '{COPY.decode()}'"])
+def test_an_installed_python_filter_imports_no_module_of_an_agent(tmp_path, monkeypatch, options):
     (tmp_path / "strip.py").write_bytes(COPY)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     result = Result(tmp_path, {"shutil.py": f"open('{tmp_path}/ran', 'w')".encode()})
-    command = f'"{sys.executable}" -m strip'
+    command = f'"{sys.executable}" {options}'
     result.configure(
         {"filter.own.clean": command, "filter.own.smudge": command}, "*.txt filter=own\n*.py filter=own"
     )
@@ -127,10 +128,11 @@ def test_an_installed_python_filter_imports_no_module_of_an_agent(tmp_path, monk
     assert not result.ran.exists()
 
 
-def test_a_python_filter_of_the_project_still_runs(tmp_path):
+@pytest.mark.parametrize("options", ["-m strip", "-c 'import sys, strip'"])
+def test_a_python_filter_of_the_project_still_runs(tmp_path, options):
     result = Result(tmp_path, {})
     commit(result.repo, {"strip.py": COPY})
-    settings = dict.fromkeys(("filter.own.clean", "filter.own.smudge"), f"{sys.executable} -m strip")
+    settings = dict.fromkeys(("filter.own.clean", "filter.own.smudge"), f"{sys.executable} {options}")
     result.configure(settings | {"filter.own.required": "true"}, "a.txt filter=own")
     result.apply()
 
@@ -167,6 +169,13 @@ def test_the_filter_of_a_merged_file_applies(tmp_path):
         ("node tools/run", "tools/run.js", True),
         ("python -m tools.strip", "tools/strip/__main__.py", True),
         ("python -m nbstripout", "nbstripout.py", True),
+        ("python -m tools.strip", "tools/__init__.py", True),
+        ("python -m nb.strip", "nb.py", True),
+        ("python -c 'import sys, nbformat as nb; nb.read()'", "nbformat.py", True),
+        ("python -c 'from tools.strip import run; run()'", "tools/strip.py", True),
+        ("python -c 'from tools.strip import run; run()'", "run.py", False),
+        ("python -c 'import json'", "json/data.json", False),
+        ("python -m tools.strip", "tools/other.py", False),
         ("sh tools/run", "tools/other", False),
         ("ssh -F /dev/null 2>/dev/null", "dev", False),
         ('!f() {{ test "$1" = get && echo password=x; }}; f', "test", False),

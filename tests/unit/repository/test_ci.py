@@ -16,8 +16,9 @@ def run_ci(directory, pattern, action, *options, commit="0" * 40):
         (directory / name).write_text(f"#!/bin/sh\n{script}\n")
         (directory / name).chmod(0o755)
     environment = os.environ | {"PATH": f"{directory}{os.pathsep}{os.environ['PATH']}"}
+    argv = [ROOT / ".ci/run", *options]
     return subprocess.run(
-        [ROOT / ".ci/run", *options], env=environment, capture_output=True, text=True, timeout=WAIT_SECONDS
+        argv, env=environment, capture_output=True, text=True, timeout=WAIT_SECONDS, process_group=0
     )
 
 
@@ -43,6 +44,13 @@ def test_a_step_that_fails_or_is_killed_fails_the_run(tmp_path, pattern, action)
     assert done.returncode == 1
     assert done.stdout.count(": FAILED\n") == 1
     assert done.stdout.endswith(" passed, 1 failed\n")
+
+
+def test_ctrl_c_lets_the_step_finish_its_output_and_starts_no_other(tmp_path):
+    # A pipe holds less than these numbers, so tee has started when the signal is sent.
+    done = run_ci(tmp_path, "test", "seq 30000; trap '' INT; kill -INT 0; echo stopped; exit 2")
+    assert done.returncode == 130
+    assert done.stdout.endswith("\nstopped\n")
 
 
 def test_commits_take_the_soaks_in_turn_and_one_option_runs_everything(tmp_path):

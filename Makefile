@@ -17,7 +17,7 @@ COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no
 REAPED := timeout --foreground --kill-after 1m 2h $(BIN)/python -m tests.support.runner.reaper
 # A file stays in one worker, so that its fixtures are made once.
 PYTEST := $(REAPED) $(BIN)/pytest --dist loadfile --no-loadscope-reorder
-CORES := $(shell getconf _NPROCESSORS_ONLN)
+CORES := $(shell nproc)
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:

@@ -55,6 +55,16 @@ def test_ci_runs_each_test_once():
     assert re.findall(r"/pytest .* -m (.+?) --", plan) == ["'not extended'", "extended"]
 
 
+def test_make_starts_workers_only_for_the_cores_that_it_may_use():
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {min(cores)})
+    try:
+        plan = subprocess.check_output(["make", "--dry-run", "test"], cwd=ROOT, text=True)
+    finally:
+        os.sched_setaffinity(0, cores)
+    assert " -n 1 " in plan
+
+
 @pytest.mark.extended
 def test_whatever_does_not_pass_is_a_failure(run_pytest):
     tests = """

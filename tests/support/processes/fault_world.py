@@ -50,8 +50,8 @@ SLOTS = 2
 MOST_ROUNDS = 10
 """Of all who sign the same line only one lands at a time; nobody is to wait for a person."""
 CALL_SECONDS = 0.5
-INIT = 1
-"""The process id of who adopts the agents of a dead worker."""
+ADOPTERS = frozenset({1, *(parent.pid for parent in psutil.Process().parents())})
+"""The process ids that may adopt the agents of a dead worker: init, or a subreaper above the tests."""
 CONTENT = '"""A module."""\n'
 BROKER = {"group.min.session.timeout.ms": "1000"}
 """Allows the short sessions of `QUICK`."""
@@ -98,7 +98,7 @@ class FaultWorld:
     ledger: Ledger
     services: Mapping[str, LocalKafka | LocalRedis] = field(default_factory=dict)
     """`kafka` and `redis`, if they are its own."""
-    crashed: set[int] = field(default_factory=lambda: {INIT})
+    crashed: set[int] = field(default_factory=lambda: set(ADOPTERS))
     """Process ids of workers that were killed or stopped, or whose broker was."""
     names: dict[int, str] = field(default_factory=dict)
 
@@ -154,7 +154,7 @@ class FaultWorld:
     def calm(self) -> None:
         """No trap, nobody who is stopped or held back, and nothing of an earlier test."""
         self.traps.clear()
-        self.crashed = {INIT}
+        self.crashed = set(ADOPTERS)
         for name in self.running():
             self.resume(name)
         for file in self.gates.directory.iterdir():
@@ -291,7 +291,7 @@ class FaultWorld:
         return "\n".join((*calls, *map(str, self.traps.sprung()), self.fleet.logs()))
 
     def _agent(self, worker: int) -> str:
-        if worker == INIT:
+        if worker in ADOPTERS:
             return ""
         role, _, number = self.names[worker].partition("/")
         return f"{role}/test-{number or 0}"

@@ -40,6 +40,9 @@ _COMMAND_NAME = re.compile(r"(^|[;&|(!`]|\{\s)\s*\w[\w-]*(?=\s)")
 _BELOW_EXPANSION = re.compile(rf"(?:\$\w+|[)}}`])['\"]*/({_WORD.pattern})")
 """A path that may be relative to the root, as in `$PWD/lint` and `$(git rev-parse --show-toplevel)/lint`."""
 _QUOTED = re.compile(r"(['\"])(.+?)\1")
+_CHANGE_DIRECTORY = re.compile(r"\bcd\s[^;&|]+")
+_ATTACHED_VALUE = re.compile(r"\s-[A-Za-z]([\w.-]*[./][^\s'\";|&]+)")
+"""A path that follows its option without a space, as in `awk -ftools/strip.awk`."""
 _MODULE = re.compile(r"\s-m\s*([\w.]+)")
 
 
@@ -72,11 +75,14 @@ def program_files(paths: Collection[str], config: Sequence[ConfigEntry], root: P
 
 
 def _program_words(config: Sequence[ConfigEntry]) -> Iterator[tuple[str, str]]:
+    values = {entry.key.lower(): entry.value for entry in config}
     for entry in config:
         # The middle of a key may be a URL with a password.
         key = re.sub(r"\..*://.*\.", ".", entry.key)
         if _PROGRAMS.fullmatch(entry.key):
-            yield from ((key, word) for word in _words(entry.value))
+            called = re.findall(r"\bgit\s+([\w-]+)", entry.value.lower())
+            aliases = filter(None, (values.get(f"alias.{name}") for name in called))
+            yield from ((key, word) for command in (entry.value, *aliases) for word in _words(command))
         elif _INCLUDE.fullmatch(entry.key):  # the file need not exist yet
             yield key, os.path.join(os.path.dirname(entry.file), os.path.expanduser(entry.value))
         if entry.file:
@@ -84,8 +90,17 @@ def _program_words(config: Sequence[ConfigEntry]) -> Iterator[tuple[str, str]]:
 
 
 def _words(command: str) -> Iterator[str]:
+    """Yield the paths that a shell command may name, also from a folder that it changes to."""
+    yield from _parts(command)
+    for change in _CHANGE_DIRECTORY.finditer(command):
+        for folder in _parts(change[0]):
+            yield from (posixpath.join(folder, part) for part in _parts(command[change.end() :]) if part)
+
+
+def _parts(command: str) -> Iterator[str]:
     """Yield the parts of a shell command that may be paths."""
     yield command
+    yield from _ATTACHED_VALUE.findall(command)
     yield from _WORD.findall(_COMMAND_NAME.sub(r"\1 ", command))
     yield from (f"./{path}" for path in _BELOW_EXPANSION.findall(command))
     for _, quoted in _QUOTED.findall(command):

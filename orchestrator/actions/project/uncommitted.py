@@ -6,7 +6,7 @@ the repository's own settings are off.
 
 import os
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path, PurePath
 
 import pygit2
@@ -19,6 +19,7 @@ from codeconvoy.workers.git.source import Source
 
 MESSAGE = UNCOMMITTED_MESSAGE
 _SUBMODULE = "160000 "
+_SKIPPED = "S "
 _REPOSITORY_SCOPES = ("local", "worktree")
 
 
@@ -70,11 +71,19 @@ class WorkingTree:
             present = dict.fromkeys(filter(self._is_present, paths))
             deleted = [path for path in paths if path not in present]
             self.git("update-index", "--force-remove", "-z", "--stdin", paths=deleted, variables=index)
+            staged = self._not_checked_out(set(deleted))
+            self.git("update-index", "-z", "--index-info", paths=staged, variables=index)
             self.git("update-index", "--add", "-z", "--stdin", paths=list(present), variables=index)
             tree = self.git("write-tree", variables=index).strip()
         identity = self._identity(list(present))
         arguments = ("commit-tree", "--no-gpg-sign", "-p", "HEAD", "-m", MESSAGE, tree)
         return self.git(*arguments, variables=identity).strip()
+
+    def _not_checked_out(self, absent: Collection[str]) -> list[str]:
+        """Return the index entries of the paths that are absent only because the checkout is sparse."""
+        lines = self._list("ls-files", "-t", "--stage") if absent else []
+        entries = (line.removeprefix(_SKIPPED) for line in lines if line.startswith(_SKIPPED))
+        return [entry for entry in entries if entry.partition("\t")[2] in absent]
 
     def _is_present(self, path: str) -> bool:
         """Return whether a file, a symlink or a submodule is at this path, and not behind a symlink."""

@@ -164,6 +164,10 @@ def test_the_filter_of_a_merged_file_applies(tmp_path):
         ('"$(git rev-parse --show-toplevel)"/tools/run', "tools/run", True),
         ('sh "${{ROOT}}/my tools/run"', "my tools/run", True),
         ("cat | sh test %f", "test", True),
+        ("cd tools && sh run", "tools/run", True),
+        ("cd tools && sh run", "tools/other", False),
+        ("(cd tools; ./run)", "tools/run", True),
+        ("awk -ftools/run", "tools/run", True),
         ("sh link", "tools/run", True),
         ("sh tools/run", "tools", True),
         ("node tools/run", "tools/run.js", True),
@@ -188,6 +192,13 @@ def test_the_files_that_a_command_names(tmp_path, command, path, is_named):
     (tmp_path / "link").symlink_to("tools/run")
     entry = ConfigEntry("local", "filter.own.clean", command.format(root=tmp_path), ".git/config")
     assert bool(program_files([path], [entry], tmp_path)) == is_named
+
+
+@pytest.mark.parametrize(("command", "named"), [("git Strip %f", ["tool.sh"]), ("git stripspace", [])])
+def test_the_script_of_an_alias_counts_if_a_filter_calls_it(tmp_path, command, named):
+    settings = {"filter.own.clean": command, "alias.strip": "!sh tool.sh"}
+    config = [ConfigEntry("local", key, value, ".git/config") for key, value in settings.items()]
+    assert list(program_files(["tool.sh"], config, tmp_path)) == named
 
 
 def split_index(repo: Path):
@@ -223,3 +234,15 @@ def test_edits_are_handed_back_from_a_worktree_with_such_an_index(tmp_path, conv
     later = git(result.repo, "rev-parse", "main")
     merged = worktree.merge_edits(worktree.commit(), WorktreeVersion(result.base, result.base, later))
     assert git(result.repo, "show", f"{merged}:a.txt") == "1\n2\nthree\n4\nfive"
+
+
+@pytest.mark.newest_git
+@pytest.mark.parametrize("index", ["--sparse-index", "--no-sparse-index"])
+def test_a_drafts_edits_outside_a_sparse_checkout_are_not_handed_back_as_deletions(tmp_path, index):
+    result = Result(tmp_path, {"far/away": b"agent\n", "far/new": b"new\n"})
+    git(result.repo, "sparse-checkout", "set", "--cone", index, "near")
+    worktree, _ = result.open()
+    assert not (worktree.path / "far").exists()
+    (worktree.path / "secret").unlink()
+    merged = worktree.merge_edits(worktree.commit(), WorktreeVersion(result.base, result.base, result.commit))
+    assert git(result.repo, "diff", "--name-status", result.commit, merged) == "D\tsecret"

@@ -4,6 +4,7 @@ import asyncio
 import json
 import re
 from dataclasses import dataclass
+from functools import partial
 
 import httpx2
 import pytest
@@ -164,7 +165,8 @@ class Project(LocalProject):
     def merge(self, pull):
         path = f"{self.api}/pulls/{pull['number']}/merge"
         options = {"Do": "squash", "delete_branch_after_merge": True}
-        until(lambda: self.ann.request("POST", path, **options).is_success, "the pull request is merged")
+        request = partial(self.ann.request, "POST", path, **options)
+        until(lambda: request().is_success, lambda: f"the pull request is merged: {request().text}")
 
     def tasks(self, job_id):
         """Return the tasks of a job's agents."""

@@ -26,8 +26,6 @@ _LOOPBACK = {"trust_env": False, "verify": False}
 """Plain HTTP needs no certificates, and each request would load them."""
 PAGE_SIZE = 3
 """Small, so that each list has several pages."""
-_HOOKS = ("pre-receive", "post-receive")
-"""Each hook starts the program anew. Its hook `update` is left out: it only guards the refs `refs/pull`."""
 _SETTINGS = """
 [server]
 HTTP_ADDR = 127.0.0.1
@@ -42,12 +40,6 @@ SQLITE_TIMEOUT = 60000
 [security]
 INSTALL_LOCK = true
 PASSWORD_HASH_ALGO = pbkdf2$1$50
-[git.config]
-core.hooksPath = {home}/hooks
-[indexer]
-ISSUE_INDEXER_TYPE = db
-[queue]
-TYPE = channel
 [api]
 MAX_RESPONSE_ITEMS = {page_size}
 [cron.update_checker]
@@ -105,11 +97,7 @@ def gitea() -> Iterator[Person]:
     with TemporaryDirectory(prefix="convoy-gitea-", ignore_cleanup_errors=True) as name:
         home = Path(name)
         port = reserve_port()
-        (home / "app.ini").write_text(_SETTINGS.format(port=port, page_size=PAGE_SIZE, home=home))
-        (home / "hooks").mkdir()
-        for hook in _HOOKS:
-            (home / "hooks" / hook).write_text(f"#!/bin/sh\nexec hooks/{hook}\n")
-            (home / "hooks" / hook).chmod(0o755)
+        (home / "app.ini").write_text(_SETTINGS.format(port=port, page_size=PAGE_SIZE))
         argv = [
             "env",
             f"HOME={home}",

@@ -84,7 +84,7 @@ class ConfigEntry(NamedTuple):
     key: str
     value: str
     file: str
-    """The file that has it, as git names it; empty if it comes from the environment."""
+    """The file of the setting, as git names it; empty if the setting comes from the environment."""
 
     @property
     def is_users(self) -> bool:

@@ -27,7 +27,7 @@ def merge_trees(
 def merge_commits(
     repo: pygit2.Repository, ours: str, theirs: str, favor: MergeFavor = MergeFavor.NORMAL
 ) -> pygit2.Index:
-    """Do what `merge_trees` does, with the merge base of two commits."""
+    """Return the files of a merge of two commits, and any conflicts."""
     with _without_index(repo) as scratch:
         return scratch.merge_commits(Oid(hex=ours), Oid(hex=theirs), favor=favor)
 

@@ -36,7 +36,7 @@ _PROGRAMS = re.compile(
 _INCLUDE = re.compile(r"include(if\..*)?\.path")
 _WORD = re.compile(r"[^\s'\";|&<>()=!`]+")
 _COMMAND_NAME = re.compile(r"(^|[;&|(!`]|\{\s)\s*\w[\w-]*(?=\s)")
-"""The shell looks for it on the PATH, not in the working tree."""
+"""A command's name, which the shell looks for on the PATH and not in the working tree."""
 _BELOW_EXPANSION = re.compile(rf"(?:\$\w+|[)}}`])['\"]*/({_WORD.pattern})")
 """A path that may be relative to the root, as in `$PWD/lint` and `$(git rev-parse --show-toplevel)/lint`."""
 _QUOTED = re.compile(r"(['\"])(.+?)\1")

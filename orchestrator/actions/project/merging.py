@@ -38,7 +38,7 @@ _IN_PROGRESS = {
 """git's unfinished operations, by their entries in the git directory."""
 _FILTER = re.compile(r"filter\.(.*)\.(?:clean|smudge|process|required)")
 _STORAGE_FILTER = re.compile(r"lfs|git-crypt(-.+)?")
-"""Without these, the stash that `git merge` makes would store large files and unencrypted secrets."""
+"""The filters that stay on, or the stash of `git merge` would store large files and plain secrets."""
 _CHECK_TRAILER = re.compile(rb"^Convoy-Check: .*\n", re.MULTILINE)
 
 

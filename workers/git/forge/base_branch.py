@@ -1,4 +1,4 @@
-"""Finds the base branch of a group's target on its server. A clone only says where that server is.
+"""Finds the base branch of a group's target on its server. A clone provides only the server's URL.
 
 No branch of the clone counts, nor its `origin/HEAD`, which git sets once and never updates.
 """

@@ -313,8 +313,6 @@ def test_an_update_and_a_watch_merge_the_base_without_a_force_push(world, projec
     assert "private.txt" not in git(project.clone, "ls-tree", "--name-only", branch)
 
     git(project.clone, "reset", "--quiet", "--hard", "HEAD~")
-    # Until Gitea has checked the update, the watch would act on the conflict that is already resolved.
-    until(lambda: project.pull(job)["merge_base"] == project.tip("main"), "Gitea has checked the update")
     watch = project.start("pr", "fix", "--watch", "--interval", "1")
     try:
         push_to_main("second", "2nd")
@@ -329,6 +327,7 @@ def test_an_update_and_a_watch_merge_the_base_without_a_force_push(world, projec
     finally:
         watch.kill()
     assert ended.returncode == 0, ended.stdout
+    assert "is merged; 1 round," in ended.stdout
     assert project.file("other.txt", "main") == "other\n"
     assert len(project.pulls()) == 1
 

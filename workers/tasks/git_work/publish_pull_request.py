@@ -141,11 +141,13 @@ class _Update:
         changes = await remote.access.workspaces.changes(self._view.name, 0, self._published.change)
         landed = {change.task_id for change in changes if any(file.path in paths for file in change.files)}
         job_ids = dict.fromkeys(filter(None, (*(change.job_id for change in changes), *self.link.jobs)))
-        report = self._describe(await self._read_jobs(list(job_ids)), self._published, landed, changes)
+        jobs = await self._read_jobs(list(job_ids))
+        report = self._describe(jobs, self._published, landed, changes)
         if pull is None:
             await self._open(remote, remote.forge, report)
         else:
-            await self._edit(remote.forge, pull, report)
+            spec = jobs[-1].spec
+            await self._edit(remote.forge, pull, report, is_update=spec is not None and spec.retry.is_update)
 
     async def _read_jobs(self, job_ids: Sequence[str]) -> list[JobState]:
         """Read the jobs, the oldest first, and the task's own one last."""
@@ -183,7 +185,9 @@ class _Update:
         note = "the job has not succeeded, but the forge has made no draft" if lacks_draft else ""
         self.link = replace(self.link, number=pull.number, url=pull.url, is_draft=report.is_draft, note=note)
 
-    async def _edit(self, forge: Forge, pull: PullRequest, report: Description) -> None:
+    async def _edit(
+        self, forge: Forge, pull: PullRequest, report: Description, *, is_update: bool = False
+    ) -> None:
         known = link_of(self._view)
         self.link = replace(self.link, number=pull.number, url=pull.url)
         pull = await forge.pull_request(pull.number)  # a person may have edited it during the push
@@ -197,12 +201,15 @@ class _Update:
             notes = [f"a person has edited these parts, so they were not updated: {', '.join(kept)}"]
         else:
             notes = []
+        is_draft = report.is_draft
+        if is_update and is_draft:  # merging the base does not take back the request for a review
+            is_draft = known.is_draft if known.number else pull.is_draft
         # A person's choice stays until the outcome of the work changes.
-        is_new = report.is_draft != known.is_draft if known.number else has_sections(pull.body)
-        if is_new and pull.is_draft != report.is_draft:
+        is_new = is_draft != known.is_draft if known.number else has_sections(pull.body)
+        if is_new and pull.is_draft != is_draft:
             try:
-                await forge.set_draft(pull, is_draft=report.is_draft)
+                await forge.set_draft(pull, is_draft=is_draft)
             except BadInput as error:  # not every repository can have drafts
-                wanted_state = "a draft" if report.is_draft else "ready"
+                wanted_state = "a draft" if is_draft else "ready"
                 notes.append(f"it was not marked as {wanted_state}: {error.reason}")
-        self.link = replace(self.link, is_draft=report.is_draft, note="; ".join(notes))
+        self.link = replace(self.link, is_draft=is_draft, note="; ".join(notes))

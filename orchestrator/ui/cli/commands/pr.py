@@ -22,9 +22,11 @@ from codeconvoy.orchestrator.actions.pull_requests.fixes import (
     plan_merge,
     read_work,
 )
+from codeconvoy.orchestrator.actions.pull_requests.lag import fetch_unmerged_tips
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
 from codeconvoy.orchestrator.ui.cli.arguments import VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
@@ -172,8 +174,8 @@ class _Fixer:
     """The replies that the forge has refused, by the key of their feedback. Each poll tries them again."""
     _outdated: str = ""
     """The tip of the pull request, if the last poll has found that it needs its base."""
-    _updated: set[str] = field(default_factory=set)
-    """The tips that were updated. The forge may take a while to show the push."""
+    _updated: set[tuple[str, ...]] = field(default_factory=set)
+    """The tips that were merged, so that an update which has pushed nothing is not repeated."""
     _noted: set[str] = field(default_factory=set)
     _cache: dict[str, Any] = field(default_factory=dict)
 
@@ -218,9 +220,12 @@ class _Fixer:
     def _keep_mergeable(self) -> None:
         """Merge the base into a pull request that needs it. That counts as a round."""
         is_open = self.state is PullRequestState.OPEN
-        if self.stopped or not is_open or not self._outdated or self._outdated in self._updated:
+        if self.stopped or not is_open or not self._outdated:
             return
-        self._updated.add(self._outdated)
+        tips = self._fetch_unmerged_tips()
+        if not tips or tips in self._updated:
+            return
+        self._updated.add(tips)
         with stored_fleet(writes=True):
             self._settle()
             base = self.work.link.settings.base
@@ -233,6 +238,14 @@ class _Fixer:
                     self.stopped = f"the merge of {base} ended {job.status}: {job.reason}"
         if self.stopped and self._has_ended():
             self.stopped = ""  # it was merged or closed meanwhile, so it no longer needs its base
+
+    def _fetch_unmerged_tips(self) -> tuple[str, ...]:
+        work = self.work
+        try:
+            return fetch_unmerged_tips(work.view.base, work.link.settings, load_settings().cache, os.environ)
+        except (BadInput, Unavailable) as error:  # on a standing fleet, only the git worker may have access
+            self._note_once(f"git can't confirm that the pull request needs its base: {error.reason}")
+            return (self._outdated,)
 
     def _has_ended(self) -> bool:
         """Ask the forge whether the pull request is merged or closed by now."""

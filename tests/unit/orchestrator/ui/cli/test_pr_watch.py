@@ -21,7 +21,7 @@ MERGED = replace(MERGEABLE, state=PullRequestState.MERGED)
 CLOSED = replace(MERGEABLE, state=PullRequestState.CLOSED)
 
 
-def watch(monkeypatch, answers, outcome):
+def watch(monkeypatch, answers, outcome, tips=lambda *_: ("tip", "base")):
     """Watch a forge that gives these answers, and return the number of updates, which all have `outcome`."""
     forge = Mock(pull_request=AsyncMock(side_effect=answers))
     work = Mock(jobs=[])
@@ -40,6 +40,7 @@ def watch(monkeypatch, answers, outcome):
     monkeypatch.setattr(pr, "find_workspace", AsyncMock())
     monkeypatch.setattr(pr, "read_work", AsyncMock(return_value=work))
     monkeypatch.setattr(pr, "plan_merge", AsyncMock(return_value=spec(pull_request=PullRequestSpec())))
+    monkeypatch.setattr(pr, "fetch_unmerged_tips", Mock(side_effect=tips))
     monkeypatch.setattr(pr, "require_host", Mock())
     monkeypatch.setattr(pr, "run_spec", run_spec)
     pr.fix("1", watch=True, budget=0, interval=0)
@@ -74,3 +75,15 @@ def test_a_tip_is_updated_once_while_the_forge_lags(monkeypatch):
 
 def test_a_false_alarm_does_not_hide_a_later_conflict_of_the_same_tip(monkeypatch):
     assert watch(monkeypatch, [OUTDATED, MERGEABLE, OUTDATED, MERGED], JobStatus.SUCCEEDED) == 2
+
+
+@pytest.mark.parametrize(
+    ("tips", "updates"),
+    [
+        pytest.param([(), ()], 0, id="resolved already"),
+        pytest.param([("tip", "base"), ("tip", "newer base")], 2, id="a new conflict"),
+        pytest.param(BadInput("repository", "it is elsewhere", "Clone it"), 1, id="no access"),
+    ],
+)
+def test_git_overrules_a_stale_flag(monkeypatch, tips, updates):
+    assert watch(monkeypatch, [OUTDATED, OUTDATED, MERGED], JobStatus.SUCCEEDED, tips) == updates

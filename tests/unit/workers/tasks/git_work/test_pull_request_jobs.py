@@ -1,9 +1,16 @@
 """Jobs with a pull request, on a fleet in memory and a stub of GitHub."""
 
+import os
+
+import msgspec
 import pytest
 
+from codeconvoy.orchestrator.actions.pull_requests.lag import fetch_unmerged_tips
+from codeconvoy.orchestrator.actions.update import plan_update
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
@@ -103,6 +110,24 @@ def test_an_earlier_commit_that_would_close_an_issue_costs_nothing(jobs, github)
     assert "mentions a person or an issue" in jobs.fail("b.txt", **PR)
     assert len(jobs.seen) == 1
     assert github.pulls == []
+
+
+@pytest.mark.parametrize("has_base_moved", [False, True])
+def test_an_update_that_needs_no_agent_leaves_the_pull_request_ready(jobs, github, server, has_base_moved):
+    job = jobs.end_of(jobs.submit("a.txt", **PR))
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    view = jobs.wait(jobs.fleet.workspaces().view(job.spec.workspace))
+    asked = (view.base, job.published.pull_request.settings, jobs.fleet.cache, os.environ)
+    if has_base_moved:
+        push_as_a_person(server, "main", {"theirs.txt": b"theirs"})
+        assert fetch_unmerged_tips(*asked) == (job.published.commit, git(server, "rev-parse", "main"))
+
+    update = msgspec.json.encode(plan_update(view, [job], [job]))
+    jobs.wait(jobs.fleet.write(Outgoing(jobs.fleet.topics.submissions, "update", update)))
+    updated = jobs.end_of(ids.job_id(b"update", 0, 0))
+    assert updated.status is JobStatus.SUCCEEDED, updated.reason
+    assert fetch_unmerged_tips(*asked) == ()
+    assert not github.pulls[0]["draft"]
 
 
 ON_MAIN = {"pull_request": PullRequestSpec(base="main")}

@@ -96,6 +96,10 @@ fi
 for program in "${missing[@]}"; do
     read -ra names <<<"${PACKAGES[$program]:-}"
     install+=" ${names[column]:-$program}"
+    if [ "$program" = chromium ] && has apt-get; then
+        # It costs the tests less CPU time. A pattern is no error where the package does not exist.
+        install+=' "?exact-name(chromium-headless-shell)"'
+    fi
 done
 
 echo "Missing: ${missing[*]}."

@@ -32,7 +32,8 @@ _OFFLINE = (
 @contextmanager
 def chromium() -> Iterator[Browser]:
     """Start the system's Chromium. It can reach only loopback."""
-    program = shutil.which("chromium")
+    # The whole browser also draws its own toolbars, even without a screen.
+    program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     assert program, "Chromium is missing: run `make programs`"
     expect.set_options(timeout=WAIT_MS)
     with (

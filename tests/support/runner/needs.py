@@ -28,7 +28,7 @@ PRODUCT = {
 
 OUTSIDE = {
     "agents": Need("npm", "node npx"),
-    "browser": Need("chromium npm", "node"),
+    "browser": Need("chromium npm", "node chromium-headless-shell"),
     "cargo": Need("cargo gcc", f"rustc rustdoc rustup {_C}"),
     "cmake": Need("cmake gcc g++", f"ctest ninja {_C}"),
     "curl": Need("curl"),

@@ -14,6 +14,7 @@ from codeconvoy.workers.runtime.bus.protocol import Bus, Reader, Record, TopicPa
 from codeconvoy.workers.runtime.engine.context import EngineContext
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
+from tests.support.models.scripted_provider import virtually
 from tests.support.waits import WAIT_SECONDS
 
 SECONDS = WAIT_SECONDS
@@ -26,6 +27,7 @@ class BusWorld:
 
     another: Callable[[], Bus]
     prefix: str
+    is_in_memory: bool = False
     names: Iterator[int] = field(default_factory=lambda: iter(range(1_000)))
 
     def name(self, kind: str) -> str:
@@ -55,12 +57,17 @@ async def bus_with_topic(world: BusWorld, **config: str) -> AsyncIterator[tuple[
         await bus.close()
 
 
-def run(test: Awaitable[None], seconds: float = SECONDS) -> None:
+def run(test: Awaitable[None], seconds: float = SECONDS, *, on: BusWorld | None = None) -> None:
+    """Run a test. If all that it uses is `on` a world in memory, the clock jumps over its waits."""
+
     async def bounded() -> None:
         async with asyncio.timeout(seconds):
             await test
 
-    asyncio.run(bounded())
+    if on is not None and on.is_in_memory:
+        virtually(bounded)
+    else:
+        asyncio.run(bounded())
 
 
 async def read_all(reader: Reader, at: TopicPartition) -> list[Record]:

@@ -22,7 +22,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 def world(request: pytest.FixtureRequest, prefix: str) -> BusWorld:
     if request.param == "memory":
         first = MemoryBus()
-        return BusWorld(first.another, prefix)
+        return BusWorld(first.another, prefix, is_in_memory=True)
     settings = {"bootstrap.servers": request.getfixturevalue("kafka")}
     if request.param == "kafka-848":
         settings["group.protocol"] = "consumer"

@@ -24,4 +24,4 @@ def test_another_owner_gets_the_next_slot_behind_more_tasks_than_a_commit_can_na
                 await until_true(lambda: len(work.begun) == 3)
                 assert work.begun == ["gate-0", "late", "gate-1"]
 
-    run(go())
+    run(go(), on=world)

@@ -117,7 +117,7 @@ def test_after_a_crash_only_outputs_whose_state_was_not_stored_are_repeated(
                 await place.until_stored("a", 3)
                 await place.until_stored("b", 1)
 
-    run(go())
+    run(go(), on=world)
 
 
 @pytest.mark.smoke
@@ -136,7 +136,7 @@ def test_a_wait_that_is_over_is_told_with_what_began_it_and_each_one_once(
                 await place.until_said("x1", "x2", "x3", "x4")
                 await place.until_stored("x", 4)
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_a_wait_whose_fact_was_lost_is_told_again(world: BusWorld, request: pytest.FixtureRequest) -> None:
@@ -149,7 +149,7 @@ def test_a_wait_whose_fact_was_lost_is_told_again(world: BusWorld, request: pyte
                 await place.send("x/1")
                 await until(place.written, lambda found: found.count("due") > 2, "told again")
 
-    run(go())
+    run(go(), on=world)
 
 
 @pytest.mark.parametrize("what", ["lost", "older", "somebody else's", "torn"])
@@ -185,7 +185,7 @@ def test_a_state_that_is_not_its_own_is_noticed_before_anything_is_said(
                 await place.until_stored("a", 3)
                 await place.until_stored("b", 1)
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_a_lost_store_is_rebuilt_in_silence(world: BusWorld, request: pytest.FixtureRequest) -> None:
@@ -201,7 +201,7 @@ def test_a_lost_store_is_rebuilt_in_silence(world: BusWorld, request: pytest.Fix
                 await place.send("k0/new")
                 await place.until_written(*written, "k09")
 
-    run(go())
+    run(go(), on=world)
 
 
 @pytest.mark.parametrize("committed", [0, 2])
@@ -223,7 +223,7 @@ def test_a_rebuilt_state_is_live_only_at_the_end_of_the_log(
                 await place.until_stored("a", 5)
             assert store.marked_at == {5}
 
-    run(go())
+    run(go(), on=world)
 
 
 @pytest.mark.parametrize("failed_looks", [0, 2])
@@ -252,7 +252,7 @@ def test_a_rebuilt_state_is_not_live_at_a_record_that_was_skipped_long_ago(
                 await place.until_stored("a", 3)
             assert store.marked_at == {5}
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_readers_do_not_wait_for_records_behind_one_that_stops_the_partition(
@@ -264,7 +264,7 @@ def test_readers_do_not_wait_for_records_behind_one_that_stops_the_partition(
             async with place.engine():
                 await place.until_stored(LIVE, 1)
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_readers_do_not_wait_for_records_that_the_broker_loses_during_a_rebuild(
@@ -289,7 +289,7 @@ def test_readers_do_not_wait_for_records_that_the_broker_loses_during_a_rebuild(
                 consumers[0].disconnects += 1
                 await place.until_stored(LIVE, 1)
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_a_state_of_records_that_the_broker_has_lost_is_folded_anew(
@@ -310,7 +310,7 @@ def test_a_state_of_records_that_the_broker_has_lost_is_folded_anew(
                 await place.until_said("a1", "b1", "a2")
                 await place.until_stored("a", 2)
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_a_state_is_folded_anew_if_its_last_record_was_replaced(
@@ -332,7 +332,7 @@ def test_a_state_is_folded_anew_if_its_last_record_was_replaced(
                 await place.until_stored("a", 1)
             assert (await place.store.load(0, ["b", "lost"])).fields == (b"1", None)
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_what_changed_is_told_once_it_is_stored_and_never_while_it_is_rebuilt(
@@ -357,7 +357,7 @@ def test_what_changed_is_told_once_it_is_stored_and_never_while_it_is_rebuilt(
                 await until(told_all, lambda found: len(found) > 0, "news")
             assert told == [("c", 0, 1)]
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_an_observer_is_shown_what_waits_when_a_partition_is_assigned(
@@ -378,7 +378,7 @@ def test_an_observer_is_shown_what_waits_when_a_partition_is_assigned(
                 assert sorted(observing.told) == [("a", None, 1), ("b", None, 1), ("c", None, 2)]
             assert set(observing.revoked_partitions) == set(range(PARTITIONS))
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_nothing_is_said_by_one_whose_store_is_lost_while_idle(
@@ -395,7 +395,7 @@ def test_nothing_is_said_by_one_whose_store_is_lost_while_idle(
                 await asyncio.wait([running])
                 assert isinstance(running.exception(), PartitionLost)
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_garbage_is_passed_and_an_unknown_schema_stops_until_it_is_skipped(
@@ -418,7 +418,7 @@ def test_garbage_is_passed_and_an_unknown_schema_stops_until_it_is_skipped(
                 loaded = await place.store.load(0, ["x", "b", OFFSET])
                 assert loaded.fields[:2] == (None, None), "what can't be read leaves no state"
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_outputs_of_the_last_minute_are_written_again_after_a_restart_or_a_lost_connection(
@@ -446,4 +446,4 @@ def test_outputs_of_the_last_minute_are_written_again_after_a_restart_or_a_lost_
             stored = [name async for name, _ in place.store.scan(0, "!sent:")]
             assert not stored, "they are kept no longer than that"
 
-    run(go())
+    run(go(), on=world)

@@ -92,7 +92,7 @@ def test_an_engine_that_joins_stops_no_task_and_takes_waiting_ones(world: BusWor
                     )
                     assert sorted(name for name in first.begun if name in LONG) == LONG
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_an_engine_that_stops_leaves_waiting_tasks_to_others_and_finishes_its_own(world: BusWorld) -> None:
@@ -114,7 +114,7 @@ def test_an_engine_that_stops_leaves_waiting_tasks_to_others_and_finishes_its_ow
                     assert first.begun == ["gate-0"]
                     assert not second.beside["gate-0"] & {"2"}
 
-    run(go())
+    run(go(), on=world)
 
 
 @in_memory
@@ -142,7 +142,7 @@ def test_after_the_grace_period_a_task_moves_once_it_has_cleaned_up(
                     second.gates["ends-1"].set()
                     await place.until_landed("ends-1")
 
-    run(go())
+    run(go(), on=world)
 
 
 @in_memory
@@ -167,7 +167,7 @@ def test_a_failure_to_leave_the_group_does_not_end_the_grace_period(world: BusWo
                 open_gates(work)
                 await place.until_landed("gate-0")
 
-    run(go())
+    run(go(), on=world)
 
 
 @in_memory
@@ -188,7 +188,7 @@ def test_a_lease_outlasts_the_loss_of_its_store(world: BusWorld) -> None:
                     open_gates(first, second)
                     await until_true(lambda: second.ended == ["gate-0"])
 
-    run(go())
+    run(go(), on=world)
 
 
 @in_memory
@@ -201,7 +201,7 @@ def test_the_lease_of_a_dead_engine_expires(world: BusWorld) -> None:
                 await place.until_landed("1", "2")
                 assert await leases.renew(0, "dead", ["a"]) == ["a"]
 
-    run(go())
+    run(go(), on=world)
 
 
 @in_memory
@@ -218,7 +218,7 @@ def test_a_task_that_was_handed_over_goes_before_those_that_wait(world: BusWorld
                 await place.until_landed("gate-0", "handed", "waiting")
                 assert work.begun == ["gate-0", "handed", "waiting"]
 
-    run(go())
+    run(go(), on=world)
 
 
 @in_memory
@@ -235,7 +235,7 @@ def test_a_task_whose_lease_has_expired_is_stopped(world: BusWorld) -> None:
                 await until_true(lambda: work.ended == ["gate-0"])
             assert await place.landed() == []
 
-    run(go())
+    run(go(), on=world)
 
 
 @in_memory
@@ -249,7 +249,7 @@ def test_without_a_lease_a_task_ends_with_its_assignment(world: BusWorld) -> Non
             assert work.ended == ["gate-0"]
             assert await place.landed() == []
 
-    run(go())
+    run(go(), on=world)
 
 
 @in_memory
@@ -270,4 +270,4 @@ def test_a_task_of_a_lost_partition_goes_on_unless_another_engine_has_that(
                     open_gates(work)
                     await place.until_landed("gate-0")
 
-    run(go())
+    run(go(), on=world)

@@ -32,7 +32,7 @@ def test_a_key_keeps_its_order_while_others_go_on(world: BusWorld) -> None:
                 values = [v for v in await place.landed() if v in ("gate-1", "3")]
                 assert values == ["gate-1", "3"]
 
-    run(go())
+    run(go(), on=world)
 
 
 @pytest.mark.extended
@@ -52,7 +52,7 @@ def test_what_was_done_out_of_order_is_not_done_again(world: BusWorld) -> None:
                 await place.until_landed(*done, "gate-1", "gate-2")
                 assert sorted(work.begun) == ["gate-1", "gate-2"]
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_a_task_begins_when_what_the_one_before_has_brought_is_on_the_log(world: BusWorld) -> None:
@@ -68,7 +68,7 @@ def test_a_task_begins_when_what_the_one_before_has_brought_is_on_the_log(world:
                 await place.until_landed("1", "2", "3")
                 assert work.begun == ["1", "3", "2"], "done again, though only writing had failed"
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_a_retry_blocks_its_key_and_no_slot(world: BusWorld) -> None:
@@ -80,7 +80,7 @@ def test_a_retry_blocks_its_key_and_no_slot(world: BusWorld) -> None:
                 assert work.begun.count("away-1") == 3
                 assert work.begun.index("2") > work.begun.index("5")
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_who_knows_when_to_look_again_is_believed(world: BusWorld) -> None:
@@ -95,7 +95,7 @@ def test_who_knows_when_to_look_again_is_believed(world: BusWorld) -> None:
                 await place.until_landed("busy-1")
                 assert work.begun.count("busy-1") == 3
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_the_result_of_an_earlier_assignment_is_dropped(world: BusWorld) -> None:
@@ -118,7 +118,7 @@ def test_the_result_of_an_earlier_assignment_is_dropped(world: BusWorld) -> None
                 await place.until_landed("3", "stubborn-1")
                 assert work.begun.count("stubborn-1") == 2, "the first one's result was written"
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_what_waits_for_a_retry_when_its_process_ends_is_no_suspect(world: BusWorld) -> None:
@@ -130,7 +130,7 @@ def test_what_waits_for_a_retry_when_its_process_ends_is_no_suspect(world: BusWo
                 await until_true(lambda: len(work.ended) == 2 and "gate-3" in work.begun)
             assert await place.attempts.begin([(0, offset) for offset in range(3)]) == {}
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_a_task_that_takes_its_time_to_end_is_waited_for(world: BusWorld) -> None:
@@ -148,7 +148,7 @@ def test_a_task_that_takes_its_time_to_end_is_waited_for(world: BusWorld) -> Non
                 work.gates["the end"].set()
                 await until_true(lambda: work.ended == ["ends-1"])
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_one_bad_output_holds_no_other(world: BusWorld) -> None:
@@ -180,7 +180,7 @@ def test_one_bad_output_holds_no_other(world: BusWorld) -> None:
                 ]
                 assert "ZeroDivisionError: a handler's bug, ***" in await place.details()
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_an_unknown_schema_stops_its_partition_until_it_is_skipped(world: BusWorld) -> None:
@@ -201,7 +201,7 @@ def test_an_unknown_schema_stops_its_partition_until_it_is_skipped(world: BusWor
                 await place.until_landed("gate-1", "2", "3", "4", "5", "6")
                 assert not health.stopped
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_suspects_run_apart_and_only_a_death_alone_counts(world: BusWorld) -> None:
@@ -230,7 +230,7 @@ def test_suspects_run_apart_and_only_a_death_alone_counts(world: BusWorld) -> No
                 await place.send("a/4")
                 await until_true(lambda: work.ended == ["4"])
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_a_start_that_is_being_noted_is_taken_back_before_its_partition_is_given_up(world: BusWorld) -> None:
@@ -262,7 +262,7 @@ def test_a_start_that_is_being_noted_is_taken_back_before_its_partition_is_given
             assert work.begun == []
             assert await slow.begin([(0, 0)]) == {}, "nothing is held against it"
 
-    run(go())
+    run(go(), on=world)
 
 
 def test_notes_that_can_not_be_read_end_the_engine(world: BusWorld) -> None:
@@ -285,4 +285,4 @@ def test_notes_that_can_not_be_read_end_the_engine(world: BusWorld) -> None:
                 async with place.engine():
                     await broken.asked.wait()
 
-    run(go())
+    run(go(), on=world)

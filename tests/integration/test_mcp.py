@@ -10,7 +10,6 @@ import pytest
 
 from codeconvoy.orchestrator.actions import tell
 from codeconvoy.orchestrator.client import Client
-from codeconvoy.orchestrator.ui.mcp import calls
 from codeconvoy.orchestrator.ui.mcp.server import make_server
 from tests.support.pages import ROOT
 from tests.support.processes.handed_work import (
@@ -34,8 +33,6 @@ def fleet(kafka, redis_server, tmp_path_factory):
 @pytest.fixture
 def repo(fleet, tmp_path, monkeypatch):
     use_environment(monkeypatch, fleet.environment)
-    # The limit comes from Codex, which ends a longer call. The client of these tests does not.
-    monkeypatch.setattr(calls, "CALL_SECONDS", WAIT_SECONDS)
     return project(tmp_path / "shop")
 
 
@@ -43,13 +40,21 @@ class Tools:
     def __init__(self, client):
         self._client = client
 
+    async def _call(self, tool, arguments):
+        """Repeat a call that has reached its time limit, as the server tells an agent to."""
+        async with asyncio.timeout(WAIT_SECONDS):
+            while True:
+                result = await self._client.call_tool(tool, arguments)
+                if not (result.is_error and "Make the same call again" in result.content[0].text):
+                    return result
+
     async def __call__(self, tool, **arguments):
-        result = await self._client.call_tool(tool, arguments)
+        result = await self._call(tool, arguments)
         assert not result.is_error, result
         return json.loads(result.content[0].text)
 
     async def refusal(self, tool, **arguments):
-        result = await self._client.call_tool(tool, arguments)
+        result = await self._call(tool, arguments)
         assert result.is_error, result
         return result.content[0].text
 

@@ -1,7 +1,7 @@
 """A provider of a model that answers, fails and takes its time as a test says."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 
@@ -45,13 +45,13 @@ class Server:
         """There is nothing to close."""
 
 
-def virtually(test: Callable[[], Awaitable[None]]) -> None:
+def virtually(test):
     """Run a test on a clock that jumps to whatever is waited for."""
     loop = SimulationLoop(  # type: ignore[abstract]
         Random(7), 1_000_000, lambda task: None, lambda error: False
     )
     try:
-        loop.run_until_complete(test())
+        return loop.run_until_complete(test())
     finally:
         loop.close()
 

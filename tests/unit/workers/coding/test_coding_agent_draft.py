@@ -91,7 +91,7 @@ def run(work: EditRound, seconds: float = 60) -> Proposed:
     async def until_done() -> Proposed:
         return await work.complete_and_store(None, asyncio.get_running_loop().time() + seconds)
 
-    return asyncio.run(until_done())
+    return virtually(until_done)
 
 
 def test_a_draft_that_is_too_large_for_one_record_is_stored_whole(tmp_path: Path) -> None:
@@ -105,8 +105,7 @@ def test_a_draft_that_is_too_large_for_one_record_is_stored_whole(tmp_path: Path
     assert len(draft.session.content) == 3_900_000
 
 
-def test_a_draft_waits_for_the_broker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(drafts, "STORE_SECONDS", (0, 0))
+def test_a_draft_waits_for_the_broker(tmp_path: Path) -> None:
     results = Results(failures=5)
     proposed = made()
     assert run(done(tmp_path, results, proposed)) == proposed
@@ -165,16 +164,14 @@ def test_a_cancelled_round_waits_only_briefly_for_a_broker_that_is_down(agent_se
     virtually(go)
 
 
-def test_a_result_counts_though_its_draft_can_t_be_stored(tmp_path, monkeypatch):
-    monkeypatch.setattr(drafts, "FINISHED_SECONDS", 0.1)
+def test_a_result_counts_though_its_draft_can_t_be_stored(tmp_path):
     results = Results(failures=1_000_000)
     proposed = made()
     assert run(done(tmp_path, results, proposed), seconds=0) == proposed
     assert not results.stored
 
 
-def test_an_error_counts_though_its_draft_can_t_be_stored(tmp_path, monkeypatch):
-    monkeypatch.setattr(drafts, "UNFINISHED_SECONDS", 0.1)
+def test_an_error_counts_though_its_draft_can_t_be_stored(tmp_path):
     work = done(tmp_path, Results(failures=1_000_000), made())
     work.error = AgentError("out of luck")
     with pytest.raises(AgentError, match="out of luck"):

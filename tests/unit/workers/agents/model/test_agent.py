@@ -20,6 +20,7 @@ from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
 from tests.support.agents import contexts
 from tests.support.models.llm_server import CUT, ModelServer, helpful
 from tests.support.models.model_replies import BAD, FILLED, GOOD, MERGED, OUTSIDE, WANTED
+from tests.support.models.scripted_provider import virtually
 
 BROKEN = GOOD.replace("return 2", "return (")
 BLANK = "a.py\n<<<<<<< WHOLE\n>>>>>>> WHOLE\n"
@@ -400,8 +401,8 @@ def test_one_deadline_is_over_all_calls() -> None:
             await asyncio.Event().wait()
             raise AssertionError
 
-    with pytest.raises(AgentError, match="within the task's 1 s"):
-        work(contexts.edit(deadline_seconds=1), Slow())
+    with pytest.raises(AgentError, match="within the task's 900 s"):
+        virtually(lambda: ModelAgent(role(RoleKind.EDIT), Slow()).work(contexts.edit(deadline_seconds=900)))
 
 
 @pytest.mark.parametrize("context", [contexts.edit(), contexts.review(), contexts.testing()])

@@ -24,7 +24,7 @@ from tests.support.processes.fault_world import (
     world,
     world_on,
 )
-from tests.support.processes.fleets import FOLDS, READY_SECONDS, SESSION_MS, SHARED, until
+from tests.support.processes.fleets import FOLDS, READY_SECONDS, SHARED, until
 
 SEED_VARIABLE = "CONVOY_FAULT_SEED"
 STEPS = {"scribe": Step.REPLIED, "clerk": Step.WRITTEN, "editor": Step.COMMITTED, "writer": Step.STORED}
@@ -66,7 +66,7 @@ def kill_at_steps(here: FaultWorld, tmp_path: Path, roles: Sequence[str], tasks_
 
 @pytest.mark.smoke
 def test_a_worker_killed_after_a_reply_has_its_tasks_done_elsewhere(kafka, redis_url, prefix, tmp_path):
-    with world_on(kafka, redis_url, prefix, tmp_path, {**QUICK, "session.timeout.ms": SESSION_MS}) as here:
+    with world_on(kafka, redis_url, prefix, tmp_path, {}) as here:
         kill_at_steps(here, tmp_path, sorted(UNSTORED), 1)
 
 

@@ -25,7 +25,7 @@ from codeconvoy.schemas.job_facts import RoundAnswered
 from codeconvoy.workers.redact import MARK
 from tests.support.models.llm_server import Asked, Fault, ModelServer, status
 from tests.support.models.llm_shapes import Said
-from tests.support.processes.fleets import CORE, SESSION_MS, ProcessFleet, unique_prefix, until
+from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until
 from tests.support.processes.raw_data import raw_records, raw_values
 from tests.support.samples.git_repos import repository
 from tests.support.servers.ports import CLOSED
@@ -115,7 +115,7 @@ def ran(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFactory)
         "WRONG_API_KEY": WRONG,
         "SOME_SERVICE_TOKEN": TOKEN,
         "CONVOY_LOG_LEVEL": "debug",
-        "CONVOY_KAFKA_OPTIONS": json.dumps({"session.timeout.ms": SESSION_MS, "sasl.password": SASL}),
+        "CONVOY_KAFKA_OPTIONS": json.dumps({"sasl.password": SASL}),
     }
     repo = repository(directory / "repo", {path: CONTENT.encode() for path in FILES.values()})
     with (

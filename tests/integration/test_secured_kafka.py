@@ -25,7 +25,7 @@ from codeconvoy.schemas.errors import BadInput, ReadDenied
 from codeconvoy.schemas.job_facts import JobFinished, JobStatus
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.bus.ranges import read_range
-from tests.support.processes.fleets import CORE, SESSION_MS, ProcessFleet, until
+from tests.support.processes.fleets import CORE, ProcessFleet, until
 from tests.support.samples.git_repos import repository
 from tests.support.samples.submitted import submitted
 from tests.support.servers.secured_kafka import SecuredKafka, bindings_of, secured_kafka
@@ -50,7 +50,7 @@ def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecuredKafka]:
 
 def options(kafka: SecuredKafka, user: str) -> str:
     """CONVOY_KAFKA_OPTIONS of a user."""
-    return json.dumps({"session.timeout.ms": SESSION_MS, **kafka.options(user)})
+    return json.dumps(kafka.options(user))
 
 
 @pytest.fixture

@@ -31,7 +31,6 @@ from tests.support.processes.fault_ledger import Ledger, by_round, wrong
 from tests.support.processes.fault_process import Sprung, Traps, trapped
 from tests.support.processes.fleets import (
     CORE,
-    FETCH_MS,
     PARTITIONS,
     SHARED,
     ProcessFleet,
@@ -56,7 +55,7 @@ CONTENT = '"""A module."""\n'
 BROKER = {"group.min.session.timeout.ms": "1000"}
 """Allows the short sessions of `QUICK`."""
 QUICK = {
-    "fetch.wait.max.ms": FETCH_MS,
+    "fetch.wait.max.ms": 500,
     "session.timeout.ms": 4_500,
     "heartbeat.interval.ms": 500,
     "max.poll.interval.ms": 10_000,

@@ -58,10 +58,6 @@ EDITORS = ("pyupgrade", "isort", "unused-imports", "simplify", "tidy")
 FOLDS = ("orchestrator", "projector", "detector")
 SHARED = "shared"
 """The process that `ProcessFleet.share` starts."""
-SESSION_MS = 6_000
-"""The least that a broker's defaults allow: after so long a killed process is missed."""
-FETCH_MS = 500
-"""How often an idle consumer fetches. A partition that moves to it waits up to so long."""
 READY_SECONDS = WAIT_SECONDS
 JOB_SECONDS = WAIT_SECONDS
 AT_ONCE = 4
@@ -287,9 +283,7 @@ class ProcessFleet:
         (directory / "roles.toml").write_text(roles)
         own = {
             "CONVOY_KAFKA": kafka,
-            "CONVOY_KAFKA_OPTIONS": json.dumps(
-                {"session.timeout.ms": SESSION_MS, "fetch.wait.max.ms": FETCH_MS}
-            ),
+            "CONVOY_KAFKA_OPTIONS": "{}",
             "CONVOY_REDIS": redis_url,
             "CONVOY_PREFIX": prefix,
             "CONVOY_PARTITIONS": str(PARTITIONS),

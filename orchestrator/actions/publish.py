@@ -17,6 +17,17 @@ from codeconvoy.schemas.tasks import CheckWork, PublishWork
 NOT_PUBLISHED = "not published"
 
 
+async def known_pull_request(fleet: Fleet, job: JobState) -> PullRequestSpec | None:
+    """Return the settings of a job's pull request, also if that was opened after the job."""
+    if job.spec is None:
+        return None
+    if job.spec.pull_request is not None:
+        return job.spec.pull_request
+    view = await fleet.workspaces().view(job.spec.workspace)
+    link = view.published.pull_request if view and view.published else None
+    return link.settings if link and link.commit else None
+
+
 async def publish_work_of(fleet: Fleet, job: JobState, pull_request: PullRequestSpec | None) -> str:
     """Publish the work of a job that has ended. Return where it is, or why it is not published.
 

@@ -425,6 +425,16 @@ def test_a_strangers_issue_is_shown_and_needs_consent(world, project):
     assert project.pulls() == []
 
 
+def test_publish_pushes_to_a_pull_request_that_was_opened_after_the_job(project):
+    job = project.convoy("run", "--agent", "script", "-o", "json", "RUN echo 1 > one.txt").good().json()
+    project.convoy("publish", job["job_id"], "--pr").good()
+    git(project.clone, "switch", "--quiet", job["branch"])
+    commit(project.clone, {"two.txt": b"2\n"})
+    git(project.clone, "switch", "--quiet", "main")
+    assert "/pulls/1" in project.convoy("publish", job["job_id"]).good().out
+    assert git(project.clone, "show", f"{project.tip(job['branch'])}:two.txt") == "2"
+
+
 def test_ci_files_and_uncommitted_files_need_a_flag_and_an_amended_commit_does_not(project):
     job = project.run("RUN mkdir -p .gitea/workflows; echo 1 > .gitea/workflows/ci.yml").json()
     assert job["status"] == "failed"

@@ -91,6 +91,8 @@ async def publish_pull_request(
     link = update.link
     if failure is not None and published.change:
         command = f"convoy publish {task.job_id[:8]}".strip()
+        if not task.job_id and not link.commit:  # nothing else records that a pull request is wanted
+            command += " --pr"
         step = "the pull request was not updated" if link.number else "it has no pull request yet"
         problem = (
             f"{step}: {failure.reason[:_MAX_PROBLEM_CHARS]}. {failure.remedy}. Continue with `{command}`"

@@ -5,7 +5,7 @@ from typing import cast
 
 import typer
 
-from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
+from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, known_pull_request, publish_work_of
 from codeconvoy.orchestrator.client.options import JobOptions, pull_request_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
@@ -33,7 +33,7 @@ def publish_job(
 
     async def work(fleet: Fleet) -> str:
         state = await find_job(fleet.jobs(), job)
-        known = state.spec.pull_request if state.spec else None
+        known = await known_pull_request(fleet, state)
         return await publish_work_of(fleet, state, pull_request_of(known, cast(JobOptions, asdict(options))))
 
     published = with_fleet(work, writes=True)

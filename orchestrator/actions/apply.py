@@ -207,7 +207,7 @@ class PendingApply:
             return self._pick(plan.own, what, options)
         merge = self.target.work_out(plan.commit, plan.base)
         verdict = self._approve(merge, what, options, can_update=plan.can_update)
-        outcome, conflicts = self._commit(merge, must_match=self._is_checked(options))
+        outcome, conflicts = self._commit(merge)
         joined = {job.job_id: job_title(job, short_goal) for job in self.changes.joined}
         others = (f"job {job_id[:SHORT_ID]} (“{title}”)" for job_id, title in joined.items())
         extras = (f"With it came {extra}" for extra in (*others, *plan.extras))
@@ -264,7 +264,7 @@ class PendingApply:
     def _pick(self, commits: Sequence[pygit2.Commit], what: str, options: ApplyOptions) -> Applied:
         """Commit the changes of some commits of the result as one."""
         repo = self.target.repo
-        for base in (self.target.head, str(commits[0].parent_ids[0])):  # the second may leave conflicts
+        for base in (str(commits[0].parent_ids[0]), self.target.head):  # the first leaves the merge to git
             if (commit := pick(repo, commits, base)) is not None:
                 break
         else:
@@ -272,9 +272,7 @@ class PendingApply:
             raise BadInput("job", "its commits conflict without those of other jobs", remedy)
         merge = self.target.work_out(commit, base)
         verdict = self._approve(merge, what, options, can_update=False)  # an update covers the whole result
-        conflicts = self.target.squash(
-            merge, _squash_message(self._title, commits), must_match=self._is_checked(options)
-        )
+        conflicts = self.target.squash(merge, _squash_message(self._title, commits))
         return self._finish(ApplyOutcome.SQUASHED, what, len(commits), conflicts, *verdict)
 
     def _approve(
@@ -304,21 +302,18 @@ class PendingApply:
         self.target.check_idle()
         return verdict
 
-    def _is_checked(self, options: ApplyOptions) -> bool:
-        return options.check is not None and checked_spec(self.changes) is not None
-
-    def _commit(self, merge: TrialMerge, *, must_match: bool) -> tuple[ApplyOutcome, Sequence[str]]:
+    def _commit(self, merge: TrialMerge) -> tuple[ApplyOutcome, Sequence[str]]:
         """Merge the result. If that would bring unwanted commits, copy the others, or else squash them."""
         plan = self.plan
-        if not self.squash and plan.base is None:
+        if not self.squash and plan.base is None and self.target.allows_merge(merge):
             message = f"Merge job {self._short}: {self._title}"
-            return ApplyOutcome.MERGED, self.target.merge(merge, message, must_match=must_match)
+            return ApplyOutcome.MERGED, self.target.merge(merge, message)
         if not self.squash and self.target.rebase(merge, plan.new):
             return ApplyOutcome.MERGED, ()
         message = _squash_message(self._title, plan.new)
         if not plan.left_out:  # this trailer stands for all ancestors of the commit
             message += f"Convoy-Squashed: {plan.commit}\n"
-        return ApplyOutcome.SQUASHED, self.target.squash(merge, message, must_match=must_match)
+        return ApplyOutcome.SQUASHED, self.target.squash(merge, message)
 
     def _finish(
         self, outcome: ApplyOutcome, what: str, commits: int, conflicts: Sequence[str], *notes: str

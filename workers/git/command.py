@@ -7,7 +7,7 @@ user's repository they run only `git config --list`, which starts no program.
 
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.errors import BadInput, Exhausted, Unavailable
 from codeconvoy.workers.disk_space import NO_ROOM_MESSAGE
-from codeconvoy.workers.git.python_commands import imported_modules, searches_working_directory
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 DEADLINE_SECONDS = 600.0
@@ -37,7 +36,10 @@ _OFF = {
 }
 _HOOK = re.compile(r"(hook\..*)\.event")
 """Since git 2.54, settings can declare a hook. `core.hooksPath` does not apply to it."""
-_SHELL_COMMAND = re.compile(r"filter\..*\.(clean|smudge|process)|merge\..*\.driver")
+_WITHOUT_HOOKS = ("config", "init", "commit-tree", "rev-parse", "stripspace")
+"""The commands that write neither a ref nor the index, and fetch nothing. So they start no hook."""
+_READING = ("rev-list", "pack-objects")
+"""The commands of which that is true in our own repositories. In a user's partial clone, they may fetch."""
 _ELSEWHERE = (
     # They would aim git at another repository than ours.
     "GIT_ALTERNATE_OBJECT_DIRECTORIES",
@@ -83,8 +85,6 @@ class ConfigEntry(NamedTuple):
     scope: str
     key: str
     value: str
-    file: str
-    """The file of the setting, as git names it; empty if the setting comes from the environment."""
 
     @property
     def is_users(self) -> bool:
@@ -131,12 +131,11 @@ def git(
     """
     environment = {key: value for key, value in os.environ.items() if key not in _ELSEWHERE}
     settings = {**(config or {}), **_OFF}
-    if arguments[0] not in ("config", "init"):  # they start no program
+    only_reads = directory is None and arguments[0] in _READING
+    if arguments[0] not in _WITHOUT_HOOKS and not only_reads:
         # Read for each command, since the one before may have changed a file that the settings include.
         configured = _list_config(repository, config, directory, deadline)
         settings |= _switched_off(configured)
-        if directory is not None:
-            settings |= _with_safe_imports(configured, directory)
         if arguments[0] in _CONNECTING and not _has_ssh_command(configured):
             environment["GIT_SSH_COMMAND"] = "ssh -oBatchMode=yes"
     command = ["git"]
@@ -169,6 +168,11 @@ def git(
     return output[:_MAX_OUTPUT].decode("utf-8", "surrogateescape")
 
 
+def nul_terminated(lines: Iterable[str]) -> bytes:
+    """Return the standard input for a command with the option `-z`."""
+    return b"".join(os.fsencode(line) + b"\0" for line in lines)
+
+
 def read_config(
     repository: Path | None, config: Mapping[str, str] | None = None, directory: Path | None = None
 ) -> list[ConfigEntry]:
@@ -186,12 +190,12 @@ def read_config(
 def _list_config(
     repository: Path | None, config: Mapping[str, str] | None, directory: Path | None, deadline: float
 ) -> list[ConfigEntry]:
-    arguments = ["config", "--list", "--show-scope", "--show-origin", "-z"]
+    arguments = ["config", "--list", "--show-scope", "-z"]
     parts = git(repository, arguments, config=config, directory=directory, deadline=deadline).split("\0")
     entries = []
-    for scope, origin, line in zip(parts[::3], parts[1::3], parts[2::3], strict=False):
+    for scope, line in zip(parts[::2], parts[1::2], strict=False):
         key, has_value, value = line.partition("\n")
-        entries.append(ConfigEntry(scope, key, value if has_value else "true", origin.partition(":")[2]))
+        entries.append(ConfigEntry(scope, key, value if has_value else "true"))
     return entries
 
 
@@ -203,21 +207,6 @@ def _switched_off(configured: Sequence[ConfigEntry]) -> dict[str, str]:
             settings[f"{hook[1]}.enabled"] = "false"
         elif entry.key == "core.alternaterefscommand":
             settings[entry.key] = "true"  # lists no refs, which only makes a fetch larger
-    return settings
-
-
-def _with_safe_imports(configured: Sequence[ConfigEntry], root: Path) -> dict[str, str]:
-    """Return the commands that run only installed Python modules, changed to import nothing from `root`.
-
-    `python -m nbstripout` would take an agent's `json.py` there for the standard library's.
-    """
-    commands = {entry.key: entry.value for entry in configured if _SHELL_COMMAND.fullmatch(entry.key)}
-    settings = {}
-    for key, command in commands.items():
-        modules = [root / name.partition(".")[0] for name in imported_modules(command)]
-        is_projects = any(module.is_dir() or module.with_suffix(".py").exists() for module in modules)
-        if searches_working_directory(command) and not is_projects:
-            settings[key] = f"export PYTHONSAFEPATH=1; {command}"
     return settings
 
 

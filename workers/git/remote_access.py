@@ -61,7 +61,7 @@ class Transport:
         # git reads the user's files once more. An empty value clears the list that they have begun.
         lists = dict.fromkeys(setting.key for setting in self.settings if _LIST_KEY.fullmatch(setting.key))
         yield from ((key, "") for key in lists)
-        for _, key, value, _ in self.settings:
+        for _, key, value in self.settings:
             # A CI system leaves its own token in such a header, which would take the place of the forge's.
             if not (has_token and value.lower().startswith("authorization:")):
                 yield key, value

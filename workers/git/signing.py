@@ -14,10 +14,10 @@ from codeconvoy.schemas.errors import BadInput, Exhausted, Unavailable
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
 from codeconvoy.workers.git.identity import Identity, Person
+from codeconvoy.workers.git.trees import EMPTY_TREE
 
 _SIGN_SECONDS = 60.0
 """The time limit for signing: enough to enter a passphrase, or to touch a hardware key."""
-_EMPTY_TREE = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
 _REMEDY = "Unlock the key in gpg-agent or ssh-agent, or correct user.signingKey or CONVOY_GIT_SIGNING_KEY"
 
 
@@ -72,7 +72,7 @@ def check_signing(identity: Identity) -> None:
     """
     if identity.signing:
         committer = pygit2.Signature(*(identity.committer or trailers.COMMITTER))
-        commit = _Commit(committer, committer, "Check the signing key\n", _EMPTY_TREE, [])
+        commit = _Commit(committer, committer, "Check the signing key\n", EMPTY_TREE, [])
         with scratch_repository() as scratch:
             _sign(scratch, scratch / "objects", commit, identity.signing)
 

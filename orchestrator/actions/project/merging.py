@@ -1,32 +1,50 @@
 """Merges a commit into the user's working tree with the `git` command, without touching uncommitted work.
 
-git itself overwrites ignored files, resets those marked `assume-unchanged` when it refuses a merge, and would
-commit staged ones with a squash. So all of them are checked first.
-Hooks don't run, since an agent may have edited what they call. The user's merge drivers and signing apply,
-and so do the filters of the files that the merge writes. A merge that changes a script of theirs is refused.
+No program of git's settings starts in that tree once it has agents' files. The merge is made in a scratch
+tree, its commit is signed, and its files are converted by the user's filters. Only then does git write them.
+
+git itself overwrites ignored files, and would commit staged ones after a conflict. So both are checked first.
 """
 
 import os
 import re
+import shlex
+import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from pathlib import Path, PurePosixPath
 
 import pygit2
 
-from codeconvoy.orchestrator.actions.project.held_back import program_files
+from codeconvoy.orchestrator.actions.project import replay_filter
+from codeconvoy.orchestrator.actions.project.git_programs import (
+    FILTER_COMMAND,
+    NO_FETCH,
+    fetching_diff,
+    is_partial_clone,
+)
+from codeconvoy.orchestrator.actions.project.scratch_tree import (
+    ATTRIBUTES,
+    MergeState,
+    ScratchTree,
+    paths_of,
+    replacing,
+)
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.command import GitFailed, git, read_config
-from codeconvoy.workers.git.merged import conflicts_of, touched_paths
+from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.picks import picked_trees, scratch_commit
-from codeconvoy.workers.git.source import FETCH, open_source
+from codeconvoy.workers.git.source import FETCH, common_directory, open_source
 from codeconvoy.workers.git.trees import changed_files, files_of
-from codeconvoy.workers.git.trial_merges import merge_commits
 
 _NAMED = 10
-_STAGED = "The changes are staged: run `git commit`, or drop them with `git reset --merge`"
+_UNCHANGED = "Nothing was changed. Correct that, and apply it again"
+_FAST_FORWARD = {"--ff": "true", "--no-ff": "false", "--ff-only": "only"}
+"""The values of `merge.ff`, by the options that override it."""
 _IN_PROGRESS = {
     "rebase-merge": "rebase",
     "rebase-apply": "rebase",
@@ -36,9 +54,6 @@ _IN_PROGRESS = {
     "BISECT_LOG": "bisect",
 }
 """git's unfinished operations, by their entries in the git directory."""
-_FILTER = re.compile(r"filter\.(.*)\.(?:clean|smudge|process|required)")
-_STORAGE_FILTER = re.compile(r"lfs|git-crypt(-.+)?")
-"""The filters that stay on, or the stash of `git merge` would store large files and plain secrets."""
 _CHECK_TRAILER = re.compile(rb"^Convoy-Check: .*\n", re.MULTILINE)
 
 
@@ -47,11 +62,16 @@ class TrialMerge:
     """A merge into `HEAD` that has been worked out, and has changed nothing yet."""
 
     commit: str
-    base: str | None
-    """The merge base, if it is not the one that git would find."""
-    tree: pygit2.Oid | None
-    """The files after the merge; None if it has conflicts."""
-    conflicts: Sequence[str] = ()
+    state: MergeState
+
+    @property
+    def conflicts(self) -> list[str]:
+        return paths_of(self.state.unmerged)
+
+    @property
+    def tree(self) -> pygit2.Oid | None:
+        """The files after the merge; None if it has conflicts."""
+        return None if self.state.unmerged else pygit2.Oid(hex=self.state.tree)
 
 
 class MergeTarget:
@@ -66,8 +86,7 @@ class MergeTarget:
         self.head = source.commit
         self.branch = "" if source.opened.head_is_detached else source.opened.head.shorthand
         self._git_directory = Path(source.opened.path)
-        self._overrides: Mapping[str, str] = {}
-        """The settings for commands that run while the merged files are in the working tree."""
+        self._common_directory = common_directory(source.opened)
 
     def check_idle(self) -> None:
         # The user may have gone on working during a question or a check.
@@ -77,7 +96,7 @@ class MergeTarget:
         for name, operation in _IN_PROGRESS.items():
             if (self._git_directory / name).exists():
                 raise BadInput("repository", f"a {operation} is in progress", "Finish it: see `git status`")
-        if conflicts := self._conflicts():
+        if conflicts := paths_of(self._list("ls-files", "--unmerged")):
             reason = f"it has unresolved conflicts: {first_names(conflicts, _NAMED)}"
             raise BadInput("repository", reason, "Resolve them: see `git status`")
 
@@ -86,69 +105,80 @@ class MergeTarget:
         self._git("fetch", *FETCH, "--", repository, commit)
 
     def work_out(self, commit: str, base: str | None) -> TrialMerge:
-        """Return what merging a commit would give, unless it would touch uncommitted work."""
-        self._prepare(commit, base)
+        """Return what merging a commit would give, unless it would touch uncommitted work.
+
+        `base` is the merge base, if it is not the one that git would find.
+        """
         ours = self._child_of(base, self.head) if base else self.head
         theirs = self._child_of(base, commit) if base else commit
-        arguments = ("merge-tree", "--stdin", "--name-only", "--no-messages")
-        try:
-            output = git(None, arguments, given=f"{ours} {theirs}\n".encode(), directory=self.root)
-        except GitFailed:  # git before 2.39; libgit2 knows none of the user's merge drivers
-            merged = merge_commits(self.repo, ours, theirs)
-            conflicts = conflicts_of(merged)
-            merged_tree = None if conflicts else merged.write_tree(self.repo)
-            return TrialMerge(commit, base, merged_tree, conflicts)
-        status, tree, *paths = output.rstrip("\0").split("\0")
-        return TrialMerge(commit, base, pygit2.Oid(hex=tree) if status == "1" else None, paths)
+        options = ["--no-verify-signatures"] if base else []  # as in a cherry-pick
+        fork = base or str(self.repo.merge_base(pygit2.Oid(hex=ours), pygit2.Oid(hex=theirs)))
+        self._fetch_missing(fork, commit)
+        with self._scratch(ours, changed_files(self.repo, fork, commit)) as scratch:
+            merge = TrialMerge(commit, scratch.merge(theirs, self._branch_options(), *options))
+        self._check_untouched({*changed_files(self.repo, self.head, merge.state.tree), *merge.conflicts})
+        return merge
 
-    def merge(self, merge: TrialMerge, message: str, *, must_match: bool) -> list[str]:
-        """Merge a commit, by a fast-forward if git's settings allow one. Return the files that conflict.
+    def allows_merge(self, merge: TrialMerge) -> bool:
+        """Return False if it needs a merge commit, and the user's settings allow only fast-forwards."""
+        return self._is_fast_forward(merge) or self._fast_forward_setting() != "only"
 
-        With `must_match`, only the tree that was worked out is committed.
-        """
-        self._prepare(merge.commit, None)
-        try:
-            conflicts = self._combine(
-                "merge", "--no-squash", "--no-commit", "--no-autostash", "-m", message, merge.commit
-            )
-        except BadInput as error:
-            raise BadInput(error.field, error.reason, "See `git status`, or try --squash") from error
-        if not conflicts and (self._git_directory / "MERGE_HEAD").exists():
-            self._commit_staged(merge, "--no-edit", must_match=must_match)
-        return conflicts
-
-    def squash(self, merge: TrialMerge, message: str, *, must_match: bool) -> list[str]:
-        """Do what `merge` does, as one commit with a single parent."""
-        self._git("var", "GIT_COMMITTER_IDENT")  # fails without an identity, before a file has changed
-        self._prepare(merge.commit, merge.base)
-        if merge.base is None:
-            options = ("--squash", "--no-commit", "--ff", "--no-autostash")
-            conflicts = self._combine("merge", *options, merge.commit)
+    def merge(self, merge: TrialMerge, message: str) -> list[str]:
+        """Merge a commit, by a fast-forward if git's settings allow one. Return the files that conflict."""
+        text = f"{message}\n".encode() + merge.state.body
+        if merge.conflicts:
+            heads = f"{merge.commit}\n".encode()
+            self._leave_conflicts(merge, {"MERGE_MSG": text, "MERGE_MODE": b"no-ff", "MERGE_HEAD": heads})
+        elif self._is_fast_forward(merge) and self._fast_forward_setting() != "false":
+            self._advance(merge, merge.commit)
         else:
-            conflicts = self._combine("cherry-pick", "--no-commit", self._child_of(merge.base, merge.commit))
-        # `git commit` offers this message after the user has resolved the conflicts.
-        (self._git_directory / "MERGE_MSG").unlink(missing_ok=True)
-        (file := self._git_directory / "SQUASH_MSG").write_text(message, encoding="utf-8")
-        if not conflicts:
-            self._commit_staged(merge, "--allow-empty", "-F", str(file), must_match=must_match)
-        return conflicts
+            text = os.fsencode(self._git("stripspace", "--strip-comments", given=text))
+            self._advance(merge, self._commit(merge.state.tree, [self.head, merge.commit], text))
+        return merge.conflicts
+
+    def squash(self, merge: TrialMerge, message: str) -> list[str]:
+        """Do what `merge` does, as one commit with a single parent."""
+        if merge.conflicts:
+            self._leave_conflicts(merge, {"SQUASH_MSG": message.encode()})
+        else:
+            self._advance(merge, self._commit(merge.state.tree, [self.head], message.encode()))
+        return merge.conflicts
 
     def rebase(self, merge: TrialMerge, commits: Sequence[pygit2.Commit]) -> bool:
         """Add copies of these commits, if they lead to the tree of the merge. Return whether they do."""
         trees = picked_trees(self.repo, commits, self.head)
         if trees is None or trees[-1] != merge.tree:
             return False
-        # Unlike `git commit`, `git commit-tree` ignores this setting.
-        is_signed = self._git("config", "--type=bool", "--default=false", "commit.gpgSign").strip() == "true"
         tip = self.head
         for commit, tree in zip(commits, trees[1:], strict=True):
-            tip = self._copy(commit, tree, tip, is_signed=is_signed)
-        self.check_idle()
-        self._prepare(tip, None)
-        self._git("merge", "--ff-only", "--no-squash", "--no-autostash", tip)
+            tip = self._copy(commit, tree, tip)
+        self._advance(merge, tip)
         return True
 
-    def _copy(self, commit: pygit2.Commit, tree: pygit2.Oid, parent: str, *, is_signed: bool) -> str:
+    def current_commit(self) -> str:
+        return self._git("rev-parse", "HEAD").strip()
+
+    # Settings -------------------------------------------------------------------------------------
+
+    def _settings(self) -> dict[str, str]:
+        return {entry.key: entry.value for entry in read_config(None, directory=self.root)}
+
+    def _branch_options(self) -> str:
+        return self._settings().get(f"branch.{self.branch or 'HEAD'}.mergeoptions", "")
+
+    def _fast_forward_setting(self) -> str:
+        for option in reversed(shlex.split(self._branch_options())):
+            if option in _FAST_FORWARD:
+                return _FAST_FORWARD[option]
+        return self._git("config", "--type=bool-or-str", "--default=true", "merge.ff").strip()
+
+    # Commits --------------------------------------------------------------------------------------
+
+    def _is_fast_forward(self, merge: TrialMerge) -> bool:
+        has_its_files = merge.tree == self.repo[merge.commit].peel(pygit2.Tree).id
+        return has_its_files and contains(self.repo, merge.commit, self.head)
+
+    def _copy(self, commit: pygit2.Commit, tree: pygit2.Oid, parent: str) -> str:
         zone = timezone(timedelta(minutes=commit.author.offset))
         author = {
             "GIT_AUTHOR_NAME": os.fsdecode(commit.author.raw_name),
@@ -156,61 +186,96 @@ class MergeTarget:
             "GIT_AUTHOR_DATE": datetime.fromtimestamp(commit.author.time, zone).isoformat(),
         }
         message = _CHECK_TRAILER.sub(b"", commit.raw_message)  # the gate has checked other files
-        signing = "--gpg-sign" if is_signed else "--no-gpg-sign"
-        arguments = ("commit-tree", signing, "-p", parent, str(tree))
-        return self._git(*arguments, given=message, further=author).strip()
+        return self._commit(str(tree), [parent], message, author)
+
+    def _commit(
+        self, tree: str, parents: Sequence[str], message: bytes, author: Mapping[str, str] | None = None
+    ) -> str:
+        # Unlike `git commit`, `git commit-tree` ignores this setting.
+        is_signed = self._git("config", "--type=bool", "--default=false", "commit.gpgSign").strip() == "true"
+        options = ["--gpg-sign" if is_signed else "--no-gpg-sign"]
+        options += [part for parent in parents for part in ("-p", parent)]
+        return self._git(
+            "commit-tree", *options, tree, given=message, further=author, remedy=_UNCHANGED
+        ).strip()
 
     def _child_of(self, base: str, commit: str) -> str:
         """Return a commit with the files of another one, so that git takes `base` as the merge base."""
         return scratch_commit(self.repo, self.repo[commit].peel(pygit2.Tree).id, [base])
 
-    def _commit_staged(self, merge: TrialMerge, *options: str, must_match: bool) -> None:
-        # A setting such as `branch.NAME.mergeOptions` applies only to the real merge.
-        if must_match and self._git("write-tree").strip() != str(merge.tree):
-            self._git("reset", "--merge")
-            reason = "its merge settings give other files than those that were checked"
-            raise BadInput("repository", reason, "Nothing was changed. To skip the check, add --no-check")
-        self._git("commit", "--quiet", *options, remedy=_STAGED)
+    # Files ----------------------------------------------------------------------------------------
 
-    def current_commit(self) -> str:
-        return self._git("rev-parse", "HEAD").strip()
+    def _fetch_missing(self, fork: str, commit: str) -> None:
+        """Fetch what a partial clone lacks for a merge, since later commands may not."""
+        if not is_partial_clone(self._settings()):
+            return
+        for side in (self.head, commit):
+            self._git(*fetching_diff(fork, side), remedy=_UNCHANGED)
+        files = files_of(self.repo, self.head)
+        blobs = (f"{entry.blob}\n" for path, entry in files.items() if os.path.basename(path) == ATTRIBUTES)
+        self._git("cat-file", "--batch-check", given="".join(blobs).encode(), remedy=_UNCHANGED)
 
-    def _combine(self, *arguments: str) -> list[str]:
+    @contextmanager
+    def _scratch(self, head: str, paths: Collection[str]) -> Iterator[ScratchTree]:
         try:
-            self._git(*arguments)
-        except BadInput:
-            if not (conflicts := self._conflicts()):
-                raise
-            return conflicts
-        return []
+            with ScratchTree.create(self.root, self._common_directory, head, self._settings()) as scratch:
+                scratch.copy_attributes(paths, files_of(self.repo, head))
+                yield scratch
+        except GitFailed as failed:
+            reason = f"git can't merge the result: {failed.reason.rstrip('.')}"
+            raise BadInput("repository", reason, _UNCHANGED) from failed
+        except OSError as error:
+            raise BadInput("repository", f"it can't be written: {error}", "See `git status`") from error
 
-    def _conflicts(self) -> list[str]:
-        return sorted({line.partition("\t")[2] for line in self._list("ls-files", "--unmerged")})
+    def _advance(self, merge: TrialMerge, commit: str) -> None:
+        self._write_files(merge)
+        remedy = f"The changes are staged. Correct that, and run: git reset --soft {commit[:12]}"
+        self._git("update-ref", "-m", "convoy apply", "HEAD", commit, self.head, remedy=remedy)
 
-    def _prepare(self, commit: str, base: str | None) -> None:
-        """Check that a merge would neither overwrite uncommitted work nor run a file that it brings."""
-        touched = self._touched_paths(commit, base)
-        self._overrides = {}  # only with its filter can git tell whether a file was edited
-        self._check_untouched(touched)
-        self._overrides = self._unneeded_filters(touched)
-        config = [
-            entry for entry in read_config(None, directory=self.root) if entry.key not in self._overrides
-        ]
-        if keys := program_files(touched, config, self.root):
-            named = first_names([f"{path} ({key})" for path, key in sorted(keys.items())], _NAMED)
-            reason = f"the result changes what git runs during a merge, outside the sandbox: {named}"
-            remedy = "Nothing was changed. Read `convoy diff`, then merge the result branch with git"
-            raise BadInput("repository", reason, remedy)
+    def _leave_conflicts(self, merge: TrialMerge, records: Mapping[str, bytes]) -> None:
+        """Write a merge with conflicts, and the files in the git directory by which `git commit` ends it."""
+        self._write_files(merge)
+        for name, content in {"MERGE_RR": merge.state.rerere, **records}.items():
+            if content:
+                (self._git_directory / name).write_bytes(content)
 
-    def _unneeded_filters(self, touched: Collection[str]) -> dict[str, str]:
-        """Return settings that turn off the filters of other files, which git runs to refresh its index."""
-        if any(os.path.basename(path).lower() == ".gitattributes" for path in touched):
-            return {}
-        paths = b"".join(os.fsencode(path) + b"\0" for path in touched)
-        needed = self._git("check-attr", "-z", "--stdin", "filter", given=paths).split("\0")[2::3]
-        filters = (_FILTER.fullmatch(entry.key) for entry in read_config(None, directory=self.root))
-        unneeded = (match for match in filters if match and match[1] not in needed)
-        return {match[0]: "" for match in unneeded if not _STORAGE_FILTER.fullmatch(match[1])}
+    def _write_files(self, merge: TrialMerge) -> None:
+        """Put a merge into the working tree and the index."""
+        state = merge.state
+        changed = changed_files(self.repo, self.head, state.tree)
+        with self._scratch(self.head, changed) as scratch:
+            if any(map(FILTER_COMMAND.fullmatch, self._settings())):
+                scratch.check_out(state.tree, [path for path, (_, new) in changed.items() if new])
+                for path, (old, _) in changed.items():
+                    if old and old.mode is not Mode.SUBMODULE:
+                        replay_filter.stored_file(scratch.directory, path).write_bytes(
+                            self.repo[old.blob].read_raw()
+                        )
+            self.check_idle()
+            self._check_untouched({*changed, *merge.conflicts})
+            # This fails without a word if the index is locked. `read-tree` then names the cause.
+            with suppress(BadInput):
+                self._git("update-index", "-q", "--ignore-submodules", "--refresh")
+            self._git("update-ref", "ORIG_HEAD", self.head, remedy=_UNCHANGED)
+            # From here on, the tree has agents' files.
+            self._replay(scratch, "read-tree", "-m", "-u", self.head, state.tree)
+            if state.unmerged:
+                stages = replacing(merge.conflicts, state.unmerged)
+                self._replay(scratch, "update-index", "-z", "--index-info", given=stages)
+            for path, content in state.marked.items():
+                (self.root / path).parent.mkdir(parents=True, exist_ok=True)  # a sparse checkout may lack it
+                (self.root / path).write_bytes(content)
+
+    def _replay(self, scratch: ScratchTree, *arguments: str, given: bytes = b"") -> None:
+        """Run git with the files of a scratch tree as the answers of all filters."""
+        script = (replay_filter.__file__, str(scratch.directory), str(scratch.files))
+        command = shlex.join((sys.executable, "-I", "-S", *script))
+        # The settings are read anew, since they may include a file that the merge has changed.
+        filters = filter(None, map(FILTER_COMMAND.fullmatch, self._settings()))
+        config: dict[str, str] = {}
+        for match in filters:
+            config |= {f"{match[1]}.process": command, f"{match[1]}.required": "true"}
+        self._git(*arguments, given=given, further=NO_FETCH, config=config)
 
     # Uncommitted work -----------------------------------------------------------------------------
 
@@ -235,22 +300,6 @@ class MergeTarget:
                 if content != self._git("rev-parse", f":0:{path}"):
                     yield path
 
-    def _touched_paths(self, commit: str, base: str | None) -> set[str]:
-        """Return the paths that a merge writes or removes, also under the names that `HEAD` has for them."""
-        base = base or str(self.repo.merge_base(pygit2.Oid(hex=self.head), pygit2.Oid(hex=commit)))
-        touched = touched_paths(self.repo, base, self.head, commit)
-        return touched | self._in_moved_folders(base, touched)
-
-    def _in_moved_folders(self, base: str, paths: Collection[str]) -> set[str]:
-        """Return the paths at which git may put new files, because `HEAD` has renamed their folder."""
-        changed = changed_files(self.repo, base, self.head)
-        left = {os.path.dirname(path) for path, (_, new) in changed.items() if new is None}
-        entered = {os.path.dirname(path) for path, (old, _) in changed.items() if old is None}
-        tree = self.repo[self.head].peel(pygit2.Tree)
-        removed = {folder for folder in left if folder and folder not in tree}
-        names = {os.path.basename(path) for path in paths if os.path.dirname(path) in removed}
-        return {os.path.join(folder, name) for folder in entered for name in names}
-
     def _untracked_in_the_way(self, paths: Collection[str]) -> Iterator[str]:
         """Yield the untracked and ignored files at these paths, below them, or in place of their folders."""
         tracked = files_of(self.repo, self.head)
@@ -273,11 +322,10 @@ class MergeTarget:
         remedy: str = "See `git status`",
         given: bytes = b"",
         further: Mapping[str, str] | None = None,
+        config: Mapping[str, str] | None = None,
     ) -> str:
         try:
-            return git(
-                None, arguments, directory=self.root, given=given, further=further, config=self._overrides
-            )
+            return git(None, arguments, directory=self.root, given=given, further=further, config=config)
         except GitFailed as failed:
             raise BadInput(
                 "repository", f"`git {arguments[0]}` has failed: {failed.reason.rstrip('.')}", remedy

@@ -1,7 +1,7 @@
 """Finds the uncommitted changes of a working tree, and makes a commit of them that no ref points to.
 
 The user's index, files and refs are never written. Besides hooks and the file system monitor, the filters of
-the repository's own settings are off.
+the repository's own settings are off. For a worktree of `convoy open`, the others start in the git directory.
 """
 
 import os
@@ -11,13 +11,22 @@ from pathlib import Path, PurePath
 
 import pygit2
 
+from codeconvoy.orchestrator.actions.project.git_programs import (
+    NO_FETCH,
+    fetching_diff,
+    is_partial_clone,
+    started_in,
+)
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.paths import is_normal
-from codeconvoy.workers.git.command import GitFailed, git, read_config
+from codeconvoy.workers.git.command import ConfigEntry, GitFailed, git, nul_terminated, read_config
 from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.git.trees import EMPTY_TREE
 
 MESSAGE = UNCOMMITTED_MESSAGE
+OPENED_REFS = "refs/convoy-worktrees"
+"""Each worktree of `convoy open` has a ref here, with the name of its folder."""
 _SUBMODULE = "160000 "
 _SKIPPED = "S "
 _REPOSITORY_SCOPES = ("local", "worktree")
@@ -38,14 +47,46 @@ def start_folder(source: Source, folder: PurePath) -> str:
     )
 
 
+def _filter_overrides(config: Sequence[ConfigEntry]) -> dict[str, str]:
+    """Return settings that reset the repository's own filters to the user's, or turn them off."""
+    personal = {entry.key: entry.value for entry in config if entry.scope not in _REPOSITORY_SCOPES}
+    own = (entry.key for entry in config if entry.scope in _REPOSITORY_SCOPES)
+    return {key: personal.get(key, "") for key in own if key.startswith("filter.")}
+
+
 class WorkingTree:
     """A working tree with at least one commit. If git fails, the methods raise `BadInput`."""
 
-    def __init__(self, root: Path, subject: str = "--include-uncommitted") -> None:
-        """`subject` is what errors name if changes can't be committed."""
+    def __init__(
+        self, root: Path, subject: str = "--include-uncommitted", *, is_opened: bool = False
+    ) -> None:
+        """`subject` is what errors name if changes can't be committed.
+
+        `is_opened` says that `convoy open` has made it, so it has agents' files. Otherwise its ref tells.
+        """
         self._root = root
         self._subject = subject
-        self._overrides = self._filter_overrides()
+        config = read_config(None, directory=root)
+        self._settings = {entry.key: entry.value for entry in config}
+        self._overrides = _filter_overrides(config)
+        self._variables: Mapping[str, str] = {}
+        if is_opened or self._has_opened_ref():
+            # In the user's tree, a filter would find another version of its file, and LFS trusts its size.
+            settings = self._settings | self._overrides
+            self._overrides |= started_in(self.common_directory(), settings, is_git_directory=True)
+            self._variables = NO_FETCH
+
+    def _has_opened_ref(self) -> bool:
+        ref = f"{OPENED_REFS}/{self._root.resolve().name}"
+        return (self._root / ".git").is_file() and bool(self.git("for-each-ref", ref))
+
+    def common_directory(self) -> Path:
+        return Path(self.git("rev-parse", "--path-format=absolute", "--git-common-dir").removesuffix("\n"))
+
+    def fetch_missing(self, commit: str, *, is_sparse: bool) -> None:
+        """Fetch what a partial clone lacks to check out a commit: all of it, or as sparsely as here."""
+        if is_partial_clone(self._settings):
+            self.git(*fetching_diff("HEAD" if is_sparse else EMPTY_TREE, commit))
 
     def changes(self) -> list[str]:
         """Return the paths that differ from HEAD, including new files that git does not ignore.
@@ -74,7 +115,7 @@ class WorkingTree:
             staged = self._not_checked_out(set(deleted))
             self.git("update-index", "-z", "--index-info", paths=staged, variables=index)
             self.git("update-index", "--add", "-z", "--stdin", paths=list(present), variables=index)
-            tree = self.git("write-tree", variables=index).strip()
+            tree = self.git("write-tree", "--missing-ok", variables=index).strip()
         identity = self._identity(list(present))
         arguments = ("commit-tree", "--no-gpg-sign", "-p", "HEAD", "-m", MESSAGE, tree)
         return self.git(*arguments, variables=identity).strip()
@@ -120,13 +161,6 @@ class WorkingTree:
             for what, value in (("NAME", name), ("EMAIL", email), ("DATE", f"@{edited} +0000"))
         }
 
-    def _filter_overrides(self) -> dict[str, str]:
-        """Return settings that reset the repository's own filters to the user's, or turn them off."""
-        config = read_config(None, directory=self._root)
-        personal = {entry.key: entry.value for entry in config if entry.scope not in _REPOSITORY_SCOPES}
-        own = (entry.key for entry in config if entry.scope in _REPOSITORY_SCOPES)
-        return {key: personal.get(key, "") for key in own if key.startswith("filter.")}
-
     def _list(self, command: str, *options: str, paths: Sequence[str] = ()) -> list[str]:
         return self.git(command, "-z", *options, paths=paths).split("\0")[:-1]
 
@@ -135,10 +169,15 @@ class WorkingTree:
     ) -> str:
         """Run git here, without the programs that the repository's own settings name."""
         settings = {**self._overrides, "core.splitIndex": "false"}
-        path_list = b"".join(os.fsencode(path) + b"\0" for path in paths)
+        further = {**self._variables, **(variables or {})}
         try:
             return git(
-                None, arguments, given=path_list, further=variables, config=settings, directory=self._root
+                None,
+                arguments,
+                given=nul_terminated(paths),
+                further=further,
+                config=settings,
+                directory=self._root,
             )
         except GitFailed as failed:
             reason = f"`git {arguments[0]}` has failed in {self._root}: {failed.reason}"

@@ -11,7 +11,7 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.orchestrator.actions.project.held_back import runnable_files
-from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree
+from codeconvoy.orchestrator.actions.project.uncommitted import OPENED_REFS, WorkingTree
 from codeconvoy.orchestrator.fleet.settings import WORKTREES
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.errors import BadInput
@@ -68,7 +68,7 @@ class Worktree:
 
     @property
     def _saved(self) -> str:
-        return f"refs/convoy-worktrees/{self.path.name}"
+        return f"{OPENED_REFS}/{self.path.name}"
 
     def is_detached(self) -> bool:
         """Return whether `convoy open` has made it, and the user has not switched to a branch there."""
@@ -94,12 +94,22 @@ class Worktree:
         saved = _commit(repo, _tree_of(repo, files).id, [head, version.files], _FILES)
         if self.exists and saved == self._saved_commit(repo):
             return held_back, True
-        if not self.exists:
+        users = WorkingTree(repository, "worktree")
+        is_new = not self.exists
+        if is_new:
             # With --force, git forgets an earlier worktree at this path that was deleted by hand.
             add = ("worktree", "add", "--force", "--detach", "--no-checkout", "--", str(self.path), head)
-            WorkingTree(repository, "worktree").git(*add)
+            users.git(*add)
         tree = self._tree()
-        tree.git("read-tree", "--reset", "-u", files)
+        try:
+            users.fetch_missing(
+                files, is_sparse=Path(self._repository().path, "info/sparse-checkout").exists()
+            )
+            tree.git("read-tree", "--reset", "-u", files)
+        except BadInput:
+            if is_new:  # without its ref, it could not be opened again
+                self.remove()
+            raise
         tree.git("update-ref", "--no-deref", "HEAD", head)
         self.mark_saved(saved)
         return held_back, True
@@ -165,13 +175,14 @@ class Worktree:
         return _commit(repo, index.write_tree(repo), [version.head], _FILES)
 
     def remove(self) -> None:
-        common = Path(self._tree().git("rev-parse", "--path-format=absolute", "--git-common-dir").strip())
-        main = WorkingTree(common, "worktree")
+        common = self._tree().common_directory()
+        # With `safe.bareRepository`, git refuses to start in a git directory.
+        main = WorkingTree(Path(pygit2.Repository(str(common)).workdir or common), "worktree")
         main.git("worktree", "remove", "--force", "--", str(self.path))
         main.git("update-ref", "-d", self._saved)
 
     def _tree(self) -> WorkingTree:
-        return WorkingTree(self.path, "worktree")
+        return WorkingTree(self.path, "worktree", is_opened=True)
 
     def _repository(self) -> pygit2.Repository:
         try:
@@ -191,7 +202,7 @@ class Worktree:
 def _held_back(repo: pygit2.Repository, version: WorktreeVersion) -> list[str]:
     commits = (version.head, version.files)
     changed = {path for commit in commits for path in changed_files(repo, version.trusted, commit)}
-    return runnable_files(changed, read_config(Path(repo.path)), Path(repo.workdir or repo.path))
+    return runnable_files(changed, read_config(Path(repo.path)))
 
 
 def _with_files_of(repo: pygit2.Repository, commit: str, source: str, paths: Sequence[str]) -> str:

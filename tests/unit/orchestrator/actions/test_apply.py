@@ -155,16 +155,16 @@ def test_an_edit_that_git_status_hides_is_not_touched(jobs, squash, flag):
 
 
 @BOTH_WAYS
-def test_a_commit_that_cannot_be_signed_is_left_to_the_user(jobs, squash):
+def test_a_commit_that_cannot_be_signed_changes_nothing(jobs, squash):
     repo = jobs.repo
     job = run(jobs, "a.txt", "1\n")
     commit(repo, {"other.txt": b"so that it is no fast-forward\n"})
     git(repo, "config", "commit.gpgSign", "true")
     git(repo, "config", "gpg.program", "false")
-    with pytest.raises(BadInput, match="staged: run `git commit`"):
+    before = git(repo, "rev-parse", "HEAD")
+    with pytest.raises(BadInput, match=r"failed to sign.*Nothing was changed"):
         applied(jobs, job, squash=squash)
-    git(repo, "commit", "--no-edit", "--no-gpg-sign")
-    assert applied(jobs, job).outcome is ApplyOutcome.ALREADY_APPLIED
+    assert (git(repo, "rev-parse", "HEAD"), git(repo, "status", "--porcelain")) == (before, "")
 
 
 @pytest.mark.smoke

@@ -12,7 +12,6 @@ import typer
 
 from codeconvoy.orchestrator.actions.apply import ApplyOptions, ApplyOutcome, PendingApply, prepare_apply
 from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused
-from codeconvoy.orchestrator.actions.project import merging
 from codeconvoy.orchestrator.actions.take_over import open_job
 from codeconvoy.orchestrator.ui.cli import run_update
 from codeconvoy.orchestrator.ui.cli.commands import result
@@ -20,8 +19,6 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
-from codeconvoy.workers.git.command import GitFailed
-from codeconvoy.workers.git.command import git as run_git
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs, texts_of
 
@@ -149,15 +146,7 @@ def test_work_that_the_user_does_during_the_check_stops_the_merge(jobs, what):
     assert "b.txt" not in texts_of(repo, "HEAD")
 
 
-@pytest.mark.parametrize("has_merge_tree", [True, False], ids=["git 2.39", "older git"])
-def test_a_conflict_is_refused_unless_markers_are_wanted(jobs, monkeypatch, has_merge_tree):
-    def older_git(repository, arguments, **options):
-        if arguments[0] == "merge-tree":
-            raise GitFailed("usage: git merge-tree")
-        return run_git(repository, arguments, **options)
-
-    if not has_merge_tree:
-        monkeypatch.setattr(merging, "git", older_git)
+def test_a_conflict_is_refused_unless_markers_are_wanted(jobs):
     job = run(jobs, "a.txt")
     commit(jobs.repo, {"a.txt": b"mine\n"})
     before = state_of(jobs.repo)
@@ -166,7 +155,6 @@ def test_a_conflict_is_refused_unless_markers_are_wanted(jobs, monkeypatch, has_
     assert state_of(jobs.repo) == before
 
 
-@pytest.mark.newest_git  # before 2.39, git has no trial merge
 def test_the_check_sees_what_the_users_merge_driver_makes(jobs):
     job = run(jobs, "a.txt")
     commit(jobs.repo, {"a.txt": b"mine\n", ".gitattributes": b"a.txt merge=fixed\n"})
@@ -177,14 +165,25 @@ def test_the_check_sees_what_the_users_merge_driver_makes(jobs):
     assert check.runs[0]["a.txt"] == "driven\n"
 
 
-def test_a_merge_that_differs_from_the_checked_one_is_not_committed(jobs):
+def test_the_check_sees_what_the_options_of_the_branch_make(jobs):
     job = run(jobs, "a.txt")
     commit(jobs.repo, {"a.txt": b"mine\n"})
     git(jobs.repo, "config", "branch.main.mergeOptions", "-X theirs")
-    before = state_of(jobs.repo)
-    with pytest.raises(BadInput, match="other files than those that were checked"):
-        prepared(jobs, job).apply(Check().options)
-    assert state_of(jobs.repo) == before
+    check = Check()
+    commit(jobs.repo, {"b.txt": b"mine\n"})
+    prepared(jobs, job).apply(check.options)
+    assert check.runs == [texts_of(jobs.repo, "main")] == [{"a.txt": "agent\n", "b.txt": "mine\n"}]
+
+
+@pytest.mark.parametrize("setting", [("merge.ff", "only"), ("branch.main.mergeOptions", "--ff-only")])
+def test_a_branch_that_allows_only_fast_forwards_gets_copies(jobs, setting):
+    job = run(jobs, "a.txt")
+    mine = commit(jobs.repo, {"b.txt": b"mine\n"})
+    git(jobs.repo, "config", *setting)
+    prepared(jobs, job).apply(Check().options)
+    assert git(jobs.repo, "rev-parse", "HEAD^@") == mine
+    assert texts_of(jobs.repo, "main") == {"a.txt": "agent\n", "b.txt": "mine\n"}
+    assert prepared(jobs, job).apply().outcome is ApplyOutcome.ALREADY_APPLIED
 
 
 @BOTH_WAYS

@@ -1,12 +1,17 @@
 """A merge into the user's working tree runs no file of an agent, and works with any kind of index."""
 
-import sys
+import os
+import shlex
+import shutil
+import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.actions.project.held_back import program_files
+from codeconvoy.orchestrator.actions.project.held_back import runnable_files
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
+from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree, WorktreeVersion
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.command import ConfigEntry
@@ -22,6 +27,14 @@ UNUSED_PROGRAMS = (
     *("diff.own.textconv", "diff.own.command", "trailer.own.cmd", "gc.recentObjectsHook"),
 )
 BASE = {"tool.sh": b"cat\n", "a.txt": b"1\n2\n3\n4\n5\n", "secret": b"plain\n", "far/away": b"x\n"}
+TOOL = "sh tool$NOTHING.sh"
+"""Runs the script without naming it."""
+FILTER = {
+    "filter.own.smudge": f"{TOOL} | tr o O",
+    "filter.own.clean": f"{TOOL} | tr O o",
+    "filter.own.required": "true",
+}
+CONFLICT = {"a.txt": b"uno\n2\n3\n4\nfive\n"}
 
 
 class Result:
@@ -33,7 +46,7 @@ class Result:
         self.configure({"user.name": "Ann", "user.email": "ann@example.org"})
         self.base = git(self.repo, "rev-parse", "HEAD")
         git(self.repo, "switch", "-qc", "result")
-        script = {"tool.sh": f"touch {self.ran}; cat\n".encode()}
+        script = {"tool.sh": f"touch {shlex.quote(str(self.ran))}; cat\n".encode()}
         self.commit = commit(
             self.repo, {"a.txt": b"one\n2\n3\n4\n5\n"} | (script if edits is None else edits)
         )
@@ -53,8 +66,12 @@ class Result:
             assert target.rebase(merge, [target.repo[self.commit]])
         else:
             combine = target.merge if way == "merge" else target.squash
-            assert combine(merge, "Apply", must_match=True) == []
+            assert combine(merge, "Apply") == []
         assert git(self.repo, "show", "HEAD:a.txt").lower() == "one\n2\n3\n4\nfive"
+
+    def merge(self):
+        target = MergeTarget(self.repo, self.repo.parent / "cache")
+        return target.merge(target.work_out(self.commit, None), "Apply")
 
     def open(self):
         worktree = Worktree.of_job(self.repo.parent / "data", "5f0c81aa")
@@ -81,24 +98,191 @@ def test_no_hook_or_other_program_runs_an_agents_script(tmp_path, way):
 
 
 @pytest.mark.newest_git
-@pytest.mark.parametrize(
-    "key", ["filter.own.smudge", "filter.own.clean", "merge.own.driver", "gpg.ssh.defaultKeyCommand"]
-)
-def test_a_result_that_changes_a_script_of_the_merge_is_refused(tmp_path, key):
-    result = Result(tmp_path)
-    result.configure({key: "sh tool.sh"}, "a.txt filter=own merge=own")
-    with pytest.raises(BadInput, match=r"outside the sandbox: tool\.sh \("):
-        result.apply()
-    assert git(result.repo, "rev-parse", "HEAD") == result.head
-    assert result.open()[1] == ["tool.sh"]
+@pytest.mark.ssh
+@ALL_WAYS
+def test_filters_drivers_and_signing_run_the_users_version_of_a_script(tmp_path, way):
+    result = Result(tmp_path / "it's 100%f")
+    subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "", "-f", tmp_path / "key"], check=True)
+    (tmp_path / "sign").write_text(f'#!/bin/sh\n{TOOL} </dev/null && ssh-keygen "$@"')
+    (tmp_path / "sign").chmod(0o755)
+    signing = {
+        "gpg.format": "ssh",
+        "gpg.ssh.program": f"{tmp_path}/sign",
+        "user.signingKey": f"{tmp_path}/key",
+    }
+    driver = {"merge.own.driver": f"{TOOL} <%A >{tmp_path}/driven && git merge-file '%A' %O %B # comment"}
+    result.configure(FILTER | signing | driver | {"commit.gpgSign": "true"}, "*.txt filter=own merge=own")
+    result.apply(way)
+    assert not result.ran.exists()
+    assert (tmp_path / "driven").read_text().endswith("five\n")
+    assert (result.repo / "a.txt").read_text().startswith("One\n")
+    assert "SSH SIGNATURE" in git(result.repo, "cat-file", "commit", "HEAD")
+    assert git(result.repo, "status", "--porcelain") == ""
+
+
+def test_a_filter_that_the_result_declares_does_not_run(tmp_path):
+    declared = f'[filter "new"]\nclean = touch {tmp_path}/ran\nsmudge = touch {tmp_path}/ran\n'
+    result = Result(tmp_path, {"team.gitconfig": declared.encode(), ".gitattributes": b"* filter=new\n"})
+    commit(result.repo, CONFLICT)
+    result.configure({"include.path": "../team.gitconfig"})
+    assert result.merge() == ["a.txt"]
     assert not result.ran.exists()
 
 
-def test_a_result_that_adds_an_included_file_of_settings_is_refused(tmp_path):
-    result = Result(tmp_path, {"team.gitconfig": b"[gpg]\nprogram = ./tool.sh\n"})
-    result.configure({"include.path": "../team.gitconfig"})
-    with pytest.raises(BadInput, match=r"team\.gitconfig \(include\.path\)"):
+@pytest.mark.newest_git
+def test_a_conflict_with_filtered_and_racy_files_runs_no_script_and_can_be_aborted(tmp_path):
+    result = Result(tmp_path)
+    commit(result.repo, CONFLICT)
+    result.configure({"filter.own.clean": TOOL, "filter.own.smudge": TOOL}, "* filter=own")
+    for name in BASE:
+        os.utime(
+            result.repo / name, (time.time() + 3600,) * 2
+        )  # git reads a file that is newer than its index
+    assert result.merge() == ["a.txt"]
+    assert not result.ran.exists()
+    git(result.repo, "merge", "--abort")
+    assert git(result.repo, "status", "--porcelain") == ""
+
+
+def test_a_failing_filter_changes_nothing(tmp_path):
+    result = Result(tmp_path)
+    result.configure(FILTER | {"filter.own.smudge": "false"}, "a.txt filter=own")
+    with pytest.raises(BadInput, match="Nothing was changed"):
         result.apply()
+    assert git(result.repo, "status", "--porcelain") == ""
+    assert git(result.repo, "rev-parse", "HEAD") == result.head
+
+
+def test_the_filters_of_a_worktree_do_not_start_in_it(tmp_path, monkeypatch):
+    result = Result(tmp_path)
+    result.configure({}, "*.txt filter=own")
+    monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(settings := tmp_path / "global"))
+    for key, value in (FILTER | {"filter.own.smudge": "false", "safe.bareRepository": "explicit"}).items():
+        git(result.repo, "config", "--file", str(settings), key, value)
+    with pytest.raises(BadInput, match="filter own failed"):
+        result.open()
+    git(result.repo, "config", "--file", str(settings), "filter.own.smudge", f"{TOOL} </dev/null; tr o O")
+    git(result.repo, "config", "--file", str(settings), "filter.own.clean", f"{TOOL} </dev/null; tr O o")
+    worktree, held_back = result.open()
+    assert (held_back, (worktree.path / "a.txt").read_text()) == ([], "One\n2\n3\n4\n5\n")
+    (worktree.path / "a.txt").write_text("twO\n2\n3\n4\n5\n")
+    assert git(result.repo, "show", f"{worktree.commit()}:a.txt").startswith("two\n")
+    assert WorkingTree(worktree.path).changes() == ["a.txt", "tool.sh"]
+    worktree.remove()
+    assert not result.ran.exists()
+
+
+@pytest.mark.git_lfs
+def test_files_of_lfs_are_opened_and_merged_with_their_content(tmp_path, monkeypatch):
+    result = Result(tmp_path)
+    monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(tmp_path / "global"))
+    (tmp_path / "global").write_text('[filter "lfs"]\nprocess = git-lfs filter-process\nrequired\n')
+    git(result.repo, "config", "filter.lfs.process", "git-lfs filter-process")
+    small = {".gitattributes": b"*.bin filter=lfs\n", "data.bin": b"small"}
+    large = bytes(range(256)) * 1000
+    git(result.repo, "switch", "-q", "result")
+    result.base = commit(result.repo, small)
+    result.commit = commit(result.repo, {"data.bin": large})
+    git(result.repo, "switch", "-q", "main")
+    git(result.repo, "merge", "--no-edit", result.base)
+    worktree, _ = result.open()
+    assert (worktree.path / "data.bin").read_bytes() == large
+    assert worktree.edited_files() == []
+    result.apply()
+    assert (result.repo / "data.bin").read_bytes() == large
+    assert git(result.repo, "status", "--porcelain") == ""
+
+
+def outcome_in(repo):
+    files = (path for path in repo.rglob("*") if ".git" not in path.parts and path.is_file())
+    contents = {path.relative_to(repo): path.read_bytes() for path in files}
+    commands = (("ls-files", "--stage"), ("status",), ("log", "-1", "--format=%P %T"), ("rerere", "status"))
+    return contents, [git(repo, *command) for command in commands]
+
+
+MOVED = {"far/away": None, "near/away": b"x\n"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("mine", "settings"),
+    [
+        (None, {"merge.ff": "only"}),
+        (None, {"merge.ff": "no"}),
+        (None, {"merge.ff": "only", "branch.main.mergeOptions": "--no-ff"}),
+        ({}, {"merge.autoStash": "true"}),
+        ({}, {"pull.twohead": "resolve"}),
+        ({}, {"pull.twohead": "ours"}),
+        (CONFLICT, {"pull.twohead": "recursive"}),
+        (CONFLICT, {"merge.conflictStyle": "diff3", "rerere.enabled": "true"}),
+        (CONFLICT, {"branch.main.mergeOptions": "-X ours"}),
+        (CONFLICT, {"core.autocrlf": "true"}),
+        (MOVED, {}),
+        (MOVED, {"merge.directoryRenames": "true"}),
+        (MOVED, {"merge.directoryRenames": "false"}),
+        ({"a.txt": None}, {}),
+        ({"far/new/below": b"folder\n"}, {}),
+    ],
+    ids=str,
+)
+def test_the_outcome_is_that_of_git_merge(tmp_path, mine, settings):
+    result = Result(tmp_path, {"far/new": b"new\n"})
+    if mine is None:
+        git(result.repo, "reset", "--hard", result.base)
+    elif mine:
+        commit(result.repo, mine)
+    result.configure(settings)
+    (result.repo / "secret").write_text("uncommitted\n")
+    plain = shutil.copytree(result.repo, tmp_path / "plain")
+    git(plain, "status")  # refreshes the index of the copy
+    done = subprocess.run(["git", "merge", "-m", "Apply", result.commit], cwd=plain, check=False)
+    assert bool(result.merge()) == bool(done.returncode)
+    assert outcome_in(result.repo) == outcome_in(plain)
+
+
+def test_rerere_records_a_resolution_and_uses_it_again(tmp_path):
+    result = Result(tmp_path)
+    before = commit(result.repo, CONFLICT)
+    result.configure({"rerere.enabled": "true", "rerere.autoUpdate": "true"})
+    assert result.merge() == ["a.txt"]
+    commit(result.repo, {"a.txt": b"one\n2\n3\n4\nfive\n"})
+    git(result.repo, "reset", "--hard", before)
+    result.apply()
+    assert git(result.repo, "log", "-1", "--format=%B") == "Apply"
+
+
+@pytest.mark.ssh
+def test_only_a_signed_result_is_merged_if_signatures_are_verified(tmp_path):
+    result = Result(tmp_path)
+    subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "", "-f", tmp_path / "key"], check=True)
+    (result.repo / "signers").write_text(f"ann {(tmp_path / 'key.pub').read_text()}")
+    result.configure(
+        {"merge.verifySignatures": "true", "gpg.format": "ssh", "gpg.ssh.allowedSignersFile": "signers"}
+    )
+    with pytest.raises(BadInput, match="does not have a GPG signature"):
+        result.apply()
+    result.commit = git(
+        result.repo, "commit-tree", f"-S{tmp_path}/key", "-mSigned", "-p", result.base, "result^{tree}"
+    )
+    result.apply()
+
+
+@pytest.mark.parametrize("options", [(), ("--sparse",)])
+def test_a_partial_clone_fetches_before_it_has_agents_files(tmp_path, monkeypatch, options):
+    monkeypatch.delenv("GIT_NO_LAZY_FETCH", raising=False)
+    result = Result(tmp_path)
+    result.configure({"uploadpack.allowFilter": "true"})
+    origin = result.repo.as_uri()
+    for name in ("applied", "opened"):
+        git(tmp_path, "clone", "--filter=blob:none", *options, origin, name)
+        result.repo = tmp_path / name
+        result.configure({"user.name": "Ann", "user.email": "ann@example.org"})
+        result.configure({"remote.origin.uploadPack": f"{TOOL} </dev/null && git-upload-pack"})
+        if name == "applied":
+            result.apply()
+        else:
+            assert result.open()[0].edited_files() == []
+    assert not result.ran.exists()
 
 
 @ALL_WAYS
@@ -112,93 +296,26 @@ def test_the_filter_of_other_files_does_not_run_once_the_agents_files_are_there(
     assert result.ran.exists()
 
 
-COPY = b"import shutil, sys; shutil.copyfileobj(sys.stdin, sys.stdout)"
-
-
-@pytest.mark.parametrize("options", ["-m strip", "-X utf8 -um strip", f"-c '{COPY.decode()}'"])
-def test_an_installed_python_filter_imports_no_module_of_an_agent(tmp_path, monkeypatch, options):
-    (tmp_path / "strip.py").write_bytes(COPY)
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    result = Result(tmp_path, {"shutil.py": f"open('{tmp_path}/ran', 'w')".encode()})
-    command = f'"{sys.executable}" {options}'
-    result.configure(
-        {"filter.own.clean": command, "filter.own.smudge": command}, "*.txt filter=own\n*.py filter=own"
-    )
-    result.apply()
-    assert not result.ran.exists()
-
-
-@pytest.mark.parametrize("options", ["-m strip", "-c 'import sys, strip'"])
-def test_a_python_filter_of_the_project_still_runs(tmp_path, options):
-    result = Result(tmp_path, {})
-    commit(result.repo, {"strip.py": COPY})
-    settings = dict.fromkeys(("filter.own.clean", "filter.own.smudge"), f"{sys.executable} {options}")
-    result.configure(settings | {"filter.own.required": "true"}, "a.txt filter=own")
-    result.apply()
-
-
 def test_an_edited_secret_is_not_stored_unencrypted(tmp_path):
     result = Result(tmp_path, {})
-    result.configure({"filter.git-crypt.clean": "tr A-Z a-z"}, "secret filter=git-crypt")
+    result.configure({"filter.crypt.clean": "tr A-Z a-z"}, "secret filter=crypt")
     (result.repo / "secret").write_bytes(b"PASSWORD\n")
     unencrypted = git(result.repo, "hash-object", "--no-filters", "secret")
     result.apply()
     assert unencrypted not in git(result.repo, "cat-file", "--batch-all-objects", "--batch-check")
 
 
-def test_the_filter_of_a_merged_file_applies(tmp_path):
+def test_a_filter_applies_by_an_untracked_file_of_attributes(tmp_path):
     result = Result(tmp_path)
-    result.configure({"filter.own.smudge": "tr o O", "filter.own.clean": "tr O o"}, "a.txt filter=own")
+    (result.repo / ".gitattributes").write_text("a.txt filter=own")
+    result.configure({"filter.own.smudge": "tr o O", "filter.own.clean": "tr O o"})
     result.apply()
     assert (result.repo / "a.txt").read_text().startswith("One\n")
 
 
-@pytest.mark.parametrize(
-    ("command", "path", "is_named"),
-    [
-        ("sh ./Tools/run.sh %f", "tools/run.sh", True),
-        ("sh 'my tools/run' %f", "my tools/run", True),
-        ("{root}/tools/run", "tools/run", True),
-        ("$(git rev-parse --show-toplevel)/tools/run", "tools/run", True),
-        ('"$PWD/tools/run"', "tools/run", True),
-        ('"$(git rev-parse --show-toplevel)"/tools/run', "tools/run", True),
-        ('sh "${{ROOT}}/my tools/run"', "my tools/run", True),
-        ("cat | sh test %f", "test", True),
-        ("cd tools && sh run", "tools/run", True),
-        ("cd tools && sh run", "tools/other", False),
-        ("(cd tools; ./run)", "tools/run", True),
-        ("awk -ftools/run", "tools/run", True),
-        ("sh link", "tools/run", True),
-        ("sh tools/run", "tools", True),
-        ("node tools/run", "tools/run.js", True),
-        ("python -m tools.strip", "tools/strip/__main__.py", True),
-        ("python -m nbstripout", "nbstripout.py", True),
-        ("python -m tools.strip", "tools/__init__.py", True),
-        ("python -m nb.strip", "nb.py", True),
-        ("python -c 'import sys, nbformat as nb; nb.read()'", "nbformat.py", True),
-        ("python -c 'from tools.strip import run; run()'", "tools/strip.py", True),
-        ("python -c 'from tools.strip import run; run()'", "run.py", False),
-        ("python -c 'import json'", "json/data.json", False),
-        ("python -m tools.strip", "tools/other.py", False),
-        ("sh tools/run", "tools/other", False),
-        ("ssh -F /dev/null 2>/dev/null", "dev", False),
-        ('!f() {{ test "$1" = get && echo password=x; }}; f', "test", False),
-        ("git-lfs clean -- %f", "clean/data.py", False),
-        ("convoy merge %O %A %B", "merge.py", False),
-        ("/usr/bin/python strip.py", "python/app.py", False),
-    ],
-)
-def test_the_files_that_a_command_names(tmp_path, command, path, is_named):
-    (tmp_path / "link").symlink_to("tools/run")
-    entry = ConfigEntry("local", "filter.own.clean", command.format(root=tmp_path), ".git/config")
-    assert bool(program_files([path], [entry], tmp_path)) == is_named
-
-
-@pytest.mark.parametrize(("command", "named"), [("git Strip %f", ["tool.sh"]), ("git stripspace", [])])
-def test_the_script_of_an_alias_counts_if_a_filter_calls_it(tmp_path, command, named):
-    settings = {"filter.own.clean": command, "alias.strip": "!sh tool.sh"}
-    config = [ConfigEntry("local", key, value, ".git/config") for key, value in settings.items()]
-    assert list(program_files(["tool.sh"], config, tmp_path)) == named
+def test_a_script_that_a_command_names_is_held_back_but_no_folder():
+    config = [ConfigEntry("local", "hook.lint.command", "sh './Tools/lint' src")]
+    assert runnable_files(["tools/lint", "tools/other", "src/app.py"], config) == ["tools/lint"]
 
 
 def split_index(repo: Path):

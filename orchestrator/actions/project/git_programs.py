@@ -1,0 +1,50 @@
+"""Keeps the programs of git's settings out of working trees that have agents' files.
+
+A filter or merge driver may load any file of the tree in which it starts. So wherever git works, they start
+in a folder without such files. Their commands are wrapped, and never interpreted.
+"""
+
+import re
+import shlex
+from collections.abc import Mapping
+from pathlib import Path
+
+NO_FETCH = {"GIT_ALLOW_PROTOCOL": "none"}
+"""Variables that keep a partial clone from starting ssh or a credential helper."""
+FILTER_COMMAND = re.compile(r"(filter\..*)\.(clean|smudge|process)")
+_DRIVER = re.compile(r"merge\..*\.driver")
+_PROMISOR = re.compile(r"remote\..*\.promisor|extensions\.partialclone")
+
+
+def started_in(
+    folder: Path, settings: Mapping[str, str], *, is_git_directory: bool = False
+) -> dict[str, str]:
+    """Return the filters and merge drivers of these settings, changed to start in a repository's folder."""
+    enter = (
+        f"cd {shlex.quote(str(folder.absolute()))} || exit 129; unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE"
+    )
+    if is_git_directory:
+        enter += '; export GIT_DIR="$PWD"'
+    escaped = enter.replace("%", "%%")
+    wrapped = {}
+    for key, command in settings.items():
+        if not command:
+            continue
+        if match := FILTER_COMMAND.fullmatch(key):
+            prefix = enter if match[2] == "process" else escaped  # that command has no placeholders
+            wrapped[key] = f"{prefix}; {command}"
+        elif _DRIVER.fullmatch(key):  # it expects git's three temporary files where it starts
+            wrapped[key] = (
+                f'from=$PWD; {escaped}; cp "$from"/%O "$from"/%A "$from"/%B . && (\n{command}\n); status=$?; '
+                'cp %A "$from" || status=129; rm -f %O %A %B; exit $status'
+            )
+    return wrapped
+
+
+def is_partial_clone(settings: Mapping[str, str]) -> bool:
+    return any(map(_PROMISOR.fullmatch, settings))
+
+
+def fetching_diff(old: str, new: str) -> tuple[str, ...]:
+    """Return a git command that makes a partial clone fetch the files in which two commits differ."""
+    return ("diff-tree", "-r", "--shortstat", old, new, "--")

@@ -27,6 +27,12 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """The user's messages that the author has read."""
     cause: str = ""
     """The new commits of the user's branch, as a message to the author."""
+    earlier: tuple[int, ...] = ()
+    """The goal's earlier changes that this one has revised. Their net change is carried."""
+
+    @property
+    def numbers(self) -> tuple[int, ...]:
+        return (*self.earlier, self.change)
 
     @property
     def goal_key(self) -> str:

@@ -10,6 +10,7 @@ Contents are named as git names them: by the id of the blob and the mode.
 import msgspec
 
 from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.applied import AppliedChanges
 from codeconvoy.schemas.campaign_records import Quota
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding
@@ -86,6 +87,12 @@ class WorkspaceAdopted(
     """An owner claims a workspace from before jobs had owners. The first claim counts."""
 
     owner: str
+
+
+class ChangesApplied(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ChangesApplied"):
+    """The user's branch has received changes of the workspace, by `convoy apply` or by git."""
+
+    applied: AppliedChanges
 
 
 class Edit(_Record, frozen=True, kw_only=True):
@@ -291,7 +298,15 @@ class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
 
 
 ProposalPayload = (
-    WorkspaceOpened | Proposed | Unmerged | Void | Close | CheckFailed | GateRecord | WorkspaceAdopted
+    WorkspaceOpened
+    | Proposed
+    | Unmerged
+    | Void
+    | Close
+    | CheckFailed
+    | GateRecord
+    | WorkspaceAdopted
+    | ChangesApplied
 )
 
 

@@ -13,10 +13,10 @@ from codeconvoy.schemas.job.branch.carrying import has_all_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.results import Published
 from codeconvoy.workers.git import trailers
-from codeconvoy.workers.git.comparison import compare_result
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.publish import branch_tip, check_not_checked_out
 from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_name, ref_tip
+from codeconvoy.workers.result.comparison import compare_result
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_index import by_workspace
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -127,6 +127,7 @@ def _is_applied(job: JobState, source: Source, carried: Collection[str]) -> bool
         # Neither a detached HEAD nor another result keeps the work for long.
         if head is None or name not in source.repo.branches.local or name.startswith(_PREFIX):
             continue
+        # The record does not count: if the user has reset applied work away, only this branch has it.
         if compare_result(source.repo, spec.workspace, published.base_commit, tip, head).is_applied:
             return True
     return False

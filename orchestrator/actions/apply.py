@@ -8,7 +8,7 @@ If they don't apply one by one, they become one commit.
 
 import asyncio
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -26,7 +26,15 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, diff_of, read_job_changes
 from codeconvoy.orchestrator.views.lookup import related_jobs
 from codeconvoy.orchestrator.views.result_commit import result_commit
-from codeconvoy.orchestrator.views.titles import first_line, job_title, result_title, short_goal
+from codeconvoy.orchestrator.views.titles import (
+    first_line,
+    goal_title,
+    job_title,
+    quoted_titles,
+    result_title,
+    short_goal,
+)
+from codeconvoy.schemas.applied import NOTHING_APPLIED
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
@@ -37,11 +45,13 @@ from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Local, Source, borrow_objects, locate, ref_tip
+from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.runtime.projection.job_search import family_of
-from codeconvoy.workers.runtime.projection.undoes import is_undo
+from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
 MAX_LISTED = 100
 """The most commits that the message of a squash lists."""
+_AGAIN = "To get back a goal that you have removed since: convoy apply GOAL"
 _WEAKENED = re.compile(r"^Convoy-Weakened\S*: .*$", re.MULTILINE)
 
 
@@ -143,16 +153,28 @@ def preview_apply(changes: JobChanges, directory: Path | None, cache: Path) -> t
 
 
 def _plan(
-    changes: JobChanges, repo: pygit2.Repository, head: str, source: Source
+    changes: JobChanges, repo: pygit2.Repository, head: str, source: Source, *, is_named: bool = False
 ) -> tuple[ApplyPlan, tuple[str, ...]]:
-    """Return the plan, and sentences about what people have done to the result branch."""
+    """Return the plan, and sentences about what people have done to the result branch.
+
+    If the user has named the job, all its changes were applied, and git has lost them, they come again.
+    """
+    view = changes.workspace
+    assert view is not None, "the job has changes"
     commit, notes = result_commit(changes, source)
-    is_own_ref = changes.workspace is not None and ref_tip(source, changes.workspace.base.ref) == head
+    is_own_ref = ref_tip(source, view.base.ref) == head
+    recorded = changes.applied or view.applied
+    if is_named and not is_own_ref:  # the record is about another branch
+        recorded = NOTHING_APPLIED
+    elif is_named and all(change.number in recorded for change in changes.own):
+        recorded = recorded.without(change.number for change in changes.own)
     try:
         # The job's own branch has no common history either, after its first commit was amended.
         if not is_own_ref and repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
             raise BadInput("repository", "HEAD shares no history with the job", "Switch to its branch first")
-        return replace(plan_apply(changes, repo, head, commit), can_update=is_own_ref), notes
+        plan = plan_apply(changes, repo, head, commit, recorded)
+        is_pending = any(change.number not in view.applied and not is_undo(change) for change in changes.own)
+        return replace(plan, can_update=is_own_ref and is_pending), notes
     except pygit2.NotFoundError as error:
         reason = "it lacks a part of its history, as a partial clone does"
         raise BadInput(
@@ -174,6 +196,8 @@ class PendingApply:
     is_undone: bool
     notes: tuple[str, ...]
     squash: bool
+    title: str = ""
+    """The subject of the commit, if it is not the job's title."""
 
     @property
     def branch(self) -> str:
@@ -190,7 +214,9 @@ class PendingApply:
         Only the user can choose that.
         """
         target = self.target
-        plan = plan_apply(self.changes, target.repo, target.head, self.plan.commit, with_foreign=True)
+        plan = plan_apply(
+            self.changes, target.repo, target.head, self.plan.commit, self.plan.recorded, with_foreign=True
+        )
         return replace(self, plan=plan)
 
     def apply(self, options: ApplyOptions = _DEFAULTS) -> Applied:
@@ -200,9 +226,9 @@ class PendingApply:
         if self.is_undone and not plan.undoes and plan.own:
             raise BadInput("job", f"{self._short} was undone", "Nothing is left to apply")
         if plan.is_applied:
-            summary = f"Job {self._short} was applied to {self.branch} before"
-            return self._result(ApplyOutcome.ALREADY_APPLIED, summary)
-        what = self._undoing if self._only_undoes else f"job {self._short}"
+            summary = f"“{self._title}” was applied to {self.branch} before"
+            return self._result(ApplyOutcome.ALREADY_APPLIED, summary, _AGAIN)
+        what = self._undoing if self._only_undoes else self._name_goals(plan.kept)
         if plan.must_pick:
             return self._pick(plan.own, what, options)
         merge = self.target.work_out(plan.commit, plan.base)
@@ -211,7 +237,9 @@ class PendingApply:
         joined = {job.job_id: job_title(job, short_goal) for job in self.changes.joined}
         others = (f"job {job_id[:SHORT_ID]} (“{title}”)" for job_id, title in joined.items())
         extras = (f"With it came {extra}" for extra in (*others, *plan.extras))
-        applied = self._finish(outcome, what, len(plan.new), conflicts, *extras, *self._left_out, *verdict)
+        applied = self._finish(
+            outcome, what, len(plan.kept) or 1, conflicts, *extras, *self._left_out, *verdict
+        )
         return replace(applied, other_jobs=(*joined, *plan.other_jobs))
 
     def apply_alone(self, options: ApplyOptions = _DEFAULTS) -> Applied:
@@ -219,7 +247,7 @@ class PendingApply:
         self.target.check_idle()
         if not self.can_separate:
             raise BadInput("job", f"{self._short} builds on the other work", "Apply all of it")
-        applied = self._pick(self.plan.own, f"job {self._short} alone", options)
+        applied = self._pick(self.plan.own, f"{self._name_goals(self.plan.own)} alone", options)
         if checked_spec(self.changes) is not None:
             return applied
         note = "The job has no check, so nothing has tested it without the other work"
@@ -240,7 +268,20 @@ class PendingApply:
 
     @property
     def _undoing(self) -> str:
-        return f"the undoing of {'' if self.is_undone else 'a part of '}job {self._short}"
+        undoes = [change for change in self.changes.own if is_undo(change)]
+        undone = (
+            change for change in self.changes.changes if any(takes_back(undo, change) for undo in undoes)
+        )
+        return f"the undoing of {self._name_tasks(change.task_id for change in undone)}"
+
+    def _name_goals(self, commits: Sequence[pygit2.Commit]) -> str:
+        named = filter(None, (trailers.parse(trailers.text_of(commit)) for commit in commits))
+        return self._name_tasks(trailer.task for trailer in named)
+
+    def _name_tasks(self, task_ids: Iterable[str]) -> str:
+        authors = authors_of_changes(self.changes.jobs)
+        titles = [goal_title(authors[task_id].task) for task_id in task_ids if task_id in authors]
+        return quoted_titles(titles or [self._title])
 
     @property
     def _only_undoes(self) -> bool:
@@ -249,7 +290,9 @@ class PendingApply:
     @property
     def _title(self) -> str:
         joined = {job.job_id for job in self.changes.joined}
-        title = result_title(next(job for job in self.changes.jobs if job.job_id not in joined), title_of)
+        title = self.title or result_title(
+            next(job for job in self.changes.jobs if job.job_id not in joined), title_of
+        )
         prefix = ""
         if self._only_undoes:
             prefix = "Undo: " if self.is_undone else "Undo a part of: "
@@ -271,6 +314,8 @@ class PendingApply:
             remedy = f"Pick them with git: {' '.join(str(picked.id)[:12] for picked in commits)}"
             raise BadInput("job", "its commits conflict without those of other jobs", remedy)
         merge = self.target.work_out(commit, base)
+        if merge.tree == repo[self.target.head].peel(pygit2.Tree).id:
+            return self._result(ApplyOutcome.ALREADY_APPLIED, f"{self.branch} already has {what}")
         verdict = self._approve(merge, what, options, can_update=False)  # an update covers the whole result
         conflicts = self.target.squash(merge, _squash_message(self._title, commits))
         return self._finish(ApplyOutcome.SQUASHED, what, len(commits), conflicts, *verdict)
@@ -292,10 +337,9 @@ class PendingApply:
         if merge.tree is None:
             if options.leaves_conflicts:
                 return ()
-            reason = f"{what} conflicts with {self.branch} in {first_names(merge.conflicts, NAMED)}"
-            raise MergeRefused(
-                self.changes.latest.job_id, reason, "To resolve it yourself: convoy apply --no-check"
-            )
+            files = first_names(merge.conflicts, NAMED)
+            reason = f"the merge of {what} conflicts with {self.branch} in {files}"
+            raise MergeRefused(self.changes.latest.job_id, reason, "To resolve it yourself, add --no-check")
         if options.check is None:
             return ()
         verdict = options.check.judge(self.changes, self.target, merge.tree, what)
@@ -305,12 +349,13 @@ class PendingApply:
     def _commit(self, merge: TrialMerge) -> tuple[ApplyOutcome, Sequence[str]]:
         """Merge the result. If that would bring unwanted commits, copy the others, or else squash them."""
         plan = self.plan
-        if not self.squash and plan.base is None and self.target.allows_merge(merge):
+        is_all_wanted = plan.base is None and not plan.dropped
+        if not self.squash and is_all_wanted and self.target.allows_merge(merge):
             message = f"Merge job {self._short}: {self._title}"
             return ApplyOutcome.MERGED, self.target.merge(merge, message)
-        if not self.squash and self.target.rebase(merge, plan.new):
+        if not self.squash and self.target.rebase(merge, plan.kept):
             return ApplyOutcome.MERGED, ()
-        message = _squash_message(self._title, plan.new)
+        message = _squash_message(self._title, plan.kept)
         if not plan.left_out:  # this trailer stands for all ancestors of the commit
             message += f"Convoy-Squashed: {plan.commit}\n"
         return ApplyOutcome.SQUASHED, self.target.squash(merge, message)
@@ -321,7 +366,10 @@ class PendingApply:
         if conflicts:
             abort = "git reset --merge" if outcome is ApplyOutcome.SQUASHED else "git merge --abort"
             advice = f"Resolve the conflicts, then run `git add` and `git commit`. To give up: {abort}"
-            summary = f"{what.capitalize()} conflicts with {self.branch} in {first_names(conflicts, NAMED)}"
+            if self.plan.can_update:
+                advice += f". After that, the agents can resolve them: convoy update {self._short}"
+            files = first_names(conflicts, NAMED)
+            summary = f"The merge of {what} conflicts with {self.branch} in {files}"
             applied = self._result(ApplyOutcome.CONFLICTS, summary, *notes, advice)
             return replace(applied, conflicts=tuple(conflicts))
         if not self.target.branch:
@@ -332,9 +380,7 @@ class PendingApply:
     def _result(self, outcome: ApplyOutcome, summary: str, *notes: str) -> Applied:
         job_id = self.changes.latest.job_id
         target = self.target
-        return Applied(
-            job_id, outcome, target.branch, target.current_commit(), (), summary, self.notes + notes
-        )
+        return Applied(job_id, outcome, target.branch, target.head, (), summary, self.notes + notes)
 
 
 async def prepare_apply(
@@ -352,16 +398,26 @@ async def prepare_apply(
         BadInput: the job has not ended or has no result, or the directory is not related to it.
         Unavailable: the job's repository can't be reached.
     """
-    return await prepare_changes(fleet, await read_job_changes(fleet, job), directory, squash=squash)
+    changes = await read_job_changes(fleet, job)
+    check_ended(changes)
+    return await prepare_changes(fleet, changes, directory, squash=squash, is_named=True)
 
 
-async def prepare_changes(
-    fleet: Fleet, changes: JobChanges, directory: Path | None = None, *, squash: bool = False
-) -> PendingApply:
-    """Do what `prepare_apply` does, for changes that are loaded already, such as a branch's whole result."""
+def check_ended(changes: JobChanges) -> None:
     if running := next((member for member in changes.jobs if not member.ended), None):
         short = running.job_id[:SHORT_ID]
         raise BadInput("job", f"{short} is still {running.status}", f"Wait for it: convoy watch {short}")
+
+
+async def prepare_changes(
+    fleet: Fleet,
+    changes: JobChanges,
+    directory: Path | None = None,
+    *,
+    squash: bool = False,
+    is_named: bool = False,
+) -> PendingApply:
+    """Do what `prepare_apply` does, for changes that are loaded already, such as a branch's whole result."""
     short = changes.latest.job_id[:SHORT_ID]
     view = changes.workspace
     if not changes.own and changes.not_carried:
@@ -381,7 +437,7 @@ async def prepare_changes(
         source = open_base(view.base, fleet.cache)
         if (commit := result_commit(changes, source).commit) not in target.repo:
             target.fetch(source.repo.path, commit)
-        plan, notes = _plan(changes, target.repo, target.head, source)
+        plan, notes = _plan(changes, target.repo, target.head, source, is_named=is_named)
         lacking = () if diff.is_undone else changes.notes
         opened = _describe_opened_work(target, commit, {name[:SHORT_ID] for name in ids})
         return PendingApply(changes, target, plan, diff.is_undone, (*lacking, *notes, *opened), squash)

@@ -8,15 +8,17 @@ import pygit2
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges
 from codeconvoy.orchestrator.views.titles import short_goal
+from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git import trailers
-from codeconvoy.workers.git.comparison import compare_result
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.merged import touched_paths
 from codeconvoy.workers.git.picks import base_without
 from codeconvoy.workers.git.trees import changed_paths, entry_at
+from codeconvoy.workers.result.comparison import change_of, compare_result
+from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change
-from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
+from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +47,15 @@ class ApplyPlan:
     """A phrase for each part of the result that comes along, and that the job's diff does not show."""
     can_update: bool = False
     """The result follows this branch, so `convoy update` can repair a conflict or a failing check."""
+    recorded: AppliedChanges = NOTHING_APPLIED
+    """The changes that stay out, since they were applied before."""
+    dropped: frozenset[pygit2.Oid] = frozenset()
+    """The commits in `new` with undone work that the branch never had, and their reverts."""
+
+    @property
+    def kept(self) -> list[pygit2.Commit]:
+        """The commits that may reach the branch's history."""
+        return [commit for commit in self.new if commit.id not in self.dropped]
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +69,13 @@ class _Incoming:
 
 
 def plan_apply(
-    changes: JobChanges, repo: pygit2.Repository, head: str, commit: str, *, with_foreign: bool = False
+    changes: JobChanges,
+    repo: pygit2.Repository,
+    head: str,
+    commit: str,
+    recorded: AppliedChanges,
+    *,
+    with_foreign: bool = False,
 ) -> ApplyPlan:
     """Return what the result in `commit` would bring to `head`.
 
@@ -66,7 +83,7 @@ def plan_apply(
     """
     workspace = changes.workspace
     assert workspace is not None, "the job has changes"
-    compared = compare_result(repo, workspace.name, workspace.base.commit, commit, head)
+    compared = compare_result(repo, workspace.name, workspace.base.commit, commit, head, recorded)
     if compared.is_applied:
         absorbed = _own_among(changes, [_identify(changes, one) for one in compared.absorbed])
         return ApplyPlan(commit, None, (), [item.commit for item in absorbed], (), is_applied=True)
@@ -83,11 +100,23 @@ def plan_apply(
     new = [candidate for candidate in walk(repo, commit, [head]) if candidate.id in wanted][::-1]
     lacking = [_identify(changes, candidate) for candidate in new]
     own = _own_among(changes, lacking)
-    undoes = [item.commit for item in own if _removes_applied_work(repo, head, item, lacking, changes)]
-    plan = ApplyPlan(commit, base, new, [item.commit for item in own], undoes, left_out, compared.conflicts)
+    applied = recorded.with_numbers(change_of(workspace.name, one) for one in compared.applied)
+    ledger = ResultLedger(replace(workspace, applied=applied), changes.changes)
+    undoes = [item.commit for item in own if _removes_applied_work(repo, head, item, ledger)]
+    plan = ApplyPlan(
+        commit,
+        base,
+        new,
+        [item.commit for item in own],
+        undoes,
+        left_out,
+        compared.conflicts,
+        recorded=recorded,
+        dropped=frozenset(item.commit.id for item in lacking if _is_dropped(item, ledger)),
+    )
     fork = base or str(repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)))
     touched = touched_paths(repo, fork, head, commit)
-    by_job = _foreign_paths(repo, lacking, changes, touched)
+    by_job = _foreign_paths(repo, lacking, changes, ledger, touched)
     other_jobs = tuple(filter(None, by_job))
     if by_job and undoes and len(undoes) == len(own):
         return replace(plan, must_pick=True)
@@ -123,18 +152,16 @@ def _identify(changes: JobChanges, commit: pygit2.Commit) -> _Incoming:
 # Undone work --------------------------------------------------------------------------------------
 
 
-def _applied_paths(undo: Change, lacking: Sequence[_Incoming], changes: JobChanges) -> set[str]:
-    """Return the files in which an undo takes back changes that the branch has."""
-    absent = {item.change.number for item in lacking if item.change}
-    applied = (earlier for earlier in changes.changes if earlier.number not in absent)
-    paths = {file.path for earlier in applied if takes_back(undo, earlier) for file in earlier.files}
-    return paths & {file.path for file in undo.files}
+def _is_dropped(item: _Incoming, ledger: ResultLedger) -> bool:
+    if item.change is None:
+        return False
+    return item.change.number in ledger.undone or (
+        is_undo(item.change) and not ledger.kept_paths(item.change)
+    )
 
 
-def _removes_applied_work(
-    repo: pygit2.Repository, head: str, item: _Incoming, lacking: Sequence[_Incoming], changes: JobChanges
-) -> bool:
-    if not (item.change and is_undo(item.change) and _applied_paths(item.change, lacking, changes)):
+def _removes_applied_work(repo: pygit2.Repository, head: str, item: _Incoming, ledger: ResultLedger) -> bool:
+    if not (item.change and is_undo(item.change) and ledger.kept_paths(item.change)):
         return False
     # The user may have reverted it with git.
     return bool(touched_paths(repo, str(item.commit.parent_ids[0]), head, str(item.commit.id)))
@@ -144,14 +171,17 @@ def _removes_applied_work(
 
 
 def _foreign_paths(
-    repo: pygit2.Repository, lacking: Sequence[_Incoming], changes: JobChanges, touched: set[str]
+    repo: pygit2.Repository,
+    lacking: Sequence[_Incoming],
+    changes: JobChanges,
+    ledger: ResultLedger,
+    touched: set[str],
 ) -> dict[str, list[tuple[_Incoming, set[str]]]]:
     """Return the commits that bring other work, with their files, by job id.
 
     The id is empty for a person's commits.
     """
     own = {change.number for change in changes.own}
-    undoes = [item.change for item in lacking if item.change and is_undo(item.change)]
     by_job: dict[str, list[tuple[_Incoming, set[str]]]] = {}
     for item in lacking:
         change = item.change
@@ -163,10 +193,10 @@ def _foreign_paths(
             }
             job_id = ""
         elif change is not None and is_undo(change):
-            paths = _applied_paths(change, lacking, changes)
+            paths = set(ledger.kept_paths(change))
             job_id = change.reverts
         elif change is not None:
-            paths -= {file.path for undo in undoes if takes_back(undo, change) for file in undo.files}
+            paths -= {file.path for undo in ledger.reverts_of(change) for file in undo.files}
         if paths & touched:
             by_job.setdefault(job_id, []).append((item, paths & touched))
     return by_job

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import reduce
 from pathlib import Path
 
 from codeconvoy.orchestrator.actions.apply import preview_apply
@@ -10,7 +11,6 @@ from codeconvoy.orchestrator.actions.apply_plan import describe_commits
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.drafts import read_draft_diff
-from codeconvoy.orchestrator.views.inbox import read_result_changes
 from codeconvoy.orchestrator.views.job_result import (
     NAMED,
     JobChanges,
@@ -19,12 +19,14 @@ from codeconvoy.orchestrator.views.job_result import (
     read_goal_changes,
     read_job_changes,
 )
-from codeconvoy.orchestrator.views.lookup import find_job_or_task, latest_tasks
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.whole_result import read_whole_result
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.coding.turns.activities import RedisActivities
+from codeconvoy.workers.result.goals import latest_tasks
 
 
 async def read_diff(
@@ -38,27 +40,53 @@ async def read_diff(
         BadInput: there is no such job or goal.
         Unavailable: the content of a file can't be read.
     """
+    if wanted is None:
+        whole = await read_whole_result(fleet, directory)
+        diffs = [await _read_with_drafts(fleet, part.changes, directory, with_binary) for part in whole.parts]
+        diff = reduce(_joined, diffs)
+        return replace(diff, notes=diff.notes + whole.notes)
     job, state = await find_job_or_task(fleet.jobs(), wanted)
     if state is None:
-        changes = await (read_job_changes(fleet, job) if wanted else read_result_changes(fleet, directory))
-        diff = await read_result_diff(fleet, changes, directory, with_binary=with_binary)
-        unfinished = await _open_authors(fleet, changes.jobs)
-    else:
-        changes = await read_goal_changes(fleet, job, state)
-        diff = await diff_of(fleet, changes, with_binary=with_binary)
-        short = changes.latest.job_id[:SHORT_ID]
-        note = f"This is one goal. To see all that `convoy apply` brings: convoy diff {short}"
-        diff = replace(diff, task_id=state.task.task_id, notes=(*diff.notes, note))
-        latest = latest_tasks(changes.jobs)
-        unfinished = [
-            member
-            for member in changes.goal
-            if member.status is not TaskStatus.DONE
-            and _may_have_edits(member)
-            and latest[member.task.task_id][1] is member
-        ]
-    drafts = await asyncio.gather(*(read_draft_diff(fleet, author, changes.changes) for author in unfinished))
+        return await _read_with_drafts(fleet, await read_job_changes(fleet, job), directory, with_binary)
+    changes = await read_goal_changes(fleet, job, state)
+    diff = await diff_of(fleet, changes, with_binary=with_binary)
+    short = changes.latest.job_id[:SHORT_ID]
+    note = f"This is one goal. To see all that `convoy apply` brings: convoy diff {short}"
+    diff = replace(diff, task_id=state.task.task_id, notes=(*diff.notes, note))
+    latest = latest_tasks(changes.jobs)
+    unfinished = [
+        member
+        for member in changes.goal
+        if member.status is not TaskStatus.DONE
+        and _may_have_edits(member)
+        and latest[member.task.task_id].state is member
+    ]
+    return await _add_drafts(fleet, diff, changes, unfinished)
+
+
+async def _read_with_drafts(fleet: Fleet, changes: JobChanges, directory: Path, with_binary: bool) -> JobDiff:
+    diff = await read_result_diff(fleet, changes, directory, with_binary=with_binary)
+    return await _add_drafts(fleet, diff, changes, await _open_authors(fleet, changes.jobs))
+
+
+async def _add_drafts(
+    fleet: Fleet, diff: JobDiff, changes: JobChanges, authors: Sequence[TaskState]
+) -> JobDiff:
+    drafts = await asyncio.gather(*(read_draft_diff(fleet, author, changes.changes) for author in authors))
     return replace(diff, drafts=tuple(filter(None, drafts)))
+
+
+def _joined(first: JobDiff, second: JobDiff) -> JobDiff:
+    return JobDiff(
+        job=second.job,
+        patch=first.patch + second.patch,
+        files=tuple(sorted({*first.files, *second.files})),
+        is_undone=first.is_undone and second.is_undone,
+        notes=first.notes + second.notes,
+        extras=first.extras + second.extras,
+        other_jobs=first.other_jobs + second.other_jobs,
+        drafts=first.drafts + second.drafts,
+    )
 
 
 async def read_result_diff(

@@ -78,7 +78,7 @@ ANSWER_SECONDS = 120.0
 
 
 async def run_task(
-    fleet: Fleet, workspace: str, work: Work, after: int, seconds: int = 0, *, group: str = ""
+    fleet: Fleet, workspace: str, work: Work, after: int, seconds: int = 0, *, group: str = "", goal: str = ""
 ) -> tuple[str, Answer]:
     """Send a task, and return its id and its answer. `seconds` is the deadline of one that takes long."""
     task_id = ids.derived("by-hand", workspace, type(work).__name__, uuid.uuid4().hex)
@@ -89,7 +89,7 @@ async def run_task(
         role=kind_of(work).role,
         path="",
         round=1,
-        goal="",
+        goal=goal,
         after=after,
         terms=Terms(
             strategies=(Strategy.THREE_WAY,),

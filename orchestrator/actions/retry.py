@@ -23,7 +23,6 @@ from codeconvoy.orchestrator.views.lookup import (
     find_job,
     latest_retry,
     latest_task,
-    latest_tasks,
     task_in,
 )
 from codeconvoy.schemas.commands import RetryCommand
@@ -42,6 +41,7 @@ from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
+from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 

@@ -6,7 +6,8 @@ from difflib import get_close_matches
 
 from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.actions.own_rounds import run_task
-from codeconvoy.orchestrator.actions.publish import publish
+from codeconvoy.orchestrator.actions.publish import known_pull_request, publish
+from codeconvoy.orchestrator.actions.record_applied import record_applied
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
@@ -15,6 +16,7 @@ from codeconvoy.orchestrator.views.job_result import read_goal_changes, read_job
 from codeconvoy.orchestrator.views.job_view import read_job_views
 from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.lookup import current_job, latest_task
+from codeconvoy.orchestrator.views.titles import goal_title, quoted_titles
 from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -26,6 +28,7 @@ from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork
 from codeconvoy.schemas.topics import partition_of
+from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.runtime.projection.job_search import jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -77,7 +80,8 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
         tasks = tuple(dict.fromkeys(change.task_id for change in changes.own))
         undone = await _revert(fleet, owner, paths, tasks)
     elif unfinished:
-        summary = f"Dropped goal {short}. To continue it after all: convoy retry {short}"
+        title = quoted_titles([goal_title(state.task)])
+        summary = f"Dropped goal {title}. To continue it after all: convoy retry {short}"
         undone = Undone(last_job.change, summary, "", last_job, is_reverted=False)
     else:
         raise BadInput("TASK", f"{short} has changed nothing", "`convoy apply` brings nothing of it anyway")
@@ -96,7 +100,7 @@ async def _undo_job(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undo
     names = {name for task in own for name in (task.task_id, task.rescue_id)}
     changes = await fleet.workspaces().changes(holder.spec.workspace)
     if not (landed := [change.task_id for change in changes if change.task_id in names]):
-        reason = f"{job.job_id[:SHORT_ID]} has only carried the goals of other jobs"
+        reason = f"the work of {job.job_id[:SHORT_ID]} is now a part of other jobs' goals"
         raise BadInput("job", reason, "Undo one of those: convoy undo GOAL")
     return await _revert(fleet, holder, paths, tuple(dict.fromkeys(landed)))
 
@@ -146,7 +150,10 @@ async def _revert(fleet: Fleet, job: JobState, paths: tuple[str, ...], tasks: tu
     _check_changed(work, changes)
     log = LogReader(fleet.bus.reader(), fleet.codec, fleet.topics)
     begin = (await log.ends(fleet.topics.proposals))[partition_of(workspace, fleet.topics.partitions)]
-    task_id, answer = await run_task(fleet, workspace, work, job.change)
+    await record_applied(fleet, job)
+    authors = authors_of_changes([job])
+    titles = quoted_titles(goal_title(authors[name].task) for name in tasks if name in authors)
+    task_id, answer = await run_task(fleet, workspace, work, job.change, goal=titles)
     subject = "TASK" if tasks else "job"
     if (refusal := answer.refusal) is not None:
         raise BadInput(subject, f"its changes stay: {refusal.reason}", refusal.remedy)
@@ -163,7 +170,8 @@ async def _revert(fleet: Fleet, job: JobState, paths: tuple[str, ...], tasks: tu
     if not job.ended and (await fleet.jobs().job(job.job_id) or job).ends_as is None:
         published = "the job goes on, and publishes its branch without these changes"
     else:
-        published = await publish(fleet, workspace, answer.change, job.spec.pull_request, skips_ref=True)
+        pull_request = await known_pull_request(fleet, job)
+        published = await publish(fleet, workspace, answer.change, pull_request, skips_ref=True)
     if job.ended and job.spec.check and not job.has_gate:
         published += "; the rest is unchecked, since the job has no gate"
     summary = proposed.summary

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.record_applied import record_applied
 from codeconvoy.orchestrator.actions.submit import CHOICE_SECONDS
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -21,10 +22,12 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
 from codeconvoy.schemas.roles import RoleKind
-from codeconvoy.workers.git.comparison import compare_result
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.result.lifetime import why_surplus
+from codeconvoy.workers.result.observing import ResultBranch, observe
 from codeconvoy.workers.runtime.projection.job_search import jobs_around
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -45,7 +48,13 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     """
     jobs = await jobs_around(fleet.jobs(), job)
     job = current_job(job, jobs)
-    view = await fleet.workspaces().view(job.spec.workspace) if job.spec and job.imported else None
+    inbox = await record_applied(fleet, job)
+    name = job.spec.workspace if job.spec and job.imported else ""
+    is_advised = False
+    if inbox is not None:
+        name = inbox.newest_workspace(name)
+        is_advised = any(inbox.newest_workspace(goal.workspace) == name for goal in inbox.to_update)
+    view = await fleet.workspaces().view(name) if name else None
     if view is None:
         short = job.job_id[:SHORT_ID]
         raise BadInput(
@@ -57,11 +66,19 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
         is_joined = running.spec is not None and running.spec.retry.is_update and running.ends_as is None
         return Continuation(running, is_ending=not is_joined)
     latest = on_result[0]
-    if has_all_goals(latest) and await asyncio.to_thread(_is_up_to_date, view, fleet.cache):
+    ledger = ResultLedger(view, await fleet.workspaces().changes(view.name))
+    may_move = _is_replaceable(latest, jobs)
+    is_complete = has_all_goals(latest) and not is_advised
+    if is_complete and await asyncio.to_thread(_is_up_to_date, ledger, fleet.cache, may_move=may_move):
         return Continuation(latest)
     spec = plan_update(view, on_result, jobs)
     successor = spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
     return Continuation(latest, successor=successor)
+
+
+def _is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:
+    """Return whether the work of a job may move to another workspace, since the user has named none."""
+    return job.spec is not None and not (job.spec.branch or with_free_choice(job, job.spec, jobs).workspace)
 
 
 def _has_worked_on(job: JobState, view: WorkspaceView) -> bool:
@@ -90,12 +107,13 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     return with_free_choice(job, spec, jobs)
 
 
-def _is_up_to_date(view: WorkspaceView, cache: Path) -> bool:
+def _is_up_to_date(ledger: ResultLedger, cache: Path, *, may_move: bool) -> bool:
     """Return whether a whole result is on its branch, and was applied or has passed with the ref's tip.
 
     Raises:
         BadInput: the user has deleted the result, so an update would succeed without its goals.
     """
+    view = ledger.view
     published = view.published
     if published is None or published.change < view.changes or published.pull_request is not None:
         return False  # only the git worker reads the base of a pull request
@@ -103,15 +121,17 @@ def _is_up_to_date(view: WorkspaceView, cache: Path) -> bool:
     tip = branch_tip(source, view.base.branch) or published.commit
     if tip != published.commit or tip not in source.repo:
         return False
-    comparison = compare_result(source.repo, view.name, view.base.commit, tip, source.commit)
-    if comparison.is_applied:
+    seen = observe(source.repo, ResultBranch.of(view, tip), source.commit)
+    if seen.is_exhausted or not published.change:
         return True
     if is_deleted(view, source):
         reason = f"its result branch {view.base.branch} was deleted"
         raise BadInput("job", reason, "To get it back: convoy publish JOB")
+    if may_move and why_surplus(ResultLedger(view, ledger.changes, seen), is_update=True):
+        return False
     has_passed = view.base.gate is None or view.gate.is_green_at(view.changes)
     # After a reset, the result contains the ref's tip, and also the commits that the ref has dropped.
-    return has_passed and contains(source.repo, tip, source.commit) and not comparison.foreign
+    return has_passed and contains(source.repo, tip, source.commit) and not seen.has_foreign
 
 
 def is_deleted(view: WorkspaceView, source: Source) -> bool:

@@ -96,7 +96,7 @@ class Steering:
         if wanted is not None:
             job, _ = await find_job_or_task(self.fleet.jobs(), wanted)
         elif (inbox := await read_inbox(self.fleet, here)) is not None:
-            job = inbox.result_job
+            job = inbox.job_to_update
         else:
             job = await find_job(self.fleet.jobs(), None)
         return await self._after_end(partial(update, self.fleet, job, budget))

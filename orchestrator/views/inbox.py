@@ -19,12 +19,10 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.as_json import goal_json
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.goals import GoalView, ResultState, goals_of, progress
-from codeconvoy.orchestrator.views.job_result import JobChanges, read_job_changes
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
 from codeconvoy.orchestrator.views.left_work import has_work_left
-from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.owners import result_owners
-from codeconvoy.orchestrator.views.result_goals import InboxGoal, WorkspaceResult, follow_goals
+from codeconvoy.orchestrator.views.result_goals import InboxGoal, follow_goals
 from codeconvoy.orchestrator.views.titles import first_line, reason_of
 from codeconvoy.orchestrator.views.undone import UNDONE, undone_files
 from codeconvoy.orchestrator.views.user_branch import (
@@ -38,6 +36,7 @@ from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_search import jobs_around
 
@@ -55,7 +54,7 @@ class BranchInbox:
     """All jobs for the branch, oldest first."""
     history: Sequence[InboxGoal]
     """All goals of these jobs."""
-    workspaces: Mapping[str, WorkspaceResult]
+    workspaces: Mapping[str, ResultLedger]
     has_workers: bool = True
     """False if the caller knows that no fleet works on open jobs."""
     needs_switch: bool = False
@@ -96,7 +95,7 @@ class BranchInbox:
 
     @property
     def is_pending(self) -> bool:
-        return bool(self.next_command or self._to_apply)
+        return bool(self.next_command or self.to_apply)
 
     def goals_of_job(self, job_id: str) -> list[GoalView]:
         """Return the goals of one job as they are now, after later jobs and on the user's branch."""
@@ -115,20 +114,20 @@ class BranchInbox:
         return [view for view in self.views if not view.job.ended]
 
     @cached_property
-    def _to_apply(self) -> Sequence[InboxGoal]:
+    def to_apply(self) -> Sequence[InboxGoal]:
         return [goal for goal in self.goals if goal.awaits_apply]
 
     @cached_property
     def result_job(self) -> JobState:
         """The job that stands for the result: the latest one that is open or has work to apply."""
-        waiting = {goal.jobs[-1].job_id for goal in self._to_apply}
+        waiting = {goal.jobs[-1].job_id for goal in self.to_apply}
         jobs = [view.job for view in reversed(self.views)]
         return next((job for job in jobs if not job.ended or job.job_id in waiting), self.job)
 
     @property
-    def _workspace(self) -> WorkspaceResult | None:
+    def _workspace(self) -> ResultLedger | None:
         job = self.result_job
-        holders = (goal.workspace for goal in self._to_apply if goal.jobs[-1] is job)
+        holders = (goal.workspace for goal in self.to_apply if goal.jobs[-1] is job)
         own_workspace = job.spec.workspace if job.spec else ""
         return self.workspaces.get(next(holders, own_workspace))
 
@@ -141,7 +140,7 @@ class BranchInbox:
     @property
     def holding_branches(self) -> list[str]:
         """The branches with work to apply, or else the result branch. Each named workspace has its own."""
-        names = dict.fromkeys(goal.workspace for goal in self._to_apply)
+        names = dict.fromkeys(goal.workspace for goal in self.to_apply)
         branches = [self.workspaces[name].view.base.branch for name in names if name in self.workspaces]
         return branches or [self.result_branch]
 
@@ -212,26 +211,51 @@ class BranchInbox:
         return ""
 
     def _apply_command(self) -> str:
-        if not self._to_apply:
+        if not self.to_apply:
             return ""
         short = self.result_job.job_id[:SHORT_ID]
-        if any(goal.has_conflict for goal in self._to_apply):
+        if self.to_update:
             if self.is_current:
                 return "convoy update"
-            return f"convoy update {short}"
+            return f"convoy update {self.job_to_update.job_id[:SHORT_ID]}"
         if self.pull_request is not None:  # it is merged on its forge
             return ""
         if not self.is_local:
             return f"convoy diff {short}"
         if self.needs_switch:
             return f"git switch {shlex.quote(self.branch)}"
+        by_hand = " --no-check" if any(goal.has_conflict for goal in self.to_apply) else ""
         if self.is_current:
-            return "convoy apply"
-        return f"convoy apply {short}"
+            return f"convoy apply{by_hand}"
+        return f"convoy apply {short}{by_hand}"
+
+    @cached_property
+    def to_update(self) -> Sequence[InboxGoal]:
+        """The goals that can't be applied before an update: they conflict, or are still to be carried."""
+        return [goal for goal in self.to_apply if self._needs_update(goal)]
+
+    @property
+    def job_to_update(self) -> JobState:
+        if self.to_update:
+            return self.to_update[0].jobs[-1]
+        return self.result_job
+
+    def _needs_update(self, goal: InboxGoal) -> bool:
+        base = self.workspaces[goal.workspace].view.base if goal.workspace in self.workspaces else None
+        if base is None or goal.is_to_take_out or base.ref == base.commit:  # a commit never moves
+            return False
+        return goal.has_conflict or self.newest_workspace(goal.workspace) != goal.workspace
+
+    def newest_workspace(self, name: str) -> str:
+        """Return the workspace into which the pending work of another one is carried, or else that one."""
+        for ledger in self.workspaces.values():
+            if ledger.view.base.carried_by and ledger.view.base.follows == name:
+                name = ledger.view.name
+        return name
 
     def pending_jobs(self, workspace: str) -> list[JobState]:
         """Return the jobs of a workspace that are open, or have worked on a goal that waits for `apply`."""
-        waiting = {job.job_id for goal in self._to_apply for job in goal.jobs}
+        waiting = {job.job_id for goal in self.to_apply for job in goal.jobs}
         jobs = (view.job for view in self.views if view.job.spec and view.job.spec.workspace == workspace)
         return [job for job in jobs if job.job_id in waiting or not job.ended]
 
@@ -319,7 +343,7 @@ async def read_inboxes(
 def _assemble(
     branch: UserBranch,
     views: Sequence[JobView],
-    known: Mapping[str, WorkspaceResult],
+    known: Mapping[str, ResultLedger],
     current: UserBranch | None,
 ) -> BranchInbox:
     """Compare the workspaces of a branch's jobs with the branch, and follow their goals."""
@@ -327,7 +351,7 @@ def _assemble(
     names = dict.fromkeys(name for view in views for name in _workspace_names(view.job) if name in known)
     next_bases = [known[name].view.base.commit for name in names][1:]
     workspaces = {
-        name: replace(known[name], standing=repository.standing(branch, known[name].view, next_base))
+        name: replace(known[name], seen=repository.observe(branch, known[name].view, next_base))
         for name, next_base in zip_longest(names, next_bases, fillvalue="")
     }
     history = follow_goals(views, workspaces, branch.name)
@@ -352,40 +376,22 @@ def _workspace_names(job: JobState) -> list[str]:
     return [*earlier, job.spec.workspace]
 
 
-async def _read_workspaces(fleet: Fleet, names: Sequence[str]) -> Mapping[str, WorkspaceResult]:
+async def _read_workspaces(fleet: Fleet, names: Sequence[str]) -> Mapping[str, ResultLedger]:
     reader = fleet.workspaces()
 
-    async def read(name: str) -> WorkspaceResult | None:
+    async def read(name: str) -> ResultLedger | None:
         with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
             if (view := await reader.view(name)) is not None:
-                return WorkspaceResult(view, await reader.changes(name))
+                return ResultLedger(view, await reader.changes(name))
         return None
 
     return {result.view.name: result for result in await read_each(read, [*dict.fromkeys(names)]) if result}
 
 
-async def _read_view(fleet: Fleet, job: JobState, workspace: WorkspaceResult | None) -> JobView:
+async def _read_view(fleet: Fleet, job: JobState, workspace: ResultLedger | None) -> JobView:
     if not job.ended:
         with suppress(Unavailable):
             return await read_job_view(fleet, job)
-    if workspace is None or not workspace.undoes:
+    if workspace is None:
         return JobView(job)
     return JobView(job, undone=undone_files(job, workspace.changes))
-
-
-async def read_result_changes(fleet: Fleet, directory: Path) -> JobChanges:
-    """Return what `diff` and `apply` mean without an id: the current branch's result, or else the latest job.
-
-    Raises:
-        BadInput: there is no job yet.
-        Unavailable: the projection is too far behind.
-    """
-    if (inbox := await read_inbox(fleet, directory)) is None:
-        return await read_job_changes(fleet, await find_job(fleet.jobs(), None))
-    changes = await read_job_changes(fleet, inbox.result_job)
-    if changes.workspace is None:
-        return changes
-    related = {job.job_id for job in changes.jobs}
-    joined = [job for job in inbox.pending_jobs(changes.workspace.name) if job.job_id not in related]
-    jobs = sorted((*joined, *changes.jobs), key=lambda job: job.submitted_at)
-    return replace(changes, jobs=jobs, joined=joined)

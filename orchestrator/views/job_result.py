@@ -13,7 +13,8 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.drafts import DraftDiff
 from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.left_work import has_work_left
-from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, latest_tasks, related_jobs
+from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, related_jobs
+from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.branch.carrying import describe_lacking
@@ -22,6 +23,7 @@ from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.object_store import object_store
+from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -48,6 +50,8 @@ class JobChanges:
     """If one goal is meant, its tasks in all of the jobs."""
     joined: Sequence[JobState] = ()
     """If a branch's whole result is meant, those of the jobs that are not related to the latest one."""
+    applied: AppliedChanges | None = None
+    """If a branch's whole result is meant, the changes that are no longer a part of it."""
 
     @property
     def latest(self) -> JobState:
@@ -74,6 +78,7 @@ class JobChanges:
             for change in self.changes
             if not change.commit  # a person's commit is taken in under the id of the job that finds it
             and ((change.job_id or change.reverts) in job_ids or change.task_id in rescued)
+            and change.number not in (self.applied or NOTHING_APPLIED)
         ]
 
     @property

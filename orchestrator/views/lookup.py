@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,10 +15,10 @@ from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import Retry
+from codeconvoy.workers.result.goals import goal_records, latest_tasks
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY
 from codeconvoy.workers.runtime.projection.job_search import jobs_matching
 from codeconvoy.workers.runtime.projection.protocol import Jobs
-from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 SHOWN = 5
 """The number of ambiguous task ids that an error lists."""
@@ -142,44 +142,12 @@ def task_in(jobs: Sequence[JobState], prefix: str) -> tuple[JobState, TaskState]
     return next(iter(matches.values()))
 
 
-def latest_tasks(jobs: Sequence[JobState]) -> Mapping[str, tuple[JobState, TaskState]]:
-    """Map each task's id to the task that holds its conversation now, with its job."""
-    latest: dict[str, tuple[JobState, TaskState]] = {}
-    carriers: dict[str, str] = {}
-    for job in sorted(jobs, key=lambda job: job.submitted_at):
-        for state in job.tasks.values():
-            task = state.task
-            before = latest.get(task.goal_id)
-            if task.carried is None or before is None or _takes_over(state, before[1]):
-                latest |= dict.fromkeys(task_ids(task), (job, state))
-                continue
-            carriers[task.task_id] = task.goal_id
-            if before[1].task.carried and state.status is TaskStatus.DONE:  # an earlier attempt is obsolete
-                latest[task.goal_id] = _last_author(jobs, task.continues) or before
-    return latest | {task_id: latest[goal_id] for task_id, goal_id in carriers.items()}
-
-
-def _takes_over(carrying: TaskState, before: TaskState) -> bool:
-    """Return whether a task that carries a goal has its conversation. It never hides a stopped follow-up."""
-    if not kind_of(carrying.task.work).takes_messages:
-        return False
-    return carrying.status.is_open or before.status is TaskStatus.DONE or before.task.carried is not None
-
-
-def _last_author(jobs: Sequence[JobState], continued: Sequence[str]) -> tuple[JobState, TaskState] | None:
-    states = ((job, job.tasks[task_id]) for task_id in continued for job in jobs if task_id in job.tasks)
-    return next((found for found in states if kind_of(found[1].task.work).takes_messages), None)
-
-
 def current_job(job: JobState, jobs: Sequence[JobState], goal_id: str = "") -> JobState:
     """Return the last job that has carried the work of a job, or of one of its goals; else the job itself."""
-    goals = {goal_id} if goal_id else {state.task.goal_id for state in job.tasks.values() if state.unit}
-    later = (other for other in jobs if other.following.wave and _age(other) > _age(job))
-    for other in sorted(later, key=_age, reverse=True):
-        carrying = (state for state in other.tasks.values() if state.task.carried)
-        if any(state.task.goal_id in goals and state.status is TaskStatus.DONE for state in carrying):
-            return other
-    return job
+    goal_ids = {goal_id} if goal_id else {state.task.goal_id for state in job.tasks.values() if state.unit}
+    records = goal_records(jobs)
+    carriers = filter(None, (records[known].carrier for known in goal_ids & records.keys()))
+    return max([job, *carriers], key=_age)
 
 
 def latest_task(jobs: Sequence[JobState], task_id: str) -> tuple[JobState, TaskState]:

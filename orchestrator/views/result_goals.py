@@ -1,8 +1,8 @@
 """Follows each goal of a branch through its jobs, and decides what it means for the user now."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from functools import cached_property, reduce
+from dataclasses import dataclass, replace
+from functools import reduce
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.goals import (
@@ -16,44 +16,13 @@ from codeconvoy.orchestrator.views.goals import (
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.undone import UNDONE
-from codeconvoy.orchestrator.views.user_branch import BranchStanding
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back, undone_by_path
+from codeconvoy.workers.result.carrying import carried_files
+from codeconvoy.workers.result.ledger import ChangeState, ResultLedger
+from codeconvoy.workers.runtime.projection.protocol import Change
 
 _PATHS_SHOWN = 2
-
-
-@dataclass(frozen=True)
-class WorkspaceResult:
-    """The changes of a workspace, and what the user's branch has of them."""
-
-    view: WorkspaceView
-    changes: Sequence[Change]
-    standing: BranchStanding = field(default_factory=BranchStanding)
-
-    @cached_property
-    def by_task(self) -> Mapping[str, Sequence[Change]]:
-        changes: dict[str, list[Change]] = {}
-        for change in self.changes:
-            if not change.commit:  # a person's commit is taken in under the id of the task that finds it
-                changes.setdefault(change.task_id, []).append(change)
-        return changes
-
-    @cached_property
-    def undoes(self) -> Sequence[Change]:
-        return [change for change in self.changes if is_undo(change)]
-
-    @cached_property
-    def _undone(self) -> Mapping[str, set[int]]:
-        return undone_by_path(self.changes)
-
-    def kept_paths(self, change: Change) -> set[str]:
-        return {file.path for file in change.files if change.number not in self._undone.get(file.path, ())}
-
-    def is_published(self, change: Change) -> bool:
-        return self.view.published is not None and change.number <= self.view.published.change
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +94,7 @@ _Attempt = tuple[JobView, GoalView]
 
 
 def follow_goals(
-    views: Sequence[JobView], workspaces: Mapping[str, WorkspaceResult], branch: str
+    views: Sequence[JobView], workspaces: Mapping[str, ResultLedger], branch: str
 ) -> list[InboxGoal]:
     """Return the goals of a branch's jobs, which are given oldest first."""
     return [_settle(attempts, workspaces, branch) for attempts in _attempts_by_goal(views)]
@@ -161,9 +130,7 @@ def _wording(goal: GoalView) -> tuple[str, str]:
     return goal.title, goal.authors[0].state.task.goal if goal.authors else ""
 
 
-def _settle(
-    attempts: Sequence[_Attempt], workspaces: Mapping[str, WorkspaceResult], branch: str
-) -> InboxGoal:
+def _settle(attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger], branch: str) -> InboxGoal:
     view, goal = reduce(lambda old, new: new if supersedes(new[1], old[1]) else old, attempts)
     jobs = [attempt_view.job for attempt_view, _ in attempts]
     workspace, changes = _last_changes(attempts, workspaces)
@@ -182,11 +149,11 @@ def _settle(
             return _undone(followed, workspace, changes, branch)
         return followed
     if is_finished:
-        return replace(followed, view=_on_branch(jobs[-1], goal, workspace, changes, branch))
+        return replace(followed, view=_on_branch(attempts, goal, workspace, changes, branch))
     finished = [attempt for _, attempt in attempts if attempt.state.is_done]
     if not finished:
         return followed
-    before = _on_branch(jobs[-1], finished[-1], workspace, changes, branch)
+    before = _on_branch(attempts, finished[-1], workspace, changes, branch)
     return _after_stop(followed, before, branch)
 
 
@@ -205,8 +172,8 @@ def _after_stop(followed: InboxGoal, before: GoalView, branch: str) -> InboxGoal
 
 
 def _last_changes(
-    attempts: Sequence[_Attempt], workspaces: Mapping[str, WorkspaceResult]
-) -> tuple[WorkspaceResult | None, Sequence[Change]]:
+    attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger]
+) -> tuple[ResultLedger | None, Sequence[Change]]:
     """Return the last workspace in which a goal has changes, and these. Earlier ones are superseded."""
     tasks = [
         task.state.task
@@ -222,7 +189,7 @@ def _last_changes(
     return None, ()
 
 
-def _is_rescued(goal: GoalView, workspace: WorkspaceResult | None) -> bool:
+def _is_rescued(goal: GoalView, workspace: ResultLedger | None) -> bool:
     return workspace is not None and any(
         task.state.task.rescue_id in workspace.by_task for task in goal.authors
     )
@@ -240,35 +207,51 @@ def _without_remedy(view: JobView, goal: GoalView) -> GoalView:
     return goal
 
 
-def _undone(goal: InboxGoal, workspace: WorkspaceResult, changes: Sequence[Change], branch: str) -> InboxGoal:
-    standing = workspace.standing
-    undoes = {undo.task_id for undo in workspace.undoes if any(takes_back(undo, own) for own in changes)}
-    is_applied = any(change.task_id in standing.applied for change in changes)
-    if is_applied and not undoes <= standing.applied and not standing.is_discarded:
+def _undone(goal: InboxGoal, workspace: ResultLedger, changes: Sequence[Change], branch: str) -> InboxGoal:
+    applied = filter(workspace.is_applied, changes)
+    undoes = (undo for change in applied for undo in workspace.reverts_of(change))
+    if any(workspace.state_of(undo).is_pending for undo in undoes):
         view = goal.view.standing_as(ResultState.APPLIED, f"undone, but still on {branch}")
         return replace(goal, view=view, is_to_take_out=True)
     return replace(goal, view=goal.view.standing_as(ResultState.DROPPED, UNDONE))
 
 
 def _on_branch(
-    job: JobState, goal: GoalView, workspace: WorkspaceResult, changes: Sequence[Change], branch: str
+    attempts: Sequence[_Attempt],
+    goal: GoalView,
+    workspace: ResultLedger,
+    changes: Sequence[Change],
+    branch: str,
 ) -> GoalView:
-    standing = workspace.standing
+    """Return a finished goal with the state of its changes."""
     kept = [change for change in changes if workspace.kept_paths(change)]
-    tasks = {change.task_id for change in kept}
-    if tasks <= standing.applied and all(map(workspace.is_published, kept)):
+    states = {workspace.state_of(change) for change in kept}
+    paths = {path for change in kept for path in workspace.kept_paths(change)}
+    if states == {ChangeState.APPLIED}:
         return goal.standing_as(ResultState.APPLIED)
-    if not all(map(workspace.is_published, kept)):
-        if job.ended:
-            return goal.standing_as(ResultState.STOPPED, NOT_PUBLISHED)
-    elif standing.is_discarded:
+    if _was_carried_away(attempts, workspace, kept):
+        return goal.standing_as(ResultState.DONE, f"nothing left to change on {branch}")
+    if ChangeState.DISCARDED in states:
         return goal.standing_as(ResultState.DROPPED, "removed with git")
-    paths = set().union(*map(workspace.kept_paths, kept))
-    if not tasks.isdisjoint(standing.conflicting):
-        files = first_names(
-            sorted(paths.intersection(standing.conflicts)) or standing.conflicts, _PATHS_SHOWN
-        )
+    if ChangeState.UNPUBLISHED in states and attempts[-1][0].job.ended:
+        return goal.standing_as(ResultState.STOPPED, NOT_PUBLISHED)
+    if ChangeState.CONFLICTS in states:
+        conflicts = workspace.seen.conflicts
+        files = first_names(sorted(paths.intersection(conflicts)) or conflicts, _PATHS_SHOWN)
         return goal.standing_as(ResultState.CONFLICTS, f"conflicts with {branch} in {files}")
     if goal.state is GoalState.LANDED:
         return goal
     return goal.standing_as(ResultState.READY, f"{ResultState.READY}, {counted(len(paths), 'file')}")
+
+
+def _was_carried_away(
+    attempts: Sequence[_Attempt], workspace: ResultLedger, changes: Sequence[Change]
+) -> bool:
+    """Return whether a goal's last changes were all carried, which means that no edit has come of that."""
+    carried = carried_files(task.state for _, goal in attempts for task in (*goal.authors, *goal.helpers))
+    return all(
+        (workspace.view.name, change.number, path) in carried
+        for change in changes
+        if not workspace.is_applied(change)
+        for path in workspace.kept_paths(change)
+    )

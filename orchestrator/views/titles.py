@@ -1,8 +1,9 @@
 """Names jobs and tasks by what they are about."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.life_cycle.ending import count_carried, count_of_done, describe_failed_units
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, Unit
@@ -14,6 +15,7 @@ from codeconvoy.schemas.results import Overlap, PullRequestLink
 from codeconvoy.schemas.tasks import Task
 
 MAX_GOAL_CHARS = 60
+_TITLES_SHOWN = 3
 
 # Formats by the label of a task's work.
 _SUBJECTS_WITH_PATH = {"tests": "tests for {goal}"}
@@ -91,6 +93,17 @@ def short_goal(goal: str) -> str:
     if len(line) <= MAX_GOAL_CHARS:
         return line
     return f"{line[: MAX_GOAL_CHARS - 1]}…"
+
+
+def quoted_titles(titles: Iterable[str]) -> str:
+    """Name some goals in a sentence."""
+    return first_names([f"“{short_goal(title)}”" for title in dict.fromkeys(titles)], _TITLES_SHOWN)
+
+
+def goal_title(task: Task) -> str:
+    """Return the title of an author's goal, also if its task only carries it."""
+    path = task.carried.author.path if task.carried else task.path
+    return path or first_line(task.goal)
 
 
 def describe_overlap(overlap: Overlap) -> str:

@@ -8,7 +8,7 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache, partial
+from functools import lru_cache
 from itertools import product
 from pathlib import Path
 
@@ -18,11 +18,11 @@ from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.workers.git.comparison import compare_result
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.git.trailers import text_of
+from codeconvoy.workers.result.observing import Observation, ResultBranch, observe
 from codeconvoy.workers.runtime.projection.job_index import by_ref
 from codeconvoy.workers.runtime.projection.job_search import with_workspaces
 from codeconvoy.workers.runtime.projection.protocol import Jobs, WorkspaceView
@@ -42,20 +42,8 @@ class UserBranch:
     """The branch's name; without a branch, the ref that the jobs have named, or a short commit id."""
 
 
-@dataclass(frozen=True, slots=True)
-class BranchStanding:
-    """The tasks of a workspace, by what the user's branch has of their commits."""
-
-    applied: frozenset[str] = frozenset()
-    conflicting: frozenset[str] = frozenset()
-    conflicts: tuple[str, ...] = ()
-    """The files in which the tasks' commits conflict with the branch."""
-    is_discarded: bool = False
-    """The result branch was deleted, or has nothing left to apply: the other tasks' work is gone."""
-
-
 class UserRepository:
-    """A repository that jobs name. If it is remote or can't be read, nothing counts as applied."""
+    """A repository that jobs name. If it is remote or can't be read, only the log shows what was applied."""
 
     def __init__(self, repository: str) -> None:
         self._name = repository
@@ -98,28 +86,22 @@ class UserRepository:
         names = ("HEAD", *(f"refs/heads/{name}" for name in self._repo.branches.local))
         return (self.current_branch().name, *(f"{name} {self._commit(name)}" for name in names))
 
-    def standing(self, branch: UserBranch, workspace: WorkspaceView, next_base: str = "") -> BranchStanding:
+    def observe(self, branch: UserBranch, workspace: WorkspaceView, next_base: str = "") -> Observation:
         """Compare a workspace's result with a branch, or with `HEAD` if that branch is gone.
 
-        `next_base` is the commit at which the next workspace of the branch began. If that has the whole
-        result, the later commits are not searched for copies, which would take longer day by day.
+        `next_base` is the commit at which the workspace that has replaced it began. Older logs have no
+        other record of what the branch had received by then.
         """
         head = self._commit(f"refs/heads/{branch.name}") or self._commit("HEAD")
-        published = workspace.published
-        if self._repo is None or head is None or published is None or not published.change:
-            return BranchStanding()
-        tip = self._commit(f"refs/heads/{workspace.base.branch}")
-        results = (tip, self._commit(published.commit))
-        compare = partial(_compare, self._name, workspace.name, workspace.base.commit, results)
+        if head is None:
+            return Observation()
+        result = ResultBranch.of(workspace, self._commit(f"refs/heads/{workspace.base.branch}"))
         try:
-            if not (self._commit(next_base) and (earlier := compare(next_base)).is_complete):
-                return compare(head).standing
-            if contains(self._repo, head, next_base):
-                return earlier.standing
-            # What the branch lacks now was applied once, so the user has removed it, and no job carries it.
-            return BranchStanding(compare(head).standing.applied, is_discarded=True)
+            if self._commit(next_base):
+                result = result._replace(applied=_observe(self._name, result, next_base).applied)
+            return _observe(self._name, result, head)
         except _GIT_ERRORS:  # a shallow or partial clone; `convoy apply` names the cause
-            return BranchStanding(is_discarded=tip is None)
+            return Observation(is_exhausted=result.tip is None)
 
     def _commit(self, ref: str) -> str | None:
         if self._repo is None:
@@ -130,31 +112,9 @@ class UserRepository:
             return None
 
 
-@dataclass(frozen=True, slots=True)
-class _Compared:
-    standing: BranchStanding
-    is_complete: bool
-    """The branch has every commit of the result."""
-
-
 @lru_cache(maxsize=1024)  # commits never change, and the board asks again whenever a log has moved
-def _compare(
-    repository: str, workspace: str, base: str, results: tuple[str | None, str | None], head: str
-) -> _Compared:
-    """Compare the tip of a result branch and its last publication, which differ if a person has edited it."""
-    repo = pygit2.Repository(repository)
-    compared = {
-        commit: compare_result(repo, workspace, base, commit, head) for commit in {*results} if commit
-    }
-    applied = frozenset(task for comparison in compared.values() for task in comparison.applied_tasks)
-    is_complete = all(comparison.is_applied for comparison in compared.values())
-    tip = compared.get(results[0] or "")
-    if tip is None or tip.is_applied:
-        return _Compared(BranchStanding(applied, is_discarded=True), is_complete)
-    # If a person's commit on the result branch conflicts, no goal can be applied.
-    conflicting = (tip.conflicting_tasks or tip.pending_tasks) if tip.conflicts else set()
-    standing = BranchStanding(applied - tip.pending_tasks, frozenset(conflicting), tip.conflicts)
-    return _Compared(standing, is_complete)
+def _observe(repository: str, result: ResultBranch, head: str) -> Observation:
+    return observe(pygit2.Repository(repository), result, head)
 
 
 def repository_around(directory: Path) -> UserRepository:

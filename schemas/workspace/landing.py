@@ -33,6 +33,7 @@ from codeconvoy.schemas.proposals import (
     IN_GIT,
     NOT_QUEUED,
     UNKNOWN_START,
+    ChangesApplied,
     Close,
     Edit,
     MergeTry,
@@ -117,6 +118,8 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
         return _open(workspace, payload)
     if isinstance(payload, WorkspaceAdopted):
         return _adopt(workspace, payload.owner), Verdict()
+    if isinstance(payload, ChangesApplied):
+        return _note_applied(workspace, payload), Verdict()
     if isinstance(payload, GateRecord):
         return gate.on_record(workspace, payload, record.timestamp), Verdict()
     end = workspace.job(record.job_id)
@@ -681,6 +684,12 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
     if base.missing:
         return after, Verdict()
     return after, Verdict(_answer(after, AnswerKind.LANDED, ""))
+
+
+def _note_applied(workspace: Workspace, record: ChangesApplied) -> Workspace:
+    if workspace.base is None:  # it was forgotten, and its name may be used again
+        return workspace
+    return msgspec.structs.replace(workspace, applied=workspace.applied | record.applied)
 
 
 def _adopt(workspace: Workspace, owner: str) -> Workspace:

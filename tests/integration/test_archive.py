@@ -16,9 +16,9 @@ from codeconvoy.orchestrator.ui.cli import common
 from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.views.history.history import locate
-from codeconvoy.orchestrator.views.inbox import read_result_changes
 from codeconvoy.orchestrator.views.job_result import read_job_diff
 from codeconvoy.orchestrator.views.lookup import find_job, find_task
+from codeconvoy.orchestrator.views.whole_result import read_whole_result
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import AgentError, BadInput, ReadDenied, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
@@ -130,7 +130,7 @@ def test_an_old_job_is_found_and_shown_without_returning_to_redis(fleet, old, ru
         assert await find_job(fleet.jobs(), old.job_id[:6]) == old
         _, goal = await find_task(fleet.jobs(), "goal-old")
         assert await find_task(fleet.jobs(), goal.task.task_id[:12]) == (old, goal)
-        assert (await read_result_changes(fleet, fleet.repo)).latest == old
+        assert (await read_whole_result(fleet, fleet.repo)).parts[0].changes.latest == old
         assert b"+old" in (await read_job_diff(fleet, old)).patch
         assert "old" in await fleet.workspaces().names()
         assert old not in await fleet.jobs().recent()

@@ -36,7 +36,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.command import GitFailed, git, read_config
-from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.picks import picked_trees, scratch_commit
 from codeconvoy.workers.git.source import FETCH, common_directory, open_source
 from codeconvoy.workers.git.trees import changed_files, files_of
@@ -84,6 +84,9 @@ class MergeTarget:
         self.root = root
         self.repo = source.repo
         self.head = source.commit
+        """The commit into which the next merge is made."""
+        self._checked_out = source.commit
+        self._unwritten: list[TrialMerge] | None = None
         self.branch = "" if source.opened.head_is_detached else source.opened.head.shorthand
         self._git_directory = Path(source.opened.path)
         self._common_directory = common_directory(source.opened)
@@ -91,7 +94,7 @@ class MergeTarget:
     def check_idle(self) -> None:
         # The user may have gone on working during a question or a check.
         branch = self._git("branch", "--show-current").strip()
-        if self.current_commit() != self.head or branch != self.branch:
+        if self.current_commit() != self._checked_out or branch != self.branch:
             raise BadInput("repository", "HEAD has moved meanwhile", "Nothing was changed. Apply it again")
         for name, operation in _IN_PROGRESS.items():
             if (self._git_directory / name).exists():
@@ -99,6 +102,20 @@ class MergeTarget:
         if conflicts := paths_of(self._list("ls-files", "--unmerged")):
             reason = f"it has unresolved conflicts: {first_names(conflicts, _NAMED)}"
             raise BadInput("repository", reason, "Resolve them: see `git status`")
+
+    @contextmanager
+    def writing_once(self) -> Iterator[None]:
+        """Write a block's merges at its end, or none if it fails, so that none runs an agent's file."""
+        merges: list[TrialMerge] = []
+        self._unwritten = merges
+        try:
+            yield
+        finally:
+            commit = self.head
+            self.head = self._checked_out
+            self._unwritten = None
+        if merges:
+            self._advance(merges[-1], commit)
 
     def fetch(self, repository: str, commit: str) -> None:
         """Get a commit from another repository. No ref changes."""
@@ -175,8 +192,12 @@ class MergeTarget:
     # Commits --------------------------------------------------------------------------------------
 
     def _is_fast_forward(self, merge: TrialMerge) -> bool:
-        has_its_files = merge.tree == self.repo[merge.commit].peel(pygit2.Tree).id
-        return has_its_files and contains(self.repo, merge.commit, self.head)
+        """Return whether the branch can move to the commit, and keep its own on the first-parent line."""
+        if merge.tree != self.repo[merge.commit].peel(pygit2.Tree).id:
+            return False
+        line = walk(self.repo, merge.commit, [self.head])
+        line.simplify_first_parent()
+        return any(commit.parent_ids[:1] == [pygit2.Oid(hex=self.head)] for commit in line)
 
     def _copy(self, commit: pygit2.Commit, tree: pygit2.Oid, parent: str) -> str:
         zone = timezone(timedelta(minutes=commit.author.offset))
@@ -228,9 +249,14 @@ class MergeTarget:
             raise BadInput("repository", f"it can't be written: {error}", "See `git status`") from error
 
     def _advance(self, merge: TrialMerge, commit: str) -> None:
-        self._write_files(merge)
-        remedy = f"The changes are staged. Correct that, and run: git reset --soft {commit[:12]}"
-        self._git("update-ref", "-m", "convoy apply", "HEAD", commit, self.head, remedy=remedy)
+        if self._unwritten is None:
+            self._write_files(merge)
+            remedy = f"The changes are staged. Correct that, and run: git reset --soft {commit[:12]}"
+            self._git("update-ref", "-m", "convoy apply", "HEAD", commit, self.head, remedy=remedy)
+            self._checked_out = commit
+        else:
+            self._unwritten.append(merge)
+        self.head = commit
 
     def _leave_conflicts(self, merge: TrialMerge, records: Mapping[str, bytes]) -> None:
         """Write a merge with conflicts, and the files in the git directory by which `git commit` ends it."""

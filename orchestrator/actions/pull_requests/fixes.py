@@ -17,7 +17,6 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
 from codeconvoy.orchestrator.views.history.history import causes_of
-from codeconvoy.orchestrator.views.lookup import latest_tasks
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
@@ -28,6 +27,7 @@ from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.forge.markdown import block, inline
 from codeconvoy.workers.git.forge.protocol import CodeLocation
+from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_index import by_workspace
 from codeconvoy.workers.runtime.projection.job_search import jobs_around, with_families

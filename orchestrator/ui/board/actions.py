@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.actions.apply import (
 from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
+from codeconvoy.orchestrator.actions.record_applied import after_apply
 from codeconvoy.orchestrator.actions.rescue import rescue
 from codeconvoy.orchestrator.actions.resolve import resolve
 from codeconvoy.orchestrator.actions.vote import approve_pilot, cast_vote
@@ -120,7 +121,8 @@ async def apply_job(visit: Visit, form: Form) -> ActionResult:
     options = ApplyOptions(check, leaves_conflicts=False)
     action = pending.take_out if form.has("take_out") else pending.apply
     applied = await asyncio.to_thread(action, options)
-    message = "\n".join(f"{line}." for line in (applied.summary, *applied.notes))
+    notes = await after_apply(fleet, job)
+    message = "\n".join(f"{line}." for line in (applied.summary, *applied.notes, *notes))
     return ActionResult(message, job_url(job.job_id), is_warning=applied.outcome is ApplyOutcome.CONFLICTS)
 
 

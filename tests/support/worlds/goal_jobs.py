@@ -7,6 +7,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from codeconvoy.orchestrator.actions.apply import Applied, ApplyOptions
+from codeconvoy.orchestrator.actions.apply_result import apply_together, prepare_wanted
+from codeconvoy.orchestrator.actions.record_applied import record_applied
 from codeconvoy.orchestrator.actions.submit import write_submission
 from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.actions.undo import undo
@@ -139,6 +142,12 @@ class GoalJobs:
     def undo(self, wanted: str) -> None:
         job, state = self.wait(find_job_or_task(self.fleet.jobs(), wanted))
         self.wait(undo(self.fleet, job, (), state))
+
+    def apply(self, wanted: str | None = None, *, squash: bool = False, **options: Any) -> Applied:
+        parts = self.wait(prepare_wanted(self.fleet, wanted, self.repo, squash=squash))
+        applied = apply_together(parts, ApplyOptions(**options))
+        self.wait(record_applied(self.fleet, parts[-1].changes.latest))
+        return applied
 
     def audit(self):
         memory = self.memory

@@ -10,6 +10,7 @@ from typing import Protocol
 
 import msgspec
 
+from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.findings import CheckFinding
@@ -104,6 +105,7 @@ class WorkspaceView:
     published: Published | None = None
     """The latest known publication. The branch may hold more."""
     gate: GateState = NEW_GATE
+    applied: AppliedChanges = NOTHING_APPLIED
 
 
 class Workspaces(Protocol):

@@ -19,6 +19,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.workspace.landing import RequiredKeys, required_keys
@@ -80,6 +81,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
     changes: int = 0
     published: Published | None = None
     gate: GateState = NEW_GATE
+    applied: AppliedChanges = NOTHING_APPLIED
 
 
 class WorkspaceFold(ArchivingFold[S]):
@@ -175,8 +177,10 @@ def dump(before: Workspace | None, after: Workspace) -> dict[str, bytes | None]:
                 changes[f"{part.prefix}{after.name}:{key}"] = _pack(now)
             elif old is not None and old != part.absent:
                 changes[f"{part.prefix}{after.name}:{key}"] = None
-    head = Head(after.base, after.changes, after.published, after.gate)
-    if before is None or head != Head(before.base, before.changes, before.published, before.gate):
+    head = Head(after.base, after.changes, after.published, after.gate, after.applied)
+    if before is None or head != Head(
+        before.base, before.changes, before.published, before.gate, before.applied
+    ):
         changes[head_field(after.name)] = _pack(head)
     return changes
 
@@ -223,7 +227,12 @@ async def load(
     for name, missing in lacking.items():
         head = head_in(next(values))
         known = wanted[name][0] or Workspace(
-            name=name, base=head.base, changes=head.changes, published=head.published, gate=head.gate
+            name=name,
+            base=head.base,
+            changes=head.changes,
+            published=head.published,
+            gate=head.gate,
+            applied=head.applied,
         )
         parts: dict[str, Any] = {}
         for part, decoder, keys in zip(_PARTS, _DECODERS, missing, strict=True):

@@ -66,7 +66,7 @@ class StoredWorkspaces(Workspaces):
         head = ws.head_in(raw)
         if head.base is None:
             return None
-        return WorkspaceView(workspace, head.base, head.changes, head.published, head.gate)
+        return WorkspaceView(workspace, head.base, head.changes, head.published, head.gate, head.applied)
 
     @override
     async def catch_up(self, workspace: str) -> None:

@@ -40,15 +40,18 @@ async def merge_change(
     Raises:
         AgentError, BadInput, Unavailable: a snapshot can't be read.
     """
-    (change,) = await workspaces.changes(carried.workspace, carried.change - 1, carried.change)
+    span = await workspaces.changes(carried.workspace, carried.numbers[0] - 1, carried.change)
+    change, *revisions = (one for one in span if one.number in carried.numbers)
     old = await snapshots.read(carried.workspace, change.number - 1)
-    edited = await snapshots.read(carried.workspace, change.number)
+    edited = await snapshots.read(carried.workspace, carried.change)
     newest = (await workspaces.snapshot(task.workspace, (), task.after)).number
     new = await snapshots.read(task.workspace, newest)
     wanted = set(carried.paths)
     edits = [edit for edit in await asyncio.to_thread(edits_between, old, edited) if edit.path in wanted]
     move, merged = await asyncio.to_thread(merge_edits, edits, old, new)
     message = change.summary if change.commit else change.message
+    if revisions:
+        message = "\n\n".join(dict.fromkeys(one.message or one.summary for one in (change, *revisions)))
     proposed = Proposed(
         snapshot=newest,
         began=newest,
@@ -60,7 +63,7 @@ async def merge_change(
         role=change.role,
         summary=change.summary,
         message=message,
-        weakened=change.weakened,
+        weakened=tuple(finding for one in (change, *revisions) for finding in one.weakened),
     )
     return MergedChange(proposed, sorted(move.conflicts), old, new)
 

@@ -2,31 +2,27 @@
 
 import asyncio
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 from itertools import accumulate
 
 import msgspec
 
 from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
-from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.git.new_commits import describe_new_commits
 from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.result.carrying import KeptChange, files_in_flight, net_changes, without
+from codeconvoy.workers.result.goals import GoalRecord, authors_of_changes, goal_records
+from codeconvoy.workers.result.merges import is_displacement
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY, by_workspace
 from codeconvoy.workers.runtime.projection.job_search import with_families
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.tasks.git_work.kept_changes import (
-    KeptChange,
-    KeptChanges,
-    in_flight,
-    is_displacement,
-    predecessors,
-)
+from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_kept_changes
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
@@ -77,14 +73,12 @@ async def add_carry_plan(
         return msgspec.structs.replace(result, needs_check=needs_check)
     await _wait_for_opener(access, task, view)
     jobs = await read_jobs(access, task, view.name)
-    kept_changes = KeptChanges(access, source, jobs)
-    taken = set(in_flight(jobs, view.name))
-    lacking = [rest for kept in await kept_changes.lacking(view) if (rest := kept.without(taken)).paths]
-    planner = _Planner(source, view.base.ref, jobs)
-    carried = await asyncio.to_thread(lambda: [planner.carry(kept) for kept in lacking])
+    kept = await read_kept_changes(access, view, source, jobs)
+    planner = _Planner(source, view.base.ref, goal_records(jobs), authors_of_changes(jobs))
+    lacking = net_changes(without(kept.lacking, files_in_flight(jobs, view.name)), planner.authors)
+    carried = await asyncio.to_thread(lambda: [planner.carry(change) for change in lacking])
     if is_mended and not carried:
-        pending = await kept_changes.pending(view)
-        carried = await asyncio.to_thread(planner.mend, pending, work.check_failure)
+        carried = await asyncio.to_thread(planner.mend, kept.pending, work.check_failure)
     sizes = accumulate(len(msgspec.msgpack.encode(change)) for change in carried)
     listed = max(1, len([size for size in sizes if size <= MAX_PLAN_BYTES]))
     return msgspec.structs.replace(
@@ -119,31 +113,33 @@ async def _wait_for_opener(access: WorkspaceAccess, task: Task, view: WorkspaceV
 
 @dataclass(frozen=True)
 class _Planner:
-    """Finds the authors of changes among the tasks of these jobs."""
+    """Describes kept changes for their authors."""
 
     source: Source
     ref: str
-    jobs: Sequence[JobState]
-    """The latest job comes first."""
+    goals: Mapping[str, GoalRecord]
+    authors: Mapping[str, TaskState]
 
     def carry(self, kept: KeptChange) -> CarriedChange:
         change = kept.change
-        known = [earlier.commit for earlier in kept.history[: change.number] if earlier.commit]
+        known = [earlier.commit for earlier in kept.ledger.changes[: change.number] if earlier.commit]
         cause = describe_new_commits(
-            self.source.repo, self.ref, self.source.commit, [kept.view.base.commit, *known], kept.paths
+            self.source.repo, self.ref, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
         )
         carried = CarriedChange(
-            workspace=kept.view.name,
+            workspace=kept.workspace,
             change=change.number,
             paths=tuple(sorted(kept.paths)),
             job_id=change.job_id,
             author=TaskSpec(role=self._last_role(kept), goal=change.message or change.summary),
             cause=cause,
+            earlier=tuple(revised.number for revised in kept.earlier),
         )
-        if (made := self._tasks.get(change.task_id)) is None:
+        if (made := self.authors.get(kept.first.task_id)) is None:
             return carried
         job_id = made.task.carried.job_id if made.task.carried else made.task.job_id
-        latest = self._goals.get(made.task.goal_id, made).task
+        finished = self.goals[made.task.task_id].finished
+        latest = finished.state.task if finished else made.task
         author = latest.carried.author if latest.carried else _spec_of(latest)
         if kind_of(latest.work).takes_messages:  # another role may have taken it over
             author = msgspec.structs.replace(author, role=latest.role)
@@ -158,7 +154,7 @@ class _Planner:
 
     def mend(self, pending: Sequence[KeptChange], output: str) -> list[CarriedChange]:
         """Return the task of the author whose files a failed check names, or else of the last author."""
-        authored = [kept for kept in pending if kept.change.task_id in self._tasks]
+        authored = [kept for kept in pending if kept.change.task_id in self.authors]
         named = [kept for kept in authored if any(_is_named(path, output) for path in kept.paths)]
         if not authored:
             return []
@@ -168,32 +164,11 @@ class _Planner:
 
     def _last_role(self, kept: KeptChange) -> str:
         """Return the role that adapts a person's change: that of the last goal; empty if there is none."""
-        states = filter(None, (self._tasks.get(change.task_id) for change in reversed(kept.history)))
+        states = filter(None, (self.authors.get(change.task_id) for change in reversed(kept.ledger.changes)))
         specs = (
             state.task.carried.author if state.task.carried else _spec_of(state.task) for state in states
         )
         return next((spec.role for spec in specs if not spec.path), "")
-
-    @cached_property
-    def _tasks(self) -> dict[str, TaskState]:
-        """The author of each task id that a change can have. A tester's files belong to its unit's author."""
-        authors: dict[str, TaskState] = {}
-        for job, state in self._states():
-            unit = job.units[state.unit]
-            is_author = state.task.task_id in unit.authors
-            if unit.authors:
-                author = state if is_author else job.tasks[unit.authors[0]]
-                authors |= dict.fromkeys((state.task.task_id, state.task.rescue_id), author)
-        return authors
-
-    @cached_property
-    def _goals(self) -> dict[str, TaskState]:
-        """The last finished task of each goal. Its conversation knows all of the goal's changes."""
-        return {state.task.goal_id: state for _, state in self._states() if state.status is TaskStatus.DONE}
-
-    def _states(self) -> Iterator[tuple[JobState, TaskState]]:
-        for job in reversed(self.jobs):
-            yield from ((job, state) for state in job.tasks.values() if state.unit)
 
 
 def _is_named(path: str, output: str) -> bool:

@@ -21,9 +21,9 @@ from codeconvoy.schemas.proposals import WorkspaceAdopted
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.git.lifetime import why_discarded, why_not_pending, why_outdated, why_unfit
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.result.lifetime import why_not_pending, why_outdated, why_surplus, why_unfit
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
 from codeconvoy.workers.tasks.git_work.enter_workspace import (
@@ -32,7 +32,6 @@ from codeconvoy.workers.tasks.git_work.enter_workspace import (
     enter_workspace,
     open_workspace,
 )
-from codeconvoy.workers.tasks.git_work.kept_changes import KeptChanges, predecessors
 from codeconvoy.workers.tasks.git_work.ownership import (
     owned_by,
     owner_of,
@@ -42,6 +41,7 @@ from codeconvoy.workers.tasks.git_work.ownership import (
 )
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of
+from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_kept_changes, record_ledger
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.git_work.workspace_series import WorkspaceSeries
@@ -129,9 +129,12 @@ async def _stay(
     if work.branch or _has_pull_request(view):
         return await enter_workspace(access, task, work, source, asked)
     lineage = await access.lineage(view, source)
+    ledger = await record_ledger(access, view, source, tip)
     if work.check_failure:
         return None
     if await asyncio.to_thread(why_outdated, source.repo, view.base, lineage, tip, source.commit):
+        return None
+    if ledger.pending and why_surplus(ledger, is_update=False):
         return None
     with suppress(RefConflict):
         return await enter_workspace(access, task, work, source, asked, is_replaceable=True)
@@ -154,7 +157,7 @@ async def _leave(access: WorkspaceAccess, task: Task, name: str, source: Source)
     with suppress(BadInput):  # it was reset to a commit of the ref, which adds no work
         await take_in_branch(access, task, view, source, tip)
     view = await access.view(view.name)
-    pending = {kept.view.name for kept in await KeptChanges(access, source, jobs).pending(view)}
+    pending = {kept.workspace for kept in (await read_kept_changes(access, view, source, jobs)).pending}
     unsettled = pending | {job.spec.workspace for job in jobs if job.spec and job.imported and not job.ended}
     line = (view, *await predecessors(access, view))
     oldest = next((one.name for one in reversed(line) if one.name in unsettled), "")
@@ -179,6 +182,7 @@ async def _continue(
 ) -> Entered | str:
     """Enter a workspace, or return the reason why the job needs a new one."""
     view, tip = await read_branch(access, name, source)
+    ledger = await record_ledger(access, view, source, tip)
     if work.check_failure and name == task.workspace:
         return f"{view.base.branch} fails the check with the new commits of {asked.ref}"
     task = _moved(task, name)
@@ -190,15 +194,13 @@ async def _continue(
     lineage = await access.lineage(view, source)
     # A pull request keeps its branch, so a conflict is resolved by a merge.
     merges = work.follows_ref and _has_pull_request(view)
-    over = await asyncio.to_thread(why_not_pending, source.repo, view.base, lineage, tip, source.commit)
+    over = why_not_pending(ledger, tip, source.commit)
     if not over:
         over = await asyncio.to_thread(
             why_outdated, source.repo, view.base, lineage, tip, source.commit, merges
         )
-    if not over and view.published is not None and view.published.red_branch:
-        red_tip = await asyncio.to_thread(branch_tip, source, view.published.red_branch)
-        kept = (source.commit, *filter(None, [tip]))
-        over = await asyncio.to_thread(why_discarded, source.repo, lineage, red_tip, kept)
+    if not over and work.follows_ref and not merges:
+        over = why_surplus(ledger, is_update=work.is_update)
     if reason := over or why_unfit(view.base, asked):
         return reason
     try:

@@ -27,8 +27,8 @@ from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.result.merges import displacement_id
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
-from codeconvoy.workers.tasks.git_work.kept_changes import displacement_id
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import STILL_MERGING, WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import wait_for

@@ -14,7 +14,7 @@ from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.git.lifetime import why_unfit
+from codeconvoy.workers.result.lifetime import why_unfit
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 

@@ -123,7 +123,7 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
         terms=task.terms,
         result=Worked(reverts=work.job_id, reverted_tasks=tasks, stayed=tuple(stayed)),
         role=GIT_ROLE,
-        summary=_summary(work, len(edits), stayed, is_by_user=not task.job_id),
+        summary=_summary(work, len(edits), stayed, titles="" if task.job_id else task.goal),
     )
     if own and not task.job_id:
         message = _message(own, whole.summary, is_whole=not (stayed or work.paths))
@@ -188,9 +188,9 @@ def _message(own: Sequence[Change], summary: str, *, is_whole: bool) -> str:
     return f"{title}\n\n{summary[:1].upper()}{summary[1:]}."
 
 
-def _summary(work: RevertWork, count: int, stayed: Sequence[str], *, is_by_user: bool) -> str:
+def _summary(work: RevertWork, count: int, stayed: Sequence[str], *, titles: str) -> str:
     files = "1 file" if count == 1 else f"{count} files"
-    owner = f"task {work.tasks[0][:8]}" if work.tasks and is_by_user else f"job {work.job_id[:8]}"
+    owner = titles or f"job {work.job_id[:8]}"
     done = f"undo {files} of {owner}" if count else "nothing to undo"
     if not stayed:
         return done

@@ -2,19 +2,25 @@
 
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.apply import ApplyOptions, PendingApply, prepare_apply, prepare_changes
+from codeconvoy.orchestrator.actions.apply import (
+    Applied,
+    ApplyOptions,
+    PendingApply,
+)
 from codeconvoy.orchestrator.actions.apply_check import MergeRefused
 from codeconvoy.orchestrator.actions.apply_plan import describe_commits
+from codeconvoy.orchestrator.actions.apply_result import apply_together, prepare_wanted
 from codeconvoy.orchestrator.actions.diff import read_diff
-from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.actions.record_applied import after_apply
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.applied import offer_update, report_applied, terminal_options
-from codeconvoy.orchestrator.ui.cli.arguments import JobId, JobOrTaskId
+from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -23,14 +29,12 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_json,
     print_note,
     stdout,
+    stored_fleet,
     text_json,
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
-from codeconvoy.orchestrator.views.inbox import read_result_changes
 from codeconvoy.orchestrator.views.job_result import JobDiff
-from codeconvoy.orchestrator.views.lookup import find_job_or_task
-from codeconvoy.schemas.errors import BadInput
 
 
 def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> None:
@@ -87,7 +91,7 @@ def _print_extras(heading: str, extras: Sequence[str]) -> None:
 
 
 def apply_job(
-    job: JobId = None,
+    job: JobOrTaskId = None,
     squash: Annotated[bool, typer.Option("--squash", help="Squash the result into one commit.")] = False,
     output: OutputOption = Output.TEXT,
     no_check: Annotated[
@@ -103,37 +107,32 @@ def apply_job(
     If the result also has the work of other jobs, or builds on commits that your branch lacks, you are asked
     at a terminal. Nothing is done if the merge would touch uncommitted work.
 
+    An applied goal never returns by itself. If you have removed it since, its id brings it again.
+
     ```sh
     convoy apply
     convoy apply 5f0c --squash
     ```
     """
-
-    async def work(fleet: Fleet) -> PendingApply:
-        if job is None:
-            changes = await read_result_changes(fleet, Path.cwd())
-            return await prepare_changes(fleet, changes, Path.cwd(), squash=squash)
-        owner, state = await find_job_or_task(fleet.jobs(), job)
-        if state is not None:
-            remedy = f"Drop other goals with `convoy undo TASK`, then: convoy apply {owner.job_id[:SHORT_ID]}"
-            raise BadInput("job", f"{job!r} is a task, and only a whole job is applied", remedy)
-        return await prepare_apply(fleet, owner, Path.cwd(), squash=squash)
-
-    pending = with_fleet(work)
     can_ask = output is Output.TEXT and is_attended()
-    if can_ask and _asks_for_foreign(pending):
-        pending = pending.with_foreign()
-    is_alone = (
-        can_ask and bool(pending.plan.other_jobs) and not pending.is_undone and _asks_for_job_alone(pending)
-    )
     options = ApplyOptions(check=None) if no_check else terminal_options(can_ask=can_ask)
     try:
-        applied = pending.apply_alone(options) if is_alone else pending.apply(options)
+        with stored_fleet():  # the merge is recorded afterwards
+            parts = with_fleet(lambda fleet: prepare_wanted(fleet, job, Path.cwd(), squash=squash))
+            applied = _ask_and_apply(parts, options) if can_ask else apply_together(parts, options)
+            notes = with_fleet(lambda fleet: after_apply(fleet, parts[-1].changes.latest))
     except MergeRefused as refused:
         if not can_ask:
             raise
         offer_update(refused)
-    report_applied(applied, output)
+    report_applied(replace(applied, notes=applied.notes + notes), output)
+
+
+def _ask_and_apply(parts: Sequence[PendingApply], options: ApplyOptions) -> Applied:
+    first, *others = (part.with_foreign() if _asks_for_foreign(part) else part for part in parts)
+    if not others and first.plan.other_jobs and not first.is_undone and _asks_for_job_alone(first):
+        return first.apply_alone(options)
+    return apply_together([first, *others], options)
 
 
 def _asks_for_foreign(pending: PendingApply) -> bool:

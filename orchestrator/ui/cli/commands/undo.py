@@ -1,11 +1,13 @@
 """`convoy undo`: takes the changes of a job or a goal back, by a change of its own."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from codeconvoy.orchestrator.actions.apply import PendingApply, find_applied_work
+from codeconvoy.orchestrator.actions.record_applied import after_apply
 from codeconvoy.orchestrator.client.steering import Undone
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
@@ -63,7 +65,9 @@ def undo_job(
         return
     fact = plain(f"Your branch {pending.branch} still has this work.")
     if is_attended() and typer.confirm(f"{fact} Take it out, by a new commit?", err=True):
-        report_applied(pending.take_out(terminal_options(can_ask=True)), output)
+        applied = pending.take_out(terminal_options(can_ask=True))
+        notes = with_fleet(lambda fleet: after_apply(fleet, done.job))
+        report_applied(replace(applied, notes=applied.notes + notes), output)
     else:
         command = f"convoy apply {done.job.job_id[:SHORT_ID]}"
         stdout().print(f"{fact} To take it out: {command}", soft_wrap=True)

@@ -11,10 +11,11 @@ from codeconvoy.orchestrator.actions.retry import plan_retry, retry_task
 from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.actions.undo import undo
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
-from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox, read_inboxes, read_result_changes
+from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox, read_inboxes
 from codeconvoy.orchestrator.views.job_report import report_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
+from codeconvoy.orchestrator.views.whole_result import read_whole_result
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
@@ -57,7 +58,7 @@ def test_the_goals_of_several_jobs_are_one_result_until_git_has_them(jobs, way):
     branch, _ = jobs.run("b.txt", "2\n")
     assert states(jobs) == {"a.txt": "ready", "b.txt": "ready"}
     assert inbox_of(jobs).next_command == "convoy apply"
-    assert len(jobs.wait(read_result_changes(jobs.fleet, jobs.repo)).own) == 2
+    assert len(jobs.wait(read_whole_result(jobs.fleet, jobs.repo)).parts[0].changes.own) == 2
     commit(jobs.repo, {"mine.txt": b"mine\n"})
     if way == "cherry-pick":
         git(jobs.repo, "cherry-pick", f"{branch}~1")
@@ -139,7 +140,7 @@ def test_a_dropped_goal_is_neither_advertised_nor_retried_with_its_job(jobs):
     assert inbox_of(jobs).progress == "1 of 1 ready"
     assert inbox_of(jobs).next_command == "convoy apply"
     assert JobView(jobs.end_of(job.job_id)).next_commands == {}
-    assert jobs.wait(read_result_changes(jobs.fleet, jobs.repo)).notes == []
+    assert jobs.wait(read_whole_result(jobs.fleet, jobs.repo)).parts[0].changes.notes == []
     assert jobs.audit().clean
 
 

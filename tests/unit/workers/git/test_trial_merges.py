@@ -3,9 +3,9 @@
 import pygit2
 import pytest
 
-from codeconvoy.workers.git.comparison import compare_result
 from codeconvoy.workers.git.merged import conflicting_paths, is_merged
 from codeconvoy.workers.git.source import borrow_objects
+from codeconvoy.workers.result.comparison import compare_result
 from tests.support.samples.git_repos import commit, git, repository
 
 

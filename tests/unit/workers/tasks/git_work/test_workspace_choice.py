@@ -10,7 +10,7 @@ from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.git.lifetime import why_unfit
+from codeconvoy.workers.result.lifetime import why_unfit
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of

@@ -6,7 +6,8 @@ import pygit2
 import pytest
 
 from codeconvoy.workers.git import trailers
-from codeconvoy.workers.git.comparison import Comparison, compare_result
+from codeconvoy.workers.git.trailers import parse, text_of
+from codeconvoy.workers.result.comparison import Comparison, compare_result
 from tests.support.samples.git_repos import commit, git, repository
 
 
@@ -30,6 +31,10 @@ def repo(tmp_path: Path) -> Path:
 
 def land(repo: Path, number: int, files: dict[str, bytes | None]) -> None:
     commit(repo, files, trailers.message("Goal", trailers.Trailers("w", number, "job", f"t{number}")))
+
+
+def tasks_of(commits):
+    return {named.task for commit in commits if (named := parse(text_of(commit)))}
 
 
 def compare(repo: Path) -> Comparison:
@@ -60,8 +65,8 @@ def test_a_goal_is_applied_however_it_got_there(repo, commands, applied):
     for command in commands:
         git(repo, *command.split())
     compared = compare(repo)
-    assert compared.applied_tasks == applied
-    assert compared.pending_tasks == {"t1", "t2", "t3"} - applied
+    assert tasks_of(compared.applied) == applied
+    assert tasks_of(compared.pending) == {"t1", "t2", "t3"} - applied
     assert compared.conflicts == ()
 
 
@@ -71,7 +76,7 @@ def test_a_reworded_squash_holds_a_goal_whose_lines_a_later_one_has_edited(repo)
     git(repo, "switch", "main")
     git(repo, "merge", "--squash", "result")
     commit(repo, {}, "Reworded")
-    assert compare(repo).applied_tasks == {"t1", "t2", "t3", "t4"}
+    assert tasks_of(compare(repo).applied) == {"t1", "t2", "t3", "t4"}
 
 
 @pytest.mark.parametrize("was_squashed", [False, True])
@@ -83,7 +88,7 @@ def test_an_undo_is_pending_although_the_branch_has_edited_its_file(repo, was_sq
     commit(repo, {}, "Reworded")
     git(repo, "switch", "result")
     land(repo, 4, {"shared.txt": lines(i="3")})
-    assert "t4" in compare(repo).pending_tasks
+    assert "t4" in tasks_of(compare(repo).pending)
 
 
 @pytest.mark.extended
@@ -94,7 +99,7 @@ def test_a_follow_up_that_restores_lines_is_applied_only_if_the_squash_has_it(re
     git(repo, "switch", "main")
     git(repo, "merge", "--squash", "result" if is_in_squash else "result~1")
     commit(repo, {}, "Reworded")
-    assert compare(repo).pending_tasks == (set() if is_in_squash else {"t4"})
+    assert tasks_of(compare(repo).pending) == (set() if is_in_squash else {"t4"})
 
 
 @pytest.mark.extended
@@ -106,13 +111,13 @@ def test_a_goal_that_repeats_an_undone_one_is_pending(repo, command):
     git(repo, *command.split())
     git(repo, "switch", "result")
     land(repo, 5, {"src/new.txt": b"2\n"})
-    assert compare(repo).pending_tasks == {"t5"}
+    assert tasks_of(compare(repo).pending) == {"t5"}
 
 
 def test_only_the_goal_with_the_same_lines_conflicts(repo):
     commit(repo, {"shared.txt": lines(i="mine")})
     compared = compare(repo)
-    assert compared.conflicting_tasks == {"t3"}
+    assert tasks_of(compared.conflicting) == {"t3"}
     assert compared.conflicts == ("shared.txt",)
 
 

@@ -1,6 +1,6 @@
 """Compares a result with a branch of the user: which commits the branch has, and which conflict with it.
 
-Only git is asked, and no ref changes. The branch has a commit if it contains it, or a copy that a rebase, a
+No ref changes. The branch has a commit if it contains it, or a copy that a rebase, a
 cherry-pick or a squash has made. That remains so if the user has edited or reverted the copy since.
 """
 
@@ -11,6 +11,7 @@ from functools import cached_property
 
 import pygit2
 
+from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
@@ -51,21 +52,15 @@ class Comparison:
         """Whether the branch has all of the result's own work."""
         return not self.pending
 
-    @property
-    def pending_tasks(self) -> set[str]:
-        return _tasks_of(self.pending)
 
-    @property
-    def applied_tasks(self) -> set[str]:
-        """The ids of the tasks all of whose commits the branch has."""
-        return _tasks_of(self.applied) - self.pending_tasks
-
-    @property
-    def conflicting_tasks(self) -> set[str]:
-        return _tasks_of(self.conflicting)
-
-
-def compare_result(repo: pygit2.Repository, workspace: str, base: str, result: str, head: str) -> Comparison:
+def compare_result(
+    repo: pygit2.Repository,
+    workspace: str,
+    base: str,
+    result: str,
+    head: str,
+    recorded: AppliedChanges = NOTHING_APPLIED,
+) -> Comparison:
     """Compare a result with a branch.
 
     Args:
@@ -74,9 +69,11 @@ def compare_result(repo: pygit2.Repository, workspace: str, base: str, result: s
         base: the commit that the workspace began with.
         result: a commit of the result branch, usually its tip.
         head: the tip of the user's branch.
+        recorded: the changes that count as applied, whatever the branch has now.
     """
     absent = [commit for commit in walk(repo, result, [head]) if len(commit.parent_ids) == 1][::-1]
     copies = _Branch(repo, base, head).find_copies(result, absent)
+    copies |= _recorded_commits(repo, workspace, absent, head, recorded)
     lacking = [commit for commit in absent if commit.id not in copies]
     own = _own_commits(repo, workspace, base, result, {commit.id for commit in lacking})
     pending = [commit for commit in lacking if commit.id in own]
@@ -85,7 +82,7 @@ def compare_result(repo: pygit2.Repository, workspace: str, base: str, result: s
     of_workspace = [
         commit
         for commit in walk(repo, result, [base])
-        if len(commit.parent_ids) == 1 and _is_of(workspace, commit)
+        if len(commit.parent_ids) == 1 and change_of(workspace, commit)
     ][::-1]
     if not pending:
         return Comparison(of_workspace, (), foreign, copied)
@@ -105,14 +102,28 @@ def compare_result(repo: pygit2.Repository, workspace: str, base: str, result: s
     return Comparison(applied, pending, foreign, copied, merge_base, conflicting, conflicts)
 
 
-def _is_of(workspace: str, commit: pygit2.Commit) -> bool:
+def change_of(workspace: str, commit: pygit2.Commit) -> int:
+    """Return the number of the workspace's change that a commit holds; 0 for any other commit."""
     named = trailers.parse(trailers.text_of(commit))
-    return named is not None and named.workspace == workspace
+    if named is None or named.workspace != workspace:
+        return 0
+    return named.change
 
 
-def _tasks_of(commits: Sequence[pygit2.Commit]) -> set[str]:
-    named = (trailers.parse(trailers.text_of(commit)) for commit in commits)
-    return {trailer.task for trailer in named if trailer and trailer.task}
+def _recorded_commits(
+    repo: pygit2.Repository,
+    workspace: str,
+    commits: Sequence[pygit2.Commit],
+    head: str,
+    recorded: AppliedChanges,
+) -> set[pygit2.Oid]:
+    found = {
+        commit.id for commit in commits if (number := change_of(workspace, commit)) and number in recorded
+    }
+    for tip in recorded.commits:
+        if tip in repo:
+            found.update(commit.id for commit in walk(repo, tip, [head]))
+    return found
 
 
 def _own_commits(
@@ -129,7 +140,7 @@ def _own_commits(
     after_own: set[pygit2.Oid] = set()
     for commit in reversed(list(walk(repo, result, [base]))):
         follows_own = not after_own.isdisjoint(commit.parent_ids)
-        if commit.id in lacking and (follows_own or commit.id in on_branch or _is_of(workspace, commit)):
+        if commit.id in lacking and (follows_own or commit.id in on_branch or change_of(workspace, commit)):
             own.add(commit.id)
         if follows_own or commit.id in own:
             after_own.add(commit.id)
@@ -147,7 +158,7 @@ def _has_foreign_merge(
     for commit in reversed(list(walk(repo, result, [head]))):
         if not after_own.isdisjoint(commit.parent_ids):
             after_own.add(commit.id)
-        elif len(commit.parent_ids) != 1 and not _is_of(workspace, commit):
+        elif len(commit.parent_ids) != 1 and not change_of(workspace, commit):
             return True
     return False
 

@@ -3,15 +3,14 @@
 Each rule returns the reason against continuing, in words for the user, or an empty string.
 """
 
-from collections.abc import Iterable
-
 import pygit2
 
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import Lineage, contains
-from codeconvoy.workers.git.merged import conflicting_paths, is_merged
+from codeconvoy.workers.git.merged import conflicting_paths
+from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 _PATHS_SHOWN = 3
@@ -43,24 +42,6 @@ def why_outdated(
     return ""
 
 
-def why_discarded(repo: pygit2.Repository, lineage: Lineage, red_tip: str | None, kept: Iterable[str]) -> str:
-    """Return why the changes that failed the check must not come back. A workspace can't go on without them.
-
-    Args:
-        repo: the workspace's repository.
-        lineage: its changes.
-        red_tip: the commit of the branch on which they were last published; None: there is no such branch.
-        kept: the commits of the ref and of the result branch, into which the user may have merged them.
-    """
-    published = lineage.published
-    if published is None or not published.red_branch or red_tip is not None:
-        return ""
-    is_merged_back = any(lineage.newest_in(repo, commit)[1] > published.change for commit in kept)
-    if is_merged_back:
-        return ""
-    return f"{published.red_branch} was deleted"
-
-
 def why_unfit(base: Base, asked: Base) -> str:
     """Return why a job's commands don't fit a workspace.
 
@@ -76,30 +57,38 @@ def why_unfit(base: Base, asked: Base) -> str:
     return ""
 
 
-def why_not_pending(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:
-    """Return why a workspace has no pending work. The arguments are those of `why_outdated`."""
-    published = lineage.published
-    if published is None or base.branch == base.ref:
+def why_not_pending(ledger: ResultLedger, tip: str | None, ref: str) -> str:
+    """Return why a workspace has no work to continue. `tip` and `ref` are as for `why_outdated`."""
+    base = ledger.view.base
+    published = ledger.view.published
+    if published is None:
         return ""
-    work = [change for change in lineage.changes if not change.commit]
-    has_unpublished = any(change.number > published.change for change in work)
-    if not published.change:  # no branch was written
-        is_outdated = not has_unpublished and tip is None and ref != base.commit
-        if is_outdated:
-            return "the last job changed nothing"
+    if ledger.is_red_discarded:  # a workspace can't go on without some of its changes
+        return f"{published.red_branch} was deleted"
+    if base.branch == base.ref:
         return ""
-    last = tip or published.commit
-    is_all_by_agents = last == published.commit and all(
-        change.taken_from != base.branch for change in lineage.changes
-    )
-    tasks = {change.task_id for change in work if is_all_by_agents and change.number <= published.change}
-    if last not in repo or not is_merged(repo, last, ref, tasks):
-        if tip is None:
-            return f"{base.branch} was deleted"
+    if ledger.seen.is_deleted and ledger.seen.applied.through < published.change:
+        return f"{base.branch} was deleted"
+    if ledger.pending:
         return ""
-    if has_unpublished and contains(repo, last, published.commit):
-        return ""
-    return f"{base.ref} already has all that {base.branch} held"
+    if ledger.seen.is_exhausted:
+        return f"{base.ref} already has all that {base.branch} held"
+    if not published.change and tip is None and ref != base.commit:
+        return "the last job changed nothing"
+    return ""
+
+
+def why_surplus(ledger: ResultLedger, *, is_update: bool) -> str:
+    """Return why a workspace holds more than the user's commits and the pending goals.
+
+    Undone work is only in its history, which `convoy apply` leaves out. So only an update removes that.
+    """
+    base = ledger.view.base
+    if ledger.seen.has_copies:
+        return f"a part of {base.branch} was applied to {base.ref}"
+    if is_update and ledger.undone and ledger.pending:
+        return f"{base.branch} has commits that were undone"
+    return ""
 
 
 def _dropped_commit(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:

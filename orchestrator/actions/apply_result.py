@@ -1,0 +1,137 @@
+"""Selects the goals that `convoy apply` brings, and applies them together."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import pygit2
+
+from codeconvoy.orchestrator.actions.apply import (
+    Applied,
+    ApplyOptions,
+    ApplyOutcome,
+    PendingApply,
+    check_ended,
+    prepare_apply,
+    prepare_changes,
+)
+from codeconvoy.orchestrator.actions.apply_plan import ApplyPlan
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.inbox import read_inbox_of
+from codeconvoy.orchestrator.views.job_result import JobChanges
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.whole_result import read_whole_result
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.result.comparison import change_of
+from codeconvoy.workers.result.goals import authors_of_changes
+from codeconvoy.workers.result.ledger import ResultLedger
+
+
+async def prepare_wanted(
+    fleet: Fleet, wanted: str | None, directory: Path, *, squash: bool = False
+) -> list[PendingApply]:
+    """Plan the merges of the current branch's whole result, of a job, or of a goal that was applied before.
+
+    Raises:
+        BadInput, Unavailable: as for `prepare_apply`.
+    """
+    if wanted is None:
+        return await _prepare_whole(fleet, directory, squash)
+    job, state = await find_job_or_task(fleet.jobs(), wanted)
+    if state is None:
+        return [await prepare_apply(fleet, job, directory, squash=squash)]
+    return [await _prepare_again(fleet, job, state, directory)]
+
+
+async def _prepare_whole(fleet: Fleet, directory: Path, squash: bool) -> list[PendingApply]:
+    whole = await read_whole_result(fleet, directory)
+    parts = [part for part in whole.parts if any(goal.jobs[0].ended for goal in part.goals)]
+    if not parts:
+        parts = [whole.parts[-1]]
+        check_ended(parts[0].changes)
+        if whole.not_carried:
+            raise BadInput("result", "its goals are still to be carried", "Run `convoy update` first")
+    *earlier, last = [await prepare_changes(fleet, part.changes, directory, squash=squash) for part in parts]
+    running = (note for part in whole.parts if part not in parts for note in part.changes.notes)
+    return [*earlier, replace(last, notes=(*last.notes, *running, *whole.notes))]
+
+
+async def _prepare_again(fleet: Fleet, job: JobState, state: TaskState, directory: Path) -> PendingApply:
+    """Plan one commit with all that was ever applied of a goal."""
+    inbox = await read_inbox_of(fleet, job, directory)
+    goal = next((one for one in inbox.history if one.goal_id == state.task.goal_id), None) if inbox else None
+    applied: list[tuple[ResultLedger, set[int]]] = []
+    if inbox is not None and goal is not None:
+        authors = authors_of_changes(goal.jobs)
+        task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal.goal_id}
+        applied = [
+            (ledger, numbers)
+            for ledger in inbox.workspaces.values()
+            if (numbers := _applied_of(ledger, task_ids))
+        ]
+    if goal is None or not applied:
+        reason = (
+            f"{state.task.goal_id[:SHORT_ID]!r} is a goal that was never applied, and comes only with its job"
+        )
+        remedy = f"Drop other goals with `convoy undo GOAL`, then: convoy apply {job.job_id[:SHORT_ID]}"
+        raise BadInput("job", reason, remedy)
+    last = applied[-1][0]
+    pending = await prepare_changes(fleet, JobChanges(goal.jobs, last.view, last.changes), directory)
+    commits = [commit for part in applied for commit in _commits_of(pending.target.repo, *part)]
+    if len(commits) < sum(len(numbers) for _, numbers in applied):
+        remedy = f"Get its patch: convoy diff {goal.goal_id[:SHORT_ID]}"
+        raise BadInput("job", f"the commits of “{goal.title}” are gone", remedy)
+    plan = ApplyPlan(pending.plan.commit, None, commits, commits, (), must_pick=True)
+    return replace(pending, plan=plan, notes=(), title=goal.title)
+
+
+def _applied_of(ledger: ResultLedger, task_ids: set[str]) -> set[int]:
+    changes = (change for task_id in task_ids for change in ledger.by_task.get(task_id, ()))
+    return {change.number for change in changes if ledger.is_applied(change) and ledger.kept_paths(change)}
+
+
+def _commits_of(repo: pygit2.Repository, ledger: ResultLedger, numbers: set[int]) -> list[pygit2.Commit]:
+    view = ledger.view
+    if view.published is None or view.published.commit not in repo:
+        return []
+    commits = (
+        one for one in walk(repo, view.published.commit, [view.base.commit]) if len(one.parent_ids) == 1
+    )
+    return [commit for commit in commits if change_of(view.name, commit) in numbers][::-1]
+
+
+def apply_together(parts: Sequence[PendingApply], options: ApplyOptions) -> Applied:
+    """Apply all parts of a result, or none. Each is checked on top of those before it.
+
+    Raises:
+        BadInput, Unavailable: as for `PendingApply.apply`.
+    """
+    if len(parts) == 1:
+        return parts[0].apply(options)
+    target = parts[0].target
+    done = []
+    with target.writing_once():
+        for part in parts:
+            try:
+                done.append(replace(part, target=target).apply(replace(options, leaves_conflicts=False)))
+            except BadInput as error:
+                if error.field != "result":
+                    raise
+                commands = ", ".join(f"convoy apply {one.changes.latest.job_id[:SHORT_ID]}" for one in parts)
+                remedy = (
+                    f"Nothing was changed. These jobs have worked apart, so apply them in turn: {commands}"
+                )
+                raise BadInput(error.field, error.reason, remedy) from error
+    *earlier, last = [one for one in done if one.outcome is not ApplyOutcome.ALREADY_APPLIED] or done
+    return replace(
+        last,
+        summary=". ".join(one.summary for one in (*earlier, last)),
+        notes=tuple(dict.fromkeys(note for one in done for note in one.notes)),
+        other_jobs=(
+            *(job_id for one in earlier for job_id in (one.job_id, *one.other_jobs)),
+            *last.other_jobs,
+        ),
+    )

@@ -1,0 +1,184 @@
+"""Applied work stays the user's, and a result is their tip plus the pending goals. Plain git is the judge."""
+
+import pytest
+
+from codeconvoy.orchestrator.actions.diff import read_diff
+from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.schemas.errors import BadInput
+from tests.support.agents.shop_agent import FILES, ShopAgent
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.daily_jobs import texts_of
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
+
+pytestmark = pytest.mark.slow
+
+
+def agent(task, request, files):
+    """Besides the shop's goals, `unsign X` moves a name from the list into a file."""
+    verb, name = request.split()
+    if verb == "unsign":
+        return {"list": files["list"].replace(f" {name}", ""), name: "moved\n"}
+    if verb == "sign" and name in files["list"]:
+        return {}
+    return ShopAgent()(task, request, files)
+
+
+@pytest.fixture
+def repo(tmp_path):
+    path = repository(tmp_path / "shop", FILES)
+    git(path, "config", "user.name", "Ann")
+    git(path, "config", "user.email", "ann@example.org")
+    return path
+
+
+@pytest.fixture
+def jobs(repo):
+    with goal_jobs(repo, agent, "") as running:
+        yield running
+
+
+def added(repo, ref="HEAD"):
+    return texts_of(repo, ref).keys() - FILES.keys()
+
+
+def shown(jobs):
+    inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+    return {goal.title: goal.state for goal in inbox.history}, inbox.next_command
+
+
+def diff(jobs):
+    return jobs.wait(read_diff(jobs.fleet, None, jobs.repo)).files
+
+
+def pick(repo, job, path):
+    git(repo, "cherry-pick", git(repo, "log", "-1", "--format=%H", job.published.branch, "--", path))
+
+
+@pytest.mark.smoke
+def test_a_goal_that_was_tidied_away_returns_only_by_its_id(repo, jobs):
+    start = git(repo, "rev-parse", "HEAD")
+    first = jobs.run("write a", "write b")
+    assert "“write b”" in jobs.apply().summary
+    git(repo, "reset", "--soft", start)
+    commit(repo, {"a": b"tidied\n", "b": None})
+    assert shown(jobs) == ({"write a": "applied", "write b": "applied"}, "")
+    assert jobs.apply().outcome == "already_applied"
+
+    assert added(repo, jobs.run("write c").published.branch) == {"a", "c"}
+    assert len(jobs.rounds) == 3
+    assert jobs.apply(goal_ids(first)["write b"]).outcome == "squashed"
+    assert jobs.apply(goal_ids(first)["write b"]).outcome == "already_applied"
+    assert added(repo) == {"a", "b"}
+    assert jobs.audit().clean
+
+
+def test_a_job_that_was_reset_away_returns_without_the_others(repo, jobs):
+    jobs.run("write a")
+    second = jobs.run("write b")
+    jobs.apply()
+    git(repo, "reset", "--hard", "ORIG_HEAD")
+    jobs.apply(second.job_id)
+    assert added(repo) == {"b"}
+
+
+@pytest.mark.parametrize("removal", [("revert", "--no-edit", "HEAD"), ("reset", "--hard", "HEAD~")])
+def test_a_picked_goal_leaves_the_result_and_stays_out(repo, jobs, removal):
+    first = jobs.run("write a", "write b")
+    commit(repo, {"mine": b"mine\n"})
+    pick(repo, first, "a")
+    assert diff(jobs) == ("b",)
+    if removal[0] == "reset":
+        jobs.run("write b")  # a reset leaves no trace, so a job has to see the pick before
+    git(repo, *removal)
+    assert added(repo, jobs.run("write c").published.branch) == {"mine", "b", "c"}
+    jobs.apply()
+    assert added(repo) == {"mine", "b", "c"}
+
+
+def test_applying_to_another_branch_leaves_the_result_pending(repo, jobs):
+    job = jobs.run("write a")
+    git(repo, "switch", "-c", "trial")
+    jobs.apply(job.job_id)
+    git(repo, "switch", "main")
+    assert shown(jobs) == ({"write a": "ready"}, "convoy apply")
+
+
+@pytest.mark.parametrize("by_git", [False, True])
+def test_a_dropped_goal_does_not_reach_the_history(repo, jobs, by_git):
+    job = jobs.run("write a", "write dump")
+    _, state = jobs.wait(find_job_or_task(jobs.fleet.jobs(), goal_ids(job)["write dump"]))
+    assert "“write dump”" in jobs.wait(undo(jobs.fleet, job, (), state)).summary
+    if by_git:
+        git(repo, "merge", jobs.update(job).published.branch)
+    else:
+        jobs.apply()
+    assert added(repo) == {"a"}
+    assert "dump" not in git(repo, "rev-list", "--objects", "HEAD") + git(repo, "log")
+    assert shown(jobs) == ({"write a": "applied", "write dump": "dropped"}, "")
+
+
+def test_the_users_commits_stay_on_the_first_parent_line(repo, jobs):
+    job = jobs.run("write a")
+    mine = commit(repo, {"mine": b"mine\n"})
+    jobs.update(job)
+    jobs.apply()
+    assert git(repo, "rev-parse", "HEAD^1") == mine
+
+
+def test_no_author_adapts_a_version_that_its_follow_up_has_replaced(repo, jobs):
+    commit(repo, {"mine": b"mine\n"})
+    job = jobs.run("sign bob", "write b")
+    jobs.tell(goal_ids(job)["sign bob"], "unsign bob")
+    git(repo, "reset", "--soft", "HEAD~")
+    commit(repo, {"list": b"names: ann\n"})
+    assert added(repo, jobs.update(job).published.branch) == {"mine", "b", "bob"}
+    assert len(jobs.rounds) == 3
+    assert jobs.update(job) is None
+
+
+def test_a_goal_of_which_its_author_keeps_nothing_is_done(repo, jobs):
+    job = jobs.run("sign bob")
+    commit(repo, {"list": b"names: ann bob\n"})
+    assert shown(jobs) == ({"sign bob": "conflicts"}, "convoy update")
+    jobs.update(job)
+    assert shown(jobs) == ({"sign bob": "done"}, "")
+
+
+def test_a_conflict_in_a_script_offers_the_update(repo, jobs):
+    jobs.run("sign bob")
+    commit(repo, {"list": b"names: ann\n"})
+    assert "convoy update" in jobs.apply().notes[-1]
+
+
+@pytest.mark.parametrize("verb", ["write", "sign"])
+def test_jobs_on_a_detached_head_are_applied_together_or_not_at_all(repo, jobs, verb):
+    git(repo, "switch", "--detach")
+    jobs.run(f"{verb} bob")
+    head = commit(repo, {"mine": b"mine\n"})
+    jobs.run(f"{verb} cay")
+    if verb == "write":
+        assert diff(jobs) == ("bob", "cay")
+        jobs.apply()
+        assert added(repo) == {"mine", "bob", "cay"}
+        assert shown(jobs)[1] == ""
+    else:
+        with pytest.raises(BadInput, match="apply them in turn"):
+            jobs.apply()
+        assert git(repo, "rev-parse", "HEAD") == head
+    assert git(repo, "status", "--porcelain") == ""
+
+
+@pytest.mark.parametrize("squash", [False, True])
+def test_finished_goals_are_applied_while_another_job_runs(repo, jobs, squash):
+    jobs.run("write a")
+    jobs.wait(jobs.memory.pause.acquire())
+    job_id = jobs.submit(jobs.spec("write b"))
+    jobs.wait(jobs.memory.until(lambda: jobs.fleet.jobs().imported(job_id)))
+    assert "more may follow" in jobs.apply(squash=squash).notes[0]
+    commit(repo, {"a": None})
+    jobs.memory.pause.release()
+    assert added(repo, jobs.wait(jobs.memory.end_of(job_id)).published.branch) == {"b"}
+    jobs.apply()
+    assert added(repo) == {"b"}

@@ -1,0 +1,141 @@
+"""Decides which pending changes of a result its newest workspace lacks.
+
+A job that is cancelled, or a worker that dies, forgets no goal: the next import decides the same again.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from codeconvoy.schemas.carried import CarriedChange
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.runtime.projection.protocol import Change
+
+FileOfChange = tuple[str, int, str]
+"""A workspace, the number of one of its changes, and a path."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeptChange:
+    """The edits of a change that are still wanted."""
+
+    ledger: ResultLedger
+    change: Change
+    paths: frozenset[str]
+    earlier: tuple[Change, ...] = ()
+    """The goal's earlier changes that this one has revised, and that are carried with it."""
+
+    @property
+    def workspace(self) -> str:
+        return self.ledger.view.name
+
+    @property
+    def first(self) -> Change:
+        return self.earlier[0] if self.earlier else self.change
+
+
+@dataclass(frozen=True, slots=True)
+class KeptChanges:
+    """The pending changes of a result, in their order."""
+
+    present: Sequence[KeptChange] = ()
+    """Those that its newest workspace has."""
+    lacking: Sequence[KeptChange] = ()
+    """Those that are still to be carried into it."""
+
+    @property
+    def pending(self) -> list[KeptChange]:
+        return [*self.present, *self.lacking]
+
+
+def kept_changes(ledgers: Iterable[ResultLedger], jobs: Sequence[JobState]) -> KeptChanges:
+    """Follow the changes through workspaces that have replaced each other, given the oldest first."""
+    kept = KeptChanges()
+    for ledger in ledgers:
+        kept = KeptChanges() if ledger.is_discarded else _kept_in(ledger, kept.pending, jobs)
+    return kept
+
+
+def _kept_in(ledger: ResultLedger, inherited: Sequence[KeptChange], jobs: Sequence[JobState]) -> KeptChanges:
+    present = []
+    wanted = list(inherited)
+    for change in ledger.pending:
+        paths = ledger.kept_paths(change)
+        displaced = frozenset(path for path in paths if ledger.merges.displaced.get(path, 0) > change.number)
+        if displaced:
+            wanted.append(KeptChange(ledger, change, displaced))
+        if paths - displaced:
+            present.append(KeptChange(ledger, change, paths - displaced))
+    tasks = [state for state in carrying_tasks(jobs) if state.task.workspace == ledger.view.name]
+    given_up = {task_id for state in tasks if state.is_dropped for task_id in state.task.continues}
+    wanted = [kept for kept in wanted if kept.change.task_id not in given_up]
+    return KeptChanges(present, without(wanted, carried_files(tasks)))
+
+
+def carrying_tasks(jobs: Iterable[JobState]) -> Iterator[TaskState]:
+    for job in jobs:
+        if job.following.wave:
+            yield from (state for state in job.tasks.values() if state.task.carried)
+
+
+def carried_files(tasks: Iterable[TaskState]) -> set[FileOfChange]:
+    """Return the edits that these tasks have carried. An author may have found that none is needed."""
+    return _files_of(
+        state.task.carried for state in tasks if state.status is TaskStatus.DONE or state.changed
+    )
+
+
+def files_in_flight(jobs: Iterable[JobState], workspace: str) -> set[FileOfChange]:
+    """Return the edits that running jobs carry into a workspace, or have tried to."""
+    running = [job for job in jobs if not job.ended and job.spec and job.spec.workspace == workspace]
+    tried = (state.task.carried for state in carrying_tasks(running) if state.task.workspace == workspace)
+    return _files_of(tried) | _files_of(change for job in running for change in job.following.pending)
+
+
+def without(changes: Iterable[KeptChange], files: Collection[FileOfChange]) -> list[KeptChange]:
+    left = []
+    for kept in changes:
+        paths = frozenset(
+            path for path in kept.paths if (kept.workspace, kept.change.number, path) not in files
+        )
+        if paths:
+            left.append(replace(kept, paths=paths))
+    return left
+
+
+def _files_of(changes: Iterable[CarriedChange | None]) -> set[FileOfChange]:
+    return {
+        (change.workspace, number, path)
+        for change in filter(None, changes)
+        for number in change.numbers
+        for path in change.paths
+    }
+
+
+def net_changes(changes: Iterable[KeptChange], authors: Mapping[str, TaskState]) -> list[KeptChange]:
+    """Join the changes of a goal that revise each other, so that no author adapts a version that is gone."""
+    net: list[KeptChange] = []
+    places: dict[tuple[str, str], int] = {}
+    for kept in changes:
+        author = authors.get(kept.change.task_id)
+        goal = (kept.workspace, author.task.goal_id if author else kept.change.task_id)
+        if goal in places and _can_join(before := net[places[goal]], kept):
+            earlier = (*before.earlier, before.change)
+            net[places[goal]] = replace(kept, paths=before.paths | kept.paths, earlier=earlier)
+        else:
+            places[goal] = len(net)
+            net.append(kept)
+    return net
+
+
+def _can_join(before: KeptChange, later: KeptChange) -> bool:
+    """Return whether two changes share a file, and no other change has edited their files in between."""
+    if before.paths.isdisjoint(later.paths) or before.change.number >= later.change.number:
+        return False
+    paths = before.paths | later.paths
+    own = {change.number: before.paths for change in (*before.earlier, before.change)}
+    own[later.change.number] = later.paths
+    for change in later.ledger.changes[before.first.number - 1 : later.change.number]:
+        if not paths.intersection(file.path for file in change.files) <= own.get(change.number, frozenset()):
+            return False
+    return True

@@ -1,0 +1,94 @@
+"""Gives each goal one record, across the jobs that retry it, follow it up and carry it."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import NamedTuple
+
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.work_kinds import kind_of
+
+
+class GoalTask(NamedTuple):
+    """A task that has worked on a goal, with its job."""
+
+    job: JobState
+    state: TaskState
+
+
+@dataclass(frozen=True)
+class GoalRecord:
+    """A goal with all its tasks, the oldest first. A task that serves another one has a record of its own."""
+
+    goal_id: str
+    tasks: Sequence[GoalTask]
+
+    @cached_property
+    def conversation(self) -> GoalTask:
+        """The task that holds the conversation with the goal's author."""
+        holder = self.tasks[0]
+        for task in self.tasks[1:]:
+            state = task.state
+            if state.task.carried is None or _takes_over(state, holder.state):
+                holder = task
+            elif holder.state.task.carried and state.status is TaskStatus.DONE:
+                # git has carried the goal after all, so its author's earlier try is obsolete.
+                holder = self._last_author(state.task.continues) or holder
+        return holder
+
+    @property
+    def finished(self) -> GoalTask | None:
+        """The last task that has succeeded. Its conversation knows all of the goal's changes."""
+        return next((task for task in reversed(self.tasks) if task.state.status is TaskStatus.DONE), None)
+
+    @property
+    def carrier(self) -> JobState | None:
+        """The last job that has carried the goal onto the user's branch."""
+        for job, state in reversed(self.tasks):
+            if state.task.carried and state.status is TaskStatus.DONE:
+                return job
+        return None
+
+    def _last_author(self, continued: Sequence[str]) -> GoalTask | None:
+        authors = {
+            task.state.task.task_id: task
+            for task in self.tasks
+            if kind_of(task.state.task.work).takes_messages
+        }
+        return next((authors[task_id] for task_id in continued if task_id in authors), None)
+
+
+def goal_records(jobs: Iterable[JobState]) -> Mapping[str, GoalRecord]:
+    """Return the goals of some jobs, by the id of each of their tasks."""
+    by_goal: dict[str, list[GoalTask]] = {}
+    for job in sorted(jobs, key=lambda job: job.submitted_at):
+        for state in job.tasks.values():
+            by_goal.setdefault(state.task.goal_id, []).append(GoalTask(job, state))
+    records: dict[str, GoalRecord] = {}
+    for goal_id, tasks in by_goal.items():
+        task_ids = (task_id for _, state in tasks for task_id in (state.task.task_id, *state.task.continues))
+        records |= dict.fromkeys(task_ids, GoalRecord(goal_id, tasks))
+    return records
+
+
+def latest_tasks(jobs: Iterable[JobState]) -> Mapping[str, GoalTask]:
+    """Map each task's id to the task that holds its conversation now."""
+    return {task_id: goal.conversation for task_id, goal in goal_records(jobs).items()}
+
+
+def authors_of_changes(jobs: Iterable[JobState]) -> Mapping[str, TaskState]:
+    """Map each task id that a change can have to its author. A tester's files belong to its unit's author."""
+    authors: dict[str, TaskState] = {}
+    for job in jobs:
+        for task_id, state in job.tasks.items():
+            if state.unit and (of_unit := job.units[state.unit].authors):
+                author = state if task_id in of_unit else job.tasks[of_unit[0]]
+                authors |= dict.fromkeys((task_id, state.task.rescue_id), author)
+    return authors
+
+
+def _takes_over(carrying: TaskState, before: TaskState) -> bool:
+    """Return whether a task that carries a goal has its conversation. It never hides a stopped follow-up."""
+    if not kind_of(carrying.task.work).takes_messages:
+        return False
+    return carrying.status.is_open or before.status is TaskStatus.DONE or before.task.carried is not None

@@ -1,0 +1,147 @@
+"""Decides the state of each change of a result, from the log and from what was observed in git."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from functools import cached_property
+
+from codeconvoy.schemas.applied import AppliedChanges
+from codeconvoy.workers.result.merges import Merges
+from codeconvoy.workers.result.observing import Observation
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.runtime.projection.undoes import is_undo
+
+
+class ChangeState(Enum):
+    """What a change means for the user's branch."""
+
+    APPLIED = auto()
+    DROPPED = auto()
+    """Nothing of it is left to apply, for example after an undo."""
+    DISCARDED = auto()
+    """The user has deleted or reset the branch that held it."""
+    UNPUBLISHED = auto()
+    CONFLICTS = auto()
+    READY = auto()
+
+    @property
+    def is_pending(self) -> bool:
+        return self in (ChangeState.UNPUBLISHED, ChangeState.CONFLICTS, ChangeState.READY)
+
+
+@dataclass(frozen=True)
+class ResultLedger:
+    """The changes of one workspace of a result."""
+
+    view: WorkspaceView
+    changes: Sequence[Change]
+    seen: Observation = field(default_factory=Observation)
+    merges: Merges = field(default_factory=Merges)
+    """Only carrying needs this: people's commits belong to no goal."""
+    is_red_discarded: bool = False
+    """The user has deleted the branch with the changes that failed the check."""
+
+    def state_of(self, change: Change) -> ChangeState:
+        if self.is_applied(change):
+            return ChangeState.APPLIED
+        if not self.kept_paths(change):
+            return ChangeState.DROPPED
+        if self.is_discarded:
+            return ChangeState.DISCARDED
+        if change.number > self.published:
+            return ChangeState.DISCARDED if self.is_red_discarded else ChangeState.UNPUBLISHED
+        if change.number in self.seen.conflicting:
+            return ChangeState.CONFLICTS
+        return ChangeState.READY
+
+    def is_applied(self, change: Change) -> bool:
+        return change.number in self.applied or change.commit in self.applied.commits
+
+    def kept_paths(self, change: Change) -> frozenset[str]:
+        """Return the files in which a change is still wanted. A revert is wanted only for applied work."""
+        if change.commit:
+            return self.merges.added.get(change.number, frozenset())
+        if change.reverts:
+            applied = filter(self.is_applied, self._targets[change.number])
+            return _paths_of(change) & _paths_of(*applied)
+        return _paths_of(change) - _paths_of(*self.reverts_of(change))
+
+    def reverts_of(self, change: Change) -> Sequence[Change]:
+        """Return the changes that take one back: for the user, or for reviewers who have rejected it."""
+        return self._reverts.get(change.number, ())
+
+    @cached_property
+    def applied(self) -> AppliedChanges:
+        return self.view.applied | self.seen.applied
+
+    @property
+    def has_pull_request(self) -> bool:
+        published = self.view.published
+        return bool(published and published.pull_request and published.pull_request.commit)
+
+    @property
+    def needs_record(self) -> bool:
+        """Whether the user's branch has received changes that the log does not list as applied.
+
+        A pull request is merged on its forge: trying it in a clone must not end it.
+        """
+        base = self.view.base
+        return self.applied != self.view.applied and base.branch != base.ref and not self.has_pull_request
+
+    @property
+    def published(self) -> int:
+        """The last change that was published."""
+        return self.view.published.change if self.view.published else 0
+
+    @cached_property
+    def pending(self) -> Sequence[Change]:
+        return [change for change in self.changes if self.state_of(change).is_pending]
+
+    @cached_property
+    def is_discarded(self) -> bool:
+        """Whether the user has removed published work from the result branch without applying it."""
+        published = self.changes[: self.published] if self.seen.is_exhausted else ()
+        return any(not self.is_applied(change) and self.kept_paths(change) for change in published)
+
+    @cached_property
+    def undone(self) -> frozenset[int]:
+        """The changes that the user has undone, wholly or in part, before applying them."""
+        undoes = filter(is_undo, self.changes)
+        return frozenset(
+            change.number
+            for undo in undoes
+            for change in self._targets[undo.number]
+            if not self.is_applied(change) and _paths_of(change) & _paths_of(undo)
+        )
+
+    @cached_property
+    def by_task(self) -> Mapping[str, Sequence[Change]]:
+        changes: dict[str, list[Change]] = {}
+        for change in self.changes:
+            if not change.commit:  # a person's commit is taken in under the id of the task that finds it
+                changes.setdefault(change.task_id, []).append(change)
+        return changes
+
+    @cached_property
+    def _targets(self) -> Mapping[int, Sequence[Change]]:
+        return {change.number: self._find_targets(change) for change in self.changes if change.reverts}
+
+    def _find_targets(self, revert: Change) -> list[Change]:
+        if revert.reverted_tasks:
+            named = [change for task_id in revert.reverted_tasks for change in self.by_task.get(task_id, ())]
+        else:
+            named = [change for change in self.changes if change.job_id == revert.reverts]
+        earlier = (change for change in named if change.number < revert.number)
+        return [change for change in earlier if not (change.commit or change.reverts)]
+
+    @cached_property
+    def _reverts(self) -> Mapping[int, Sequence[Change]]:
+        reverts: dict[int, list[Change]] = {}
+        for revert in self.changes:
+            for change in self._targets.get(revert.number, ()):
+                reverts.setdefault(change.number, []).append(revert)
+        return reverts
+
+
+def _paths_of(*changes: Change) -> frozenset[str]:
+    return frozenset(file.path for change in changes for file in change.files)

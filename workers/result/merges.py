@@ -1,0 +1,61 @@
+"""Reads from git what the commits that a workspace has taken in mean for its own changes."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+import pygit2
+
+from codeconvoy.schemas import ids
+from codeconvoy.workers.git.incoming import contains, walk
+from codeconvoy.workers.git.trailers import parse, text_of
+from codeconvoy.workers.git.trees import changed_paths, entry_at
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+
+
+@dataclass(frozen=True, slots=True)
+class Merges:
+    """The effects of people's commits in a workspace."""
+
+    added: Mapping[int, frozenset[str]] = field(default_factory=dict)
+    """The files that people have edited on the result branch and not on their own, by change."""
+    displaced: Mapping[str, int] = field(default_factory=dict)
+    """The last change that has replaced a conflicting file with the user's version, by path."""
+
+
+def read_merges(repo: pygit2.Repository, view: WorkspaceView, changes: Sequence[Change], head: str) -> Merges:
+    added = {}
+    displaced: dict[str, int] = {}
+    for change in changes:
+        commit = change.commit
+        if commit and change.taken_from == view.base.branch and not contains(repo, head, commit):
+            paths = frozenset(file.path for file in change.files)
+            added[change.number] = paths - _paths_of_ref(repo, view, commit)
+        if is_displacement(view.name, change) and commit in repo:
+            replaced = (path for path, _, after in change.files if after == entry_at(repo, commit, path))
+            displaced |= dict.fromkeys(replaced, change.number)
+    return Merges(added, displaced)
+
+
+def displacement_id(workspace: str, commit: str) -> str:
+    """Return the task id of the change that takes in a commit with its own version of conflicting files."""
+    return ids.derived("displace", workspace, commit)
+
+
+def is_displacement(workspace: str, change: Change) -> bool:
+    return bool(change.commit) and change.task_id == displacement_id(workspace, change.commit)
+
+
+def _paths_of_ref(repo: pygit2.Repository, view: WorkspaceView, tip: str) -> set[str]:
+    """Return the files that only the ref has changed in a result that a person has rebased or merged."""
+    own: set[pygit2.Oid] = set()
+    own_paths: set[str] = set()
+    other_paths: set[str] = set()
+    for commit in reversed(list(walk(repo, tip, [view.base.commit]))) if tip in repo else ():
+        trailers = parse(text_of(commit))
+        if not own.isdisjoint(commit.parent_ids) or (trailers and trailers.workspace == view.name):
+            own.add(commit.id)
+        if len(commit.parent_ids) == 1:
+            (own_paths if commit.id in own else other_paths).update(changed_paths(commit))
+    if own:
+        return other_paths - own_paths
+    return set()

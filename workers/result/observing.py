@@ -1,0 +1,97 @@
+"""Notices what the user has done with a result in git. Workers, commands and screens all use `observe`."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import pygit2
+
+from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.result.comparison import Comparison, change_of, compare_result
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+
+
+class ResultBranch(NamedTuple):
+    """A workspace's result, on the log and in git."""
+
+    workspace: str
+    base: str
+    published: str
+    """The commit of its last publication; empty if there was none."""
+    change: int
+    """The last change of that publication."""
+    tip: str | None
+    """The commit that the branch has now, which people may have moved; None if it does not exist."""
+    applied: AppliedChanges
+
+    @classmethod
+    def of(cls, view: WorkspaceView, tip: str | None) -> "ResultBranch":
+        if (published := view.published) is None:
+            return cls(view.name, view.base.commit, "", 0, tip, view.applied)
+        return cls(view.name, view.base.commit, published.commit, published.change, tip, view.applied)
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """A result beside one commit of the user's branch. The defaults mean that git was not asked."""
+
+    applied: AppliedChanges = NOTHING_APPLIED
+    """The recorded changes, and those that the user's branch has received since."""
+    is_exhausted: bool = False
+    """The result branch has nothing left to apply, or was deleted."""
+    is_deleted: bool = False
+    has_copies: bool = False
+    """Applied work is in the result under commits that the user's branch lacks. A merge of that branch would
+    not remove what the user has removed of it."""
+    has_foreign: bool = False
+    """The result builds on commits that the user's branch lacks."""
+    conflicting: frozenset[int] = frozenset()
+    """The changes that conflict with the user's branch."""
+    conflicts: tuple[str, ...] = ()
+    """The files in which they conflict."""
+
+
+def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> Observation:
+    """Compare a result with a commit of the user's branch."""
+    tip = result.tip
+    if not result.change:
+        return Observation(result.applied)
+    compared = {
+        commit: compare_result(repo, result.workspace, result.base, commit, head, result.applied)
+        for commit in dict.fromkeys((result.published, tip))
+        if commit and commit in repo and not _is_recorded(result, commit)
+    }
+    applied = result.applied
+    for commit, comparison in compared.items():
+        applied |= _applied_in(result, commit, comparison)
+    left = compared.get(tip or "")
+    if left is None or left.is_applied:
+        has_copies = not contains(repo, head, tip or result.published)
+        return Observation(applied, is_exhausted=True, is_deleted=tip is None, has_copies=has_copies)
+    has_copies = bool(_numbers(result, left.copied))
+    seen = Observation(applied, has_copies=has_copies, has_foreign=bool(left.foreign))
+    if not left.conflicts:
+        return seen
+    # If a person's commit on the result branch conflicts, no change can be applied.
+    conflicting = _numbers(result, left.conflicting) or _numbers(result, left.pending)
+    return replace(seen, conflicting=conflicting, conflicts=left.conflicts)
+
+
+def _is_recorded(result: ResultBranch, commit: str) -> bool:
+    """Return whether a commit is known to be applied. A search for its copies takes longer day by day."""
+    if commit == result.published:
+        return result.applied.through >= result.change
+    return commit in result.applied.commits
+
+
+def _applied_in(result: ResultBranch, commit: str, comparison: Comparison) -> AppliedChanges:
+    applied = NOTHING_APPLIED.with_numbers(_numbers(result, comparison.applied))
+    if not comparison.is_applied:
+        return applied
+    through = result.change if commit == result.published else 0
+    return applied | AppliedChanges(through=through, commits=(commit,))
+
+
+def _numbers(result: ResultBranch, commits: Iterable[pygit2.Commit]) -> frozenset[int]:
+    return frozenset(filter(None, (change_of(result.workspace, commit) for commit in commits)))

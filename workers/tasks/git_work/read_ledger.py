@@ -1,0 +1,76 @@
+"""Reads the ledgers of a result for the git worker, and records the changes that it finds applied."""
+
+import asyncio
+from collections.abc import Sequence
+
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.proposals import ChangesApplied
+from codeconvoy.workers.git.incoming import Lineage
+from codeconvoy.workers.git.pruned import borrow
+from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.result.carrying import KeptChanges, kept_changes
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.result.merges import read_merges
+from codeconvoy.workers.result.observing import ResultBranch, observe
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+
+
+async def read_ledger(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None
+) -> ResultLedger:
+    """Compare a workspace, whose branch is at `tip`, with the commit of `source`."""
+    lineage = await access.lineage(view, source)
+
+    def read() -> ResultLedger:
+        taken = [change.commit for change in lineage.changes if change.commit]
+        borrow(source, [view.base.commit, *taken], access.cache)
+        seen = observe(source.repo, ResultBranch.of(view, tip), source.commit)
+        merges = read_merges(source.repo, view, lineage.changes, source.commit)
+        return ResultLedger(view, lineage.changes, seen, merges, _is_red_discarded(source, lineage, tip))
+
+    return await asyncio.to_thread(read)
+
+
+async def record_ledger(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None
+) -> ResultLedger:
+    """Read a ledger against the tip of the result's own branch, and record what that has received."""
+    ledger = await read_ledger(access, view, source, tip)
+    if ledger.needs_record:
+        applied = ChangesApplied(applied=ledger.seen.applied)
+        await access.record(access.writer.ownerless(view.name, "", applied))
+    return ledger
+
+
+async def read_kept_changes(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, jobs: Sequence[JobState]
+) -> KeptChanges:
+    """Return the pending changes of a workspace, and of those that it has replaced."""
+    ledgers = []
+    for one in reversed([view, *await predecessors(access, view)]):
+        tip = await asyncio.to_thread(branch_tip, source, one.base.branch)
+        ledgers.append(await read_ledger(access, one, source, tip))
+    return kept_changes(ledgers, jobs)
+
+
+async def predecessors(access: WorkspaceAccess, view: WorkspaceView) -> list[WorkspaceView]:
+    """Return the workspaces whose kept changes are carried into this one, the latest first."""
+    oldest = view.base.carries_from
+    found = []
+    while view.base.carried_by and view.name != oldest:
+        if (earlier := await access.workspaces.view(view.base.follows)) is None:
+            break
+        found.append(earlier)
+        view = earlier
+    return found
+
+
+def _is_red_discarded(source: Source, lineage: Lineage, tip: str | None) -> bool:
+    """Return whether the user has deleted the branch of a failed check without merging it."""
+    published = lineage.published
+    if published is None or not published.red_branch or branch_tip(source, published.red_branch):
+        return False
+    kept = filter(None, (source.commit, tip))
+    return all(lineage.newest_in(source.repo, commit)[1] <= published.change for commit in kept)

@@ -41,6 +41,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
@@ -51,7 +52,6 @@ from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
 MAX_LISTED = 100
 """The most commits that the message of a squash lists."""
-_AGAIN = "To get back a goal that you have removed since: convoy apply GOAL"
 _WEAKENED = re.compile(r"^Convoy-Weakened\S*: .*$", re.MULTILINE)
 
 
@@ -227,7 +227,10 @@ class PendingApply:
             raise BadInput("job", f"{self._short} was undone", "Nothing is left to apply")
         if plan.is_applied:
             summary = f"“{self._title}” was applied to {self.branch} before"
-            return self._result(ApplyOutcome.ALREADY_APPLIED, summary, _AGAIN)
+            if contains(self.target.repo, self.target.head, plan.commit):
+                return self._result(ApplyOutcome.ALREADY_APPLIED, summary)
+            again = f"If you have removed it since: convoy apply GOAL, or convoy apply {self._short}"
+            return self._result(ApplyOutcome.ALREADY_APPLIED, summary, again)
         what = self._undoing if self._only_undoes else self._name_goals(plan.kept)
         if plan.must_pick:
             return self._pick(plan.own, what, options)
@@ -281,7 +284,7 @@ class PendingApply:
     def _name_tasks(self, task_ids: Iterable[str]) -> str:
         authors = authors_of_changes(self.changes.jobs)
         titles = [goal_title(authors[task_id].task) for task_id in task_ids if task_id in authors]
-        return quoted_titles(titles or [self._title])
+        return quoted_titles(sorted(titles) or [self._title])
 
     @property
     def _only_undoes(self) -> bool:

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.actions.apply import (
     prepare_changes,
 )
 from codeconvoy.orchestrator.actions.apply_plan import ApplyPlan
+from codeconvoy.orchestrator.actions.record_applied import record_applied
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.inbox import read_inbox_of
@@ -42,6 +43,7 @@ async def prepare_wanted(
         return await _prepare_whole(fleet, directory, squash)
     job, state = await find_job_or_task(fleet.jobs(), wanted)
     if state is None:
+        await record_applied(fleet, job)
         return [await prepare_apply(fleet, job, directory, squash=squash)]
     return [await _prepare_again(fleet, job, state, directory)]
 

@@ -121,7 +121,7 @@ def _is_up_to_date(ledger: ResultLedger, cache: Path, *, may_move: bool) -> bool
     tip = branch_tip(source, view.base.branch) or published.commit
     if tip != published.commit or tip not in source.repo:
         return False
-    seen = observe(source.repo, ResultBranch.of(view, tip), source.commit)
+    seen = observe(source.repo, ResultBranch.of(source.repo, view, tip), source.commit)
     if seen.is_exhausted or not published.change:
         return True
     if is_deleted(view, source):

@@ -93,9 +93,9 @@ class UserRepository:
         other record of what the branch had received by then.
         """
         head = self._commit(f"refs/heads/{branch.name}") or self._commit("HEAD")
-        if head is None:
+        if self._repo is None or head is None:
             return Observation()
-        result = ResultBranch.of(workspace, self._commit(f"refs/heads/{workspace.base.branch}"))
+        result = ResultBranch.of(self._repo, workspace, self._commit(f"refs/heads/{workspace.base.branch}"))
         try:
             if self._commit(next_base):
                 result = result._replace(applied=_observe(self._name, result, next_base).applied)

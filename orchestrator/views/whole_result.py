@@ -4,6 +4,7 @@ Jobs on a detached `HEAD` and named workspaces stay apart, so a result has one p
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -58,6 +59,8 @@ async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
             goals = [goal for goal in goals if goal.is_to_take_out]
         if goals or any(not job.ended and job.imported for job in inbox.pending_jobs(name)):
             parts.append(ResultPart(_changes_in(inbox, ledger, goals, latest), goals))
+    if latest.workspace and (known := inbox.workspaces.get(latest.workspace.name)):
+        latest = replace(latest, workspace=replace(latest.workspace, applied=known.applied))
     return WholeResult(parts or [ResultPart(latest)], not_carried)
 
 

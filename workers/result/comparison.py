@@ -5,7 +5,7 @@ cherry-pick or a squash has made. That remains so if the user has edited or reve
 """
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -24,6 +24,8 @@ _SQUASHED = re.compile(r"^(?:commit|Convoy-Squashed:) ([0-9a-f]{40})$", re.MULTI
 """Finds the commits that the message of a squash names: ours, or that of `git merge --squash`."""
 _TASK = re.compile(r"^\s*Convoy-Task: (\S+)$", re.MULTILINE)
 _CHANGE = re.compile(r"^\s*Convoy-Change: (\d+)$", re.MULTILINE)
+_NamedChange = tuple[str, int | None]
+"""A task that a message names, with the number of its change; None stands for all of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +62,7 @@ def compare_result(
     result: str,
     head: str,
     recorded: AppliedChanges = NOTHING_APPLIED,
+    former_heads: Sequence[str] = (),
 ) -> Comparison:
     """Compare a result with a branch.
 
@@ -70,9 +73,11 @@ def compare_result(
         result: a commit of the result branch, usually its tip.
         head: the tip of the user's branch.
         recorded: the changes that count as applied, whatever the branch has now.
+        former_heads: earlier tips of the user's branch. The changes that they name count as applied, too.
     """
     absent = [commit for commit in walk(repo, result, [head]) if len(commit.parent_ids) == 1][::-1]
     copies = _Branch(repo, base, head).find_copies(result, absent)
+    copies |= _rewritten_away(repo, absent, head, former_heads)
     copies |= _recorded_commits(repo, workspace, absent, head, recorded)
     lacking = [commit for commit in absent if commit.id not in copies]
     own = _own_commits(repo, workspace, base, result, {commit.id for commit in lacking})
@@ -124,6 +129,35 @@ def _recorded_commits(
         if tip in repo:
             found.update(commit.id for commit in walk(repo, tip, [head]))
     return found
+
+
+def _rewritten_away(
+    repo: pygit2.Repository, commits: Sequence[pygit2.Commit], head: str, former_heads: Sequence[str]
+) -> set[pygit2.Oid]:
+    """Return the commits that the branch once had. Equal edits are no evidence: they may precede the job."""
+    walker = walk(repo, head, [head])
+    for tip in former_heads:
+        if tip in repo:
+            walker.push(pygit2.Oid(hex=tip))
+    changes = _named_changes(walker)
+    return {commit.id for commit in commits if _is_among(commit, changes)}
+
+
+def _named_changes(commits: Iterable[pygit2.Commit]) -> set[_NamedChange]:
+    changes: set[_NamedChange] = set()
+    for text in map(trailers.text_of, commits):
+        tasks = _TASK.findall(text)
+        numbers = [int(number) for number in _CHANGE.findall(text)]
+        if len(numbers) == len(tasks):
+            changes.update(zip(tasks, numbers, strict=True))
+        else:
+            changes.update((task, None) for task in tasks)
+    return changes
+
+
+def _is_among(commit: pygit2.Commit, changes: set[_NamedChange]) -> bool:
+    named = trailers.parse(trailers.text_of(commit))
+    return named is not None and not changes.isdisjoint({(named.task, named.change), (named.task, None)})
 
 
 def _own_commits(
@@ -235,7 +269,7 @@ class _Branch:
                 not paths.isdisjoint(changed_paths(other)) and not self._precedes(other, commit)
                 for other in others
             )
-        return not self._changes.isdisjoint({(named.task, named.change), (named.task, None)})
+        return _is_among(commit, self._changes)
 
     def _has_edits_of(self, commit: pygit2.Commit) -> bool:
         """Return whether one commit here has made all the edits that this one makes."""
@@ -260,17 +294,8 @@ class _Branch:
         return _changes_nothing(merge_change(self._repo, commit, holder.tree), holder.tree)
 
     @cached_property
-    def _changes(self) -> set[tuple[str, int | None]]:
-        """The tasks that messages name, with the numbers of their changes; None stands for all of them."""
-        changes: set[tuple[str, int | None]] = set()
-        for text in map(trailers.text_of, self._commits):
-            tasks = _TASK.findall(text)
-            numbers = [int(number) for number in _CHANGE.findall(text)]
-            if len(numbers) == len(tasks):
-                changes.update(zip(tasks, numbers, strict=True))
-            else:
-                changes.update((task, None) for task in tasks)
-        return changes
+    def _changes(self) -> set[_NamedChange]:
+        return _named_changes(self._commits)
 
     @cached_property
     def _by_authorship(self) -> dict[tuple[bytes, int, bytes], list[pygit2.Commit]]:

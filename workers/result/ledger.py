@@ -75,18 +75,15 @@ class ResultLedger:
         return self.view.applied | self.seen.applied
 
     @property
-    def has_pull_request(self) -> bool:
-        published = self.view.published
-        return bool(published and published.pull_request and published.pull_request.commit)
-
-    @property
     def needs_record(self) -> bool:
         """Whether the user's branch has received changes that the log does not list as applied.
 
         A pull request is merged on its forge: trying it in a clone must not end it.
         """
         base = self.view.base
-        return self.applied != self.view.applied and base.branch != base.ref and not self.has_pull_request
+        return (
+            self.applied != self.view.applied and base.branch != base.ref and not self.view.has_pull_request
+        )
 
     @property
     def published(self) -> int:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from itertools import islice
 from typing import NamedTuple
 
 import pygit2
@@ -10,6 +11,8 @@ from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.result.comparison import Comparison, change_of, compare_result
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+
+_REFLOG_ENTRIES = 100
 
 
 class ResultBranch(NamedTuple):
@@ -24,12 +27,15 @@ class ResultBranch(NamedTuple):
     tip: str | None
     """The commit that the branch has now, which people may have moved; None if it does not exist."""
     applied: AppliedChanges
+    former_heads: tuple[str, ...] = ()
+    """Recent tips of the user's branch. They show a merge that was rewritten before it was recorded."""
 
     @classmethod
-    def of(cls, view: WorkspaceView, tip: str | None) -> "ResultBranch":
+    def of(cls, repo: pygit2.Repository, view: WorkspaceView, tip: str | None) -> "ResultBranch":
         if (published := view.published) is None:
             return cls(view.name, view.base.commit, "", 0, tip, view.applied)
-        return cls(view.name, view.base.commit, published.commit, published.change, tip, view.applied)
+        former = () if view.has_pull_request else _read_former_heads(repo, view.base.ref)
+        return cls(view.name, view.base.commit, published.commit, published.change, tip, view.applied, former)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +64,9 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> Observa
     if not result.change:
         return Observation(result.applied)
     compared = {
-        commit: compare_result(repo, result.workspace, result.base, commit, head, result.applied)
+        commit: compare_result(
+            repo, result.workspace, result.base, commit, head, result.applied, result.former_heads
+        )
         for commit in dict.fromkeys((result.published, tip))
         if commit and commit in repo and not _is_recorded(result, commit)
     }
@@ -76,6 +84,13 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> Observa
     # If a person's commit on the result branch conflicts, no change can be applied.
     conflicting = _numbers(result, left.conflicting) or _numbers(result, left.pending)
     return replace(seen, conflicting=conflicting, conflicts=left.conflicts)
+
+
+def _read_former_heads(repo: pygit2.Repository, ref: str) -> tuple[str, ...]:
+    name = f"refs/heads/{ref.removeprefix('refs/heads/')}"
+    if not pygit2.reference_is_valid_name(name) or name not in repo.references:
+        return ()
+    return tuple(str(entry.oid_new) for entry in islice(repo.references[name].log(), _REFLOG_ENTRIES))
 
 
 def _is_recorded(result: ResultBranch, commit: str) -> bool:

@@ -107,6 +107,12 @@ class WorkspaceView:
     gate: GateState = NEW_GATE
     applied: AppliedChanges = NOTHING_APPLIED
 
+    @property
+    def has_pull_request(self) -> bool:
+        """Whether its branch was pushed for a pull request."""
+        link = self.published.pull_request if self.published else None
+        return link is not None and bool(link.commit)
+
 
 class Workspaces(Protocol):
     """Reads workspaces. Every call may raise Unavailable."""

@@ -26,7 +26,7 @@ async def read_ledger(
     def read() -> ResultLedger:
         taken = [change.commit for change in lineage.changes if change.commit]
         borrow(source, [view.base.commit, *taken], access.cache)
-        seen = observe(source.repo, ResultBranch.of(view, tip), source.commit)
+        seen = observe(source.repo, ResultBranch.of(source.repo, view, tip), source.commit)
         merges = read_merges(source.repo, view, lineage.changes, source.commit)
         return ResultLedger(view, lineage.changes, seen, merges, _is_red_discarded(source, lineage, tip))
 

@@ -57,10 +57,15 @@ def pick(repo, job, path):
 
 
 @pytest.mark.smoke
-def test_a_goal_that_was_tidied_away_returns_only_by_its_id(repo, jobs):
+@pytest.mark.parametrize("by_git", [False, True])
+def test_a_goal_that_was_tidied_away_returns_only_by_its_id(repo, jobs, by_git):
     start = git(repo, "rev-parse", "HEAD")
     first = jobs.run("write a", "write b")
-    assert "“write b”" in jobs.apply().summary
+    if by_git:
+        git(repo, "merge", first.published.branch)
+    else:
+        assert "“write b”" in jobs.apply().summary
+        git(repo, "reflog", "expire", "--expire=all", "--all")  # only the record is left
     git(repo, "reset", "--soft", start)
     commit(repo, {"a": b"tidied\n", "b": None})
     assert shown(jobs) == ({"write a": "applied", "write b": "applied"}, "")
@@ -89,8 +94,6 @@ def test_a_picked_goal_leaves_the_result_and_stays_out(repo, jobs, removal):
     commit(repo, {"mine": b"mine\n"})
     pick(repo, first, "a")
     assert diff(jobs) == ("b",)
-    if removal[0] == "reset":
-        jobs.run("write b")  # a reset leaves no trace, so a job has to see the pick before
     git(repo, *removal)
     assert added(repo, jobs.run("write c").published.branch) == {"mine", "b", "c"}
     jobs.apply()

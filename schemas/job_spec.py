@@ -225,7 +225,7 @@ class Retry(_Spec, frozen=True, kw_only=True):
     spent_usd: float = 0.0
     """The cost of the earlier jobs. It counts against the ceiling for a job if `account` lacks them."""
     workspace: str = ""
-    """The workspace of the earlier job, if that has no owner by which its result could be found."""
+    """The workspace of the earlier job. It finds a result without an owner, or with a renamed branch."""
     account: str = ""
     """The first of the earlier jobs, if any. All jobs that continue it share its ceiling."""
     account_usd: float = 0.0

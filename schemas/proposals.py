@@ -11,6 +11,7 @@ import msgspec
 
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.applied import AppliedChanges
+from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.campaign_records import Quota
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding
@@ -79,6 +80,8 @@ class WorkspaceOpened(
     """The owner of the job that opened the workspace. None: it is from before jobs had owners."""
     carries_from: str = ""
     """The oldest of the replaced workspaces that had kept changes or open jobs left; empty: any may have."""
+    identity: BranchIdentity | None = None
+    """None: the repository is at a URL, or the record is of an earlier version."""
 
 
 class WorkspaceAdopted(
@@ -93,6 +96,14 @@ class ChangesApplied(_Record, frozen=True, kw_only=True, tag_field="-type", tag=
     """The user's branch has received changes of the workspace, by `convoy apply` or by git."""
 
     applied: AppliedChanges
+
+
+class WorkspaceMoved(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.WorkspaceMoved"):
+    """The user has renamed the workspace's ref, or removed its worktree."""
+
+    repository: str
+    ref: str
+    identity: BranchIdentity
 
 
 class Edit(_Record, frozen=True, kw_only=True):
@@ -307,6 +318,7 @@ ProposalPayload = (
     | GateRecord
     | WorkspaceAdopted
     | ChangesApplied
+    | WorkspaceMoved
 )
 
 

@@ -2,6 +2,7 @@
 
 import msgspec
 
+from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.campaign_records import LeftProblem, Share
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
@@ -133,6 +134,8 @@ class WorkspaceChoice(_Result, frozen=True, kw_only=True):
     """The job's ref, with `HEAD` resolved to its branch."""
     change: int
     """The last change of that workspace."""
+    identity: BranchIdentity | None = None
+    """None: the repository is at a URL, or the record is of an earlier version."""
 
 
 class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Imported"):

@@ -14,6 +14,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.results import Published
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.git.linked_worktrees import existing_worktree
 from codeconvoy.workers.git.publish import branch_tip, check_not_checked_out
 from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_name, ref_tip
 from codeconvoy.workers.result.comparison import compare_result
@@ -68,11 +69,12 @@ async def read_branch_jobs(fleet: Fleet) -> list[JobState]:
 
 def _with_local_branch(views: Sequence[WorkspaceView], cache: Path) -> set[str]:
     branches: set[tuple[str, str]] = set()
-    for repository in {view.base.repository for view in views}:
+    paths = {view.name: existing_worktree(view.base.repository, view.base.identity) for view in views}
+    for repository in set(paths.values()):
         with suppress(BadInput, Unavailable):  # the repository is gone
             if source := _open_local(repository, cache):
                 branches.update((repository, name) for name in source.repo.branches.local)
-    return {view.name for view in views if (view.base.repository, view.base.branch) in branches}
+    return {view.name for view in views if (paths[view.name], view.base.branch) in branches}
 
 
 def find_applied_branches(jobs: Sequence[JobState], cache: Path) -> Iterator[AppliedBranch]:
@@ -90,8 +92,9 @@ def find_applied_branches(jobs: Sequence[JobState], cache: Path) -> Iterator[App
             continue
         if workspace not in seen:
             seen.add(workspace)
+            repository = existing_worktree(job.spec.repository, job.branch_identity)
             with suppress(BadInput, Unavailable):  # the repository is gone, or the branch is checked out
-                if (source := _open_local(job.spec.repository, cache)) and _is_applied(job, source, carried):
+                if (source := _open_local(repository, cache)) and _is_applied(job, source, carried):
                     applied.add(workspace)
                     yield from _deletable(job.published, source)
         if workspace in applied and has_all_goals(job):

@@ -19,9 +19,9 @@ import pygit2
 from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, checked_spec
 from codeconvoy.orchestrator.actions.apply_plan import ApplyPlan, describe_commits, plan_apply
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget, TrialMerge
-from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, diff_of, read_job_changes
 from codeconvoy.orchestrator.views.lookup import related_jobs
@@ -47,6 +47,7 @@ from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Local, Source, borrow_objects, locate, ref_tip
 from codeconvoy.workers.result.goals import authors_of_changes
+from codeconvoy.workers.result.identity import RepositoryIdentity
 from codeconvoy.workers.runtime.projection.job_search import family_of
 from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
@@ -468,7 +469,7 @@ def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget
     if directory is None or Worktree(find_root(directory.absolute())).is_detached():
         if not isinstance(location := locate(base.repository), Local):
             raise BadInput("repository", "it is not on this machine", remedy)
-        directory = location.path
+        directory = RepositoryIdentity(base.repository).worktree_on(base.ref) or location.path
     if not ((root := find_root(directory.absolute())) / ".git").exists():
         raise BadInput("repository", f"{directory} is not in a git working tree", remedy)
     target = MergeTarget(root, cache)

@@ -42,6 +42,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 from codeconvoy.workers.result.goals import latest_tasks
+from codeconvoy.workers.result.identity import read_followed, redirect_successor
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
@@ -86,6 +87,7 @@ async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Con
     if job.ended:
         _check_needs(job, state, jobs)
         spec = follow_up(job, [without_answer(state)], len(continuing_jobs(jobs, [state])), jobs)
+        spec = await redirect_successor(fleet.workspaces(), job, spec)
         successor = spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
         return Continuation(job, state, successor)
     if not takes_messages(job):
@@ -126,7 +128,7 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
     landed = {change.task_id for change in changes}
     is_outdated = await _is_outdated(fleet, job, jobs)
     spec = Leftovers(job, job.spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
-    spec = on_account_of(job, spec)
+    spec = await redirect_successor(fleet.workspaces(), job, on_account_of(job, spec))
     if usd is None:
         return spec
     return replace(spec, budget=replace(spec.budget, usd=usd))
@@ -134,7 +136,7 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
 
 async def _is_outdated(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -> bool:
     """Return whether a later job has carried a job's work, or the next one will."""
-    view = await fleet.workspaces().view(job.spec.workspace) if job.spec and job.imported else None
+    view = await read_followed(fleet.workspaces(), job.spec.workspace) if job.spec and job.imported else None
     if view is None:
         return False
     later = (other for other in jobs if other.following.wave)

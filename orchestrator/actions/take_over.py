@@ -9,10 +9,11 @@ from pathlib import Path
 import pygit2
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree, find_root
+from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree, WorktreeVersion
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.drafts import STOP_SECONDS, protected_edits
 from codeconvoy.orchestrator.views.job_result import read_job_changes
@@ -34,6 +35,7 @@ from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import FETCH, Local, locate
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.redact import find_tokens
+from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.snapshots.update import with_edits
@@ -184,7 +186,7 @@ async def _import_draft(
     fleet: Fleet, workspace: str, draft: Proposed, here: Path
 ) -> tuple[Path, WorktreeVersion]:
     """Write a draft and its snapshot as commits to the user's repository, and return that with them."""
-    view = await fleet.workspaces().view(workspace)
+    view = await read_followed(fleet.workspaces(), workspace)
     if view is None:
         raise BadInput("TASK", f"its workspace {workspace!r} is gone", "Start a new job")
     snapshot = await Snapshots(fleet.files()).read(workspace, draft.snapshot)

@@ -26,6 +26,7 @@ from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_facts import JobStatus, MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import new_rule
+from codeconvoy.workers.result.identity import BranchFinder, redirect_successor
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 
 
@@ -65,7 +66,8 @@ async def tell(
     if not takes_messages(job):
         if state.status.is_open and not job.ended:
             return Continuation(job, state, is_ending=True)
-        return Continuation(job, state, plan_follow_up(jobs, {task.task_id: text}, command.by, usd))
+        spec = plan_follow_up(jobs, {task.task_id: text}, command.by, usd)
+        return Continuation(job, state, await redirect_successor(fleet.workspaces(), job, spec))
     assert job.spec is not None, "a job with tasks has a spec"
     if usd not in (None, job.spec.budget.usd):
         raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", "Leave it out")
@@ -155,7 +157,7 @@ def plan_follow_up(
         sent = MessageSent(task_id=state.task.task_id, text=text, by=by)
         states[sent.task_id] = with_message(states.get(sent.task_id, state), sent)
         sources.append(job)
-    if len({job.spec.repository for job in sources if job.spec}) != 1:
+    if len(set(map(BranchFinder().repository_of, sources))) != 1:
         raise BadInput("TASK", "a follow-up needs tasks of exactly one repository", "Start one for each")
     recipients = list(states.values())
     latest = max(sources, key=lambda job: job.submitted_at)

@@ -25,6 +25,7 @@ from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.result.identity import read_followed, redirect
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.lifetime import why_surplus
 from codeconvoy.workers.result.observing import ResultBranch, observe
@@ -54,7 +55,7 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     if inbox is not None:
         name = inbox.newest_workspace(name)
         is_advised = any(inbox.newest_workspace(goal.workspace) == name for goal in inbox.to_update)
-    view = await fleet.workspaces().view(name) if name else None
+    view = await read_followed(fleet.workspaces(), name) if name else None
     if view is None:
         short = job.job_id[:SHORT_ID]
         raise BadInput(
@@ -98,7 +99,7 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     key = ids.derived("update", view.name, on_result[0].job_id, *updates[:1])
     spec = with_tasks(job.spec, (), Retry(follow_up=key, rules=job.rule_texts, is_update=True))
     escalate = spec.escalate if job.spec.mode is JobMode.GOALS else ""
-    spec = replace(on_account_of(job, spec), ref=view.base.ref, escalate=escalate)
+    spec = replace(redirect(on_account_of(job, spec), view.base), ref=view.base.ref, escalate=escalate)
     if not spec.check and view.base.check:  # a job without a check is held to that of its workspace
         spec = replace(spec, check=view.base.check)
     link = view.published.pull_request if view.published else None

@@ -30,12 +30,12 @@ from codeconvoy.orchestrator.actions.project.detection import (
 from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, Warn, read_project
 from codeconvoy.orchestrator.actions.project.local_commands import local_tree
 from codeconvoy.orchestrator.actions.project.survey import survey
-from codeconvoy.orchestrator.actions.project.uncommitted import find_root, start_folder
+from codeconvoy.orchestrator.actions.project.uncommitted import start_folder
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.client.options import JobOptions, make_job_at, pull_request_of
 from codeconvoy.orchestrator.fleet.connection import roles_of
-from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.fleet.settings import Settings, find_root
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.campaign_finder import repairs_check

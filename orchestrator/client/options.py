@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.actions.project.job_of_goals import (
     job_of_goals,
     models_of,
 )
-from codeconvoy.orchestrator.actions.project.uncommitted import find_root
+from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import IssueLink, JobSpec, PullRequestSpec, parse_label

@@ -23,6 +23,7 @@ from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
 from codeconvoy.workers.git.identity_settings import IdentitySettings
+from codeconvoy.workers.git.linked_worktrees import main_worktree
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
@@ -42,13 +43,25 @@ MAX_KEEP_SECONDS = 10 * 366 * 24 * 3_600
 MAX_KEEP_MEGABYTES = 1_000_000
 
 
+def find_root(directory: Path) -> Path:
+    """Return the top of the working tree around a directory, or the directory if it is in none."""
+    # A fleet's directory only poses as a repository.
+    folders = (folder for folder in (directory, *directory.parents) if folder.name != DATA_NAME)
+    return next((folder for folder in folders if os.path.exists(folder / ".git")), directory)
+
+
 def find_data(directory: Path | None = None) -> Path:
-    """Return the fleet's directory, if none is given: one for a whole git repository, wherever in it a
-    command runs. Two fleets on one repository would publish two histories to one branch."""
+    """Return the fleet's directory, if none is given: one for a git repository and all its worktrees.
+
+    Two fleets on one repository would publish two histories to one branch.
+    """
     here = directory or Path.cwd()
-    root = next((folder for folder in (here, *here.parents) if os.path.exists(folder / ".git")), here)
+    root = find_root(here)
     if root.parts[-3:-1] == (DATA_NAME, WORKTREES):
         return root.parent.parent
+    # Earlier versions kept a fleet in each worktree, whose results must stay in reach.
+    if os.path.isfile(root / ".git") and not os.path.isdir(root / DATA_NAME / "kafka"):
+        root = main_worktree(root)
     if root == here and directory is None:
         return Path(DATA_NAME)
     return root / DATA_NAME

@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cache, cached_property
 from itertools import zip_longest
 from pathlib import Path
 from typing import Any
@@ -36,6 +36,7 @@ from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_search import jobs_around
@@ -62,6 +63,8 @@ class BranchInbox:
     owner: str = ""
     is_own: bool = True
     """The result is the user's, or has no owner while the user has none for the branch."""
+    other_worktree: Path | None = None
+    """The worktree that has the branch checked out, if the user is in another one of the repository."""
 
     @property
     def is_idle(self) -> bool:
@@ -222,6 +225,8 @@ class BranchInbox:
             return ""
         if not self.is_local:
             return f"convoy diff {short}"
+        if self.other_worktree is not None:
+            return f"cd {shlex.quote(str(self.other_worktree))}"
         if self.needs_switch:
             return f"git switch {shlex.quote(self.branch)}"
         by_hand = " --no-check" if any(goal.has_conflict for goal in self.to_apply) else ""
@@ -280,12 +285,10 @@ async def read_inbox(fleet: Fleet, directory: Path) -> BranchInbox | None:
 
 async def read_inbox_of(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
     """Return the result that a job is part of; None if it was refused, or only plans."""
-    repository = job.spec.repository if job.spec else ""
-    jobs = [
-        other
-        for other in await jobs_around(fleet.jobs(), job)
-        if other.spec and other.spec.repository == repository
-    ]
+    finder = BranchFinder()
+    repository = finder.repository_of(job)
+    around = await jobs_around(fleet.jobs(), job)
+    jobs = [other for other in around if finder.repository_of(other) == repository]
     return by_job(await read_inboxes(fleet, jobs, directory)).get(job.job_id)
 
 
@@ -317,15 +320,15 @@ async def read_inboxes(
     """
     specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.plan_only]
     workspaces = await _read_workspaces(fleet, [name for job, _ in specs for name in _workspace_names(job)])
-    repositories = {name: UserRepository(name) for name in {spec.repository for _, spec in specs}}
-    current = repository_around(directory).current_branch() if directory else None
+    finder = BranchFinder()
+    open_repository = cache(UserRepository)
+    here = repository_around(directory) if directory else None
     by_branch: dict[UserBranch, list[JobView]] = {}
     for job, spec in specs:
         workspace = workspaces.get(spec.workspace) if job.imported else None
-        # A job that names its workspace keeps `HEAD` as its ref, and the workspace has the branch.
-        ref = workspace.view.base.ref if workspace and spec.ref == "HEAD" else spec.ref
+        worktree, ref = finder.place_of(job, workspace.view.base if workspace else None)
         view = await _read_view(fleet, job, workspace)
-        by_branch.setdefault(repositories[spec.repository].branch_of(ref), []).append(view)
+        by_branch.setdefault(open_repository(worktree).branch_of(ref), []).append(view)
 
     bases = {name: workspace.view.base for name, workspace in workspaces.items()}
     inboxes = []
@@ -334,7 +337,7 @@ async def read_inboxes(
         meant = current_owner() if current_owner() in owners.values() else ""
         for owner in dict.fromkeys(owners.values()):
             owned = [view for view in reversed(views) if owners[view.job.job_id] == owner]
-            inbox = await asyncio.to_thread(_assemble, branch, owned, workspaces, current)
+            inbox = await asyncio.to_thread(_assemble, branch, owned, workspaces, here)
             is_own = owner == meant
             inboxes.append(replace(inbox, owner=owner, is_own=is_own, is_current=is_own and inbox.is_current))
     return sorted(inboxes, key=lambda inbox: -inbox.job.submitted_at)
@@ -344,7 +347,7 @@ def _assemble(
     branch: UserBranch,
     views: Sequence[JobView],
     known: Mapping[str, ResultLedger],
-    current: UserBranch | None,
+    here: UserRepository | None,
 ) -> BranchInbox:
     """Compare the workspaces of a branch's jobs with the branch, and follow their goals."""
     repository = UserRepository(branch.repository)
@@ -355,16 +358,20 @@ def _assemble(
         for name, next_base in zip_longest(names, next_bases, fillvalue="")
     }
     history = follow_goals(views, workspaces, branch.name)
-    checked_out = repository.current_branch()
+    worktree = repository.identity.worktree_on(branch.name)
+    is_checked_out = worktree is not None or branch == repository.current_branch()
+    is_current = is_checked_out if here is None else branch == here.current_branch()
+    is_elsewhere = here is not None and here.identity.name == branch.repository and not is_current
     return BranchInbox(
-        repository=branch.repository,
+        repository=str(worktree or branch.repository),
         branch=branch.name,
-        is_current=repository.is_local and branch == (current or checked_out),
+        is_current=repository.is_local and is_current,
         is_local=repository.is_local,
         views=views,
         history=history,
         workspaces=workspaces,
-        needs_switch=branch != checked_out and repository.has_branch(branch.name),
+        needs_switch=not is_checked_out and repository.has_branch(branch.name),
+        other_worktree=worktree if is_elsewhere else None,
     )
 
 
@@ -378,11 +385,12 @@ def _workspace_names(job: JobState) -> list[str]:
 
 async def _read_workspaces(fleet: Fleet, names: Sequence[str]) -> Mapping[str, ResultLedger]:
     reader = fleet.workspaces()
+    finder = BranchFinder()
 
     async def read(name: str) -> ResultLedger | None:
         with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
             if (view := await reader.view(name)) is not None:
-                return ResultLedger(view, await reader.changes(name))
+                return ResultLedger(finder.follow(view), await reader.changes(name))
         return None
 
     return {result.view.name: result for result in await read_each(read, [*dict.fromkeys(names)]) if result}

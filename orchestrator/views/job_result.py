@@ -24,6 +24,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.result.goals import latest_tasks
+from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -211,7 +212,7 @@ async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -
         related = [*earlier, *(member for member in related if member.submitted_at >= job.submitted_at)]
     family = [member for member in related if member.spec and member.spec.workspace == name]
     await workspaces.snapshot(name, (), after=max(member.change for member in family))
-    return JobChanges(family, await workspaces.view(name), await workspaces.changes(name))
+    return JobChanges(family, await read_followed(workspaces, name), await workspaces.changes(name))
 
 
 async def read_job_diff(fleet: Fleet, job: JobState, *, with_binary: bool = True) -> JobDiff:

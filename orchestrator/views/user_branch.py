@@ -15,6 +15,7 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
@@ -22,6 +23,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.git.trailers import text_of
+from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity
 from codeconvoy.workers.result.observing import Observation, ResultBranch, observe
 from codeconvoy.workers.runtime.projection.job_index import by_ref
 from codeconvoy.workers.runtime.projection.job_search import with_workspaces
@@ -38,6 +40,7 @@ class UserBranch:
     """A branch that jobs work for."""
 
     repository: str
+    """The main worktree; without a branch, the worktree that the jobs have named."""
     name: str
     """The branch's name; without a branch, the ref that the jobs have named, or a short commit id."""
 
@@ -47,6 +50,7 @@ class UserRepository:
 
     def __init__(self, repository: str) -> None:
         self._name = repository
+        self.identity = RepositoryIdentity(repository)
         self._repo: pygit2.Repository | None = None
         with suppress(BadInput, *_GIT_ERRORS):
             if isinstance(location := locate(repository), Local):
@@ -58,10 +62,9 @@ class UserRepository:
         return self._repo is not None
 
     def current_branch(self) -> UserBranch:
-        name = "HEAD"
-        if self._repo is not None and not (self._repo.head_is_unborn or self._repo.head_is_detached):
-            name = self._repo.head.shorthand
-        return UserBranch(self._name, name)
+        if self._repo is None or self._repo.head_is_unborn or self._repo.head_is_detached:
+            return UserBranch(self._name, "HEAD")
+        return UserBranch(self.identity.name, self._repo.head.shorthand)
 
     def has_branch(self, name: str) -> bool:
         return self._commit(f"refs/heads/{name}") is not None
@@ -69,8 +72,10 @@ class UserRepository:
     def branch_of(self, ref: str) -> UserBranch:
         """Return the branch that work on a ref is for. A tag or a commit stands for the one that has it."""
         name = ref.removeprefix("refs/heads/")
-        if self._repo is None or self.has_branch(name):
+        if self._repo is None:
             return UserBranch(self._name, name)
+        if self.has_branch(name):
+            return UserBranch(self.identity.name, name)
         start = self._commit(ref)
         head = self._commit("HEAD")
         if start is not None and head is not None:
@@ -119,21 +124,21 @@ def _observe(repository: str, result: ResultBranch, head: str) -> Observation:
 
 def repository_around(directory: Path) -> UserRepository:
     """Return the repository whose working tree a directory is in."""
-    folders = (directory.absolute(), *directory.absolute().parents)
-    return UserRepository(str(next((folder for folder in folders if (folder / ".git").exists()), directory)))
+    return UserRepository(os.path.realpath(find_root(directory.absolute())))
 
 
 async def jobs_in_view(projection: Jobs, directory: Path) -> list[JobState]:
     """Return the recent jobs, and the user's last results for the branch in a directory, however old."""
-    branch = repository_around(directory).current_branch()
+    repository = repository_around(directory)
+    spellings = await asyncio.to_thread(repository.identity.spellings, repository.current_branch().name)
     owner = current_owner()
     recent = await projection.recent()
     # The index knows a repository and a ref only as their job has spelled them.
     on_branch = await asyncio.to_thread(jobs_of_current_branch, own_jobs(recent, owner), directory)
     latest = on_branch[:_LAST_JOBS]
     latest += await _last_jobs(projection, by_ref(owner))
-    for name, ref in product((owner, ""), (branch.name, "HEAD")):
-        latest += await _last_jobs(projection, by_ref(name, branch.repository, ref))
+    for name, spelling in product((owner, ""), spellings):
+        latest += await _last_jobs(projection, by_ref(name, *spelling))
     return await with_workspaces(projection, recent, latest)
 
 
@@ -150,9 +155,11 @@ async def _last_jobs(projection: Jobs, prefix: str) -> Sequence[JobState]:
 def jobs_of_current_branch(jobs: Sequence[JobState], directory: Path) -> list[JobState]:
     """Return those of the jobs that work for the branch which is checked out in a directory."""
     branch = repository_around(directory).current_branch()
-    starts = {(job.spec.repository, job.spec.ref) for job in jobs if job.spec}
+    finder = BranchFinder()
+    places = {job.job_id: finder.place_of(job) for job in jobs if job.spec}
+    starts = set(places.values())
     repositories = {repository: UserRepository(repository) for repository, _ in starts}
     own = {
         (repository, ref) for repository, ref in starts if repositories[repository].branch_of(ref) == branch
     }
-    return [job for job in jobs if job.spec and (job.spec.repository, job.spec.ref) in own]
+    return [job for job in jobs if places.get(job.job_id) in own]

@@ -13,6 +13,7 @@ from enum import StrEnum
 import msgspec
 
 from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.deprecated.state_fields import WithMovedFields
 from codeconvoy.schemas.events import Strategy
@@ -462,6 +463,13 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         if now < pause.until and not self.ended:
             return pause.reason
         return ""
+
+    @property
+    def branch_identity(self) -> BranchIdentity | None:
+        """The identity of the job's ref, if the fleet has chosen its workspace."""
+        if self.imported is None or self.imported.choice is None:
+            return None
+        return self.imported.choice.identity
 
     @property
     def owner(self) -> str:

@@ -43,6 +43,7 @@ from codeconvoy.schemas.proposals import (
     Unmerged,
     Void,
     WorkspaceAdopted,
+    WorkspaceMoved,
     WorkspaceOpened,
 )
 from codeconvoy.schemas.results import Checked, Found, Published, Reviewed, Tested
@@ -120,6 +121,8 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
         return _adopt(workspace, payload.owner), Verdict()
     if isinstance(payload, ChangesApplied):
         return _note_applied(workspace, payload), Verdict()
+    if isinstance(payload, WorkspaceMoved):
+        return _move(workspace, payload), Verdict()
     if isinstance(payload, GateRecord):
         return gate.on_record(workspace, payload, record.timestamp), Verdict()
     end = workspace.job(record.job_id)
@@ -679,6 +682,7 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
         carried_by=opened.carried_by,
         owner=opened.owner,
         carries_from=opened.carries_from,
+        identity=opened.identity,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
     if base.missing:
@@ -690,6 +694,15 @@ def _note_applied(workspace: Workspace, record: ChangesApplied) -> Workspace:
     if workspace.base is None:  # it was forgotten, and its name may be used again
         return workspace
     return msgspec.structs.replace(workspace, applied=workspace.applied | record.applied)
+
+
+def _move(workspace: Workspace, moved: WorkspaceMoved) -> Workspace:
+    if workspace.base is None:
+        return workspace
+    base = msgspec.structs.replace(
+        workspace.base, repository=moved.repository, ref=moved.ref, identity=moved.identity
+    )
+    return msgspec.structs.replace(workspace, base=base)
 
 
 def _adopt(workspace: Workspace, owner: str) -> Workspace:

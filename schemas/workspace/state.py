@@ -4,6 +4,7 @@ import msgspec
 
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
+from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.events import Entry, Strategy, Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.named_checks import ProjectCheck
@@ -95,6 +96,8 @@ class Base(_State, frozen=True, kw_only=True):
     """The owner who has claimed a workspace from before jobs had owners."""
     carries_from: str = ""
     """The oldest of the replaced workspaces that had kept changes or open jobs left; empty: any may have."""
+    identity: BranchIdentity | None = None
+    """None: the repository is at a URL, or the record is of an earlier version."""
 
 
 class QueueEntry(_State, frozen=True, kw_only=True):

@@ -11,8 +11,9 @@ from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.sandboxed_git import GitRunner
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.git.linked_worktrees import existing_worktree, main_worktree
 from codeconvoy.workers.merge.markers import has_conflict, original_of
-from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces, WorkspaceView
 from codeconvoy.workers.snapshots.draft_rebase import (
     Rebased,
     cherry_pick,
@@ -126,7 +127,7 @@ class Checkouts:
         record = left.proposal
         draft = left.proposal.payload
         views = [await self._files.workspaces.view(name) for name in (record.workspace, workspace)]
-        if not isinstance(draft, Proposed) or len({view and view.base.repository for view in views}) > 1:
+        if not isinstance(draft, Proposed) or not _share_repository(*views):
             raise BadInput(
                 "retry", f"task {record.task_id} has no draft of this repository", "Use `convoy retry`"
             )
@@ -176,3 +177,10 @@ def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
 def has_landed(draft: ProposalRecord, changes: Sequence[Change]) -> bool:
     # A conflict is resolved in the same round, or by a person in a later one.
     return any(change.task_id == draft.task_id and change.round >= draft.round for change in changes)
+
+
+def _share_repository(one: WorkspaceView | None, other: WorkspaceView | None) -> bool:
+    if one is None or other is None:
+        return one is other
+    paths = (existing_worktree(base.repository, base.identity) for base in (one.base, other.base))
+    return len({main_worktree(Path(path)) for path in paths}) == 1

@@ -153,6 +153,10 @@ class Stack(Workspaces):
         return await self.below.load(workspace, needs)
 
     @override
+    async def moved_series(self, repository: str, ref: str) -> Sequence[str]:
+        return await self.below.moved_series(repository, ref)
+
+    @override
     async def numbers(self, prefix: str, limit: int) -> Sequence[int]:
         return await self.below.numbers(prefix, limit)
 

@@ -15,6 +15,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.command import raise_if_full
 from codeconvoy.workers.git.history_cache import find_history, keep_history, shallow_commits
+from codeconvoy.workers.git.linked_worktrees import existing_worktree
 from codeconvoy.workers.git.source import Local, Source, borrow_objects, common_directory, open_source
 
 logger = logging.getLogger(__name__)
@@ -36,7 +37,8 @@ def open_base(base: Base, cache: Path) -> Source:
     Raises:
         BadInput, Unavailable: as for `open_source`.
     """
-    return open_source(base.repository, base.commit, cache, spare=find_history(base.commit, cache))
+    repository = existing_worktree(base.repository, base.identity)
+    return open_source(repository, base.commit, cache, spare=find_history(base.commit, cache))
 
 
 def borrow(source: Source, commits: Iterable[str], cache: Path) -> None:

@@ -7,7 +7,8 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, find_defaults
-from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree, find_root, start_folder
+from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree, start_folder
+from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.job_file.campaigns import as_campaign
 from codeconvoy.orchestrator.job_file.loading import spec_of_goals

@@ -4,7 +4,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, find_defaults
-from codeconvoy.orchestrator.actions.project.uncommitted import find_root
+from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.schemas.errors import BadInput
 
 

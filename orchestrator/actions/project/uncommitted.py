@@ -32,13 +32,6 @@ _SKIPPED = "S "
 _REPOSITORY_SCOPES = ("local", "worktree")
 
 
-def find_root(directory: Path) -> Path:
-    """Return the top of the working tree around a directory, or the directory if it is in none."""
-    return next(
-        (folder for folder in (directory, *directory.parents) if os.path.exists(folder / ".git")), directory
-    )
-
-
 def start_folder(source: Source, folder: PurePath) -> str:
     tree = source.repo[source.commit].peel(pygit2.Tree)
     paths = (str(ancestor) for ancestor in (folder, *folder.parents) if ancestor.parts)

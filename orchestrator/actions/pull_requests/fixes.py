@@ -28,6 +28,7 @@ from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.forge.markdown import block, inline
 from codeconvoy.workers.git.forge.protocol import CodeLocation
 from codeconvoy.workers.result.goals import latest_tasks
+from codeconvoy.workers.result.identity import read_followed, redirect
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_index import by_workspace
 from codeconvoy.workers.runtime.projection.job_search import jobs_around, with_families
@@ -186,7 +187,7 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
 async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:
     workspaces = fleet.workspaces()
     await workspaces.catch_up(workspace)
-    view = await workspaces.view(workspace)
+    view = await read_followed(workspaces, workspace)
     if view is None or view.published is None or view.published.pull_request is None:
         raise BadInput("PR", f"workspace {workspace!r} has no pull request any more", "See `convoy jobs`")
     jobs = [
@@ -221,6 +222,7 @@ async def plan_fix(
             sent.append(SentFeedback(key=item.key, task_id=task_id))
     spec = plan_follow_up(await jobs_around(fleet.jobs(), workspaces=[work.view.name]), texts, by, usd)
     wanted = work.link.settings
+    spec = redirect(spec, work.view.base)
     return replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))
 
 

@@ -19,6 +19,7 @@ from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, open_source
 from codeconvoy.workers.git.trees import files_of, is_utf8
+from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import files_after
 
@@ -30,7 +31,7 @@ async def audit_commits(
 
     The branch of a workspace that a later one has replaced is its user's to delete or rewrite.
     """
-    view = await workspaces.view(name)
+    view = await read_followed(workspaces, name)
     if view is None or view.published is None or not view.published.change:
         return
     published = view.published

@@ -1,5 +1,6 @@
 """The directory of a local fleet: private to its owner, hidden from git, and locked by the fleet."""
 
+import logging
 import os
 import re
 from collections.abc import Iterator
@@ -11,13 +12,18 @@ import psutil
 
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import DATA_NAME
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.linked_worktrees import shared_directory
+
+logger = logging.getLogger(__name__)
 
 UP_LOCK = "up.lock"
 """Locked while a fleet runs here. Holds the id of its process."""
 HISTORY = ("kafka", "redis")
 LOGS = "logs"
 _IGNORE_ALL = b"*\n"
+_EXCLUDED = f"/{DATA_NAME}/".encode()
 _SERVICE_FILE = re.compile(
     r"logs|(server|log4j2)\.properties|java\.options|.+\.(jsa|rdb)|dump\.unreadable"
     r"|(kafka|redis)\.(pid|log|log\.1)"
@@ -43,6 +49,32 @@ def create_data(data: Path) -> None:
         (data / LOGS).mkdir(mode=0o700, exist_ok=True)
     for folder in (data,) if is_ours else (data / name for name in (*HISTORY, LOGS)):
         make_private(folder)
+    if (
+        data.name == DATA_NAME
+        and os.path.exists(data.parent / ".git")
+        and not os.path.exists(data / ".git/HEAD")
+    ):
+        try:
+            _protect_from_git_clean(data.absolute())
+        except (OSError, GitFailed, BadInput, Unavailable) as error:  # the fleet works without the precaution
+            logger.info("%s is not protected against `git clean`: %s", data, error)
+
+
+def _protect_from_git_clean(data: Path) -> None:
+    """Turn the directory into an empty repository, which `git clean -xdf` spares.
+
+    git does not read the `.gitignore` of a nested repository, so the outer one has to exclude it first.
+    """
+    exclude = shared_directory(data.parent) / "info" / "exclude"
+    exclude.parent.mkdir(exist_ok=True)
+    if not exclude.exists() or _EXCLUDED not in exclude.read_bytes().splitlines():
+        with exclude.open("ab") as file:
+            file.write(b"\n%s\n" % _EXCLUDED)
+    # This fails if a `.gitignore` includes the directory again, or if the directory is a symbolic link.
+    git(None, ["check-ignore", "--quiet", DATA_NAME], directory=data.parent)
+    for name in ("objects", "refs"):
+        (data / ".git" / name).mkdir(parents=True, exist_ok=True)
+    (data / ".git" / "HEAD").write_text("ref: refs/heads/main\n")
 
 
 def is_fleets_own(data: Path) -> bool:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
 from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, find_start
-from codeconvoy.orchestrator.actions.project.uncommitted import find_root
+from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import has_live_view, print_note, stderr
 

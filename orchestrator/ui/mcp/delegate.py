@@ -15,12 +15,12 @@ from codeconvoy.orchestrator.actions.delegation import (
 )
 from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
-from codeconvoy.orchestrator.actions.project.uncommitted import find_root
 from codeconvoy.orchestrator.client import AsyncClient, JobReport
 from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer
 from codeconvoy.orchestrator.client.launches import Launch, Launches
 from codeconvoy.orchestrator.client.options import JobOptions, make_job
 from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.job_result import JobDiff
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job, find_job_or_task
@@ -29,6 +29,7 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 
 LAUNCH_SECONDS = 600.0
@@ -174,6 +175,7 @@ class Delegate(AsyncClient):
         self, visit: FleetVisit, wanted: str, *, prefers_task: bool = False
     ) -> tuple[JobState, TaskState | None]:
         job, task = await find_job_or_task(visit.fleet.jobs(), wanted, prefers_task=prefers_task)
-        if job.spec is not None and job.spec.repository != str(find_root(self._directory)):
+        own = repository_name(str(find_root(self._directory)))
+        if job.spec is not None and repository_name(job.spec.repository, job.branch_identity) != own:
             raise BadInput("id", f"job {job.job_id} works on another repository", "Leave it to its user")
         return job, task

@@ -24,6 +24,7 @@ from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.topics import file_key
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces
 from codeconvoy.workers.source_code.charset import as_utf_8
@@ -71,8 +72,10 @@ async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str
     ranked = []
     has_named = False
     for view, (of_file, of_any) in zip(views, times, strict=True):
-        stems = tuple(workspace_for(views[0].base.repository, ref) for ref in ("HEAD", view.base.ref))
-        if not view.name.startswith(stems):
+        paths = {views[0].base.repository, repository_name(views[0].base.repository, views[0].base.identity)}
+        stems = tuple(workspace_for(one, ref) for one in paths for ref in ("HEAD", view.base.ref))
+        has_moved = view.base.identity is not None and bool(view.base.identity.series)
+        if not (has_moved or view.name.startswith(stems)):
             has_named = True
         ranked.append(((of_file is not None, of_file or of_any or 0), view.name))
     changers = sum(1 for (has_changed, _), _ in ranked if has_changed)

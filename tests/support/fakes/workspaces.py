@@ -95,6 +95,9 @@ class MemoryWorkspaces:
     async def numbers(self, prefix: str, limit: int) -> Sequence[int]:
         return ()  # the first workspace of a series is not in the index
 
+    async def moved_series(self, repository: str, ref: str) -> Sequence[str]:
+        return ()
+
     async def names(self) -> Sequence[str]:
         if self.workspace.base:
             return (self.workspace.name,)

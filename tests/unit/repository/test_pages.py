@@ -217,7 +217,8 @@ def test_the_tables_list_all_options() -> None:
         assert set(re.findall(r"`(\w+)`", row)) == options_of(provider)
 
 
-def test_the_settings_are_all_there_with_their_defaults() -> None:
+def test_the_settings_are_all_there_with_their_defaults(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)  # in a linked worktree, the data is in the main one
     rows = re.findall(
         r"^\| (`[A-Z].+?) \| .+? \| (?:`(.*)` )?.*\|$",
         (DOCS / "reference/settings.md").read_text(),

@@ -144,6 +144,8 @@ def _of_job(job: JobState) -> dict[str, bytes]:
         summary = JobSummary(job.submitted_at, spec.owner, spec.labels)
         continued = (spec.retry.job, *(earlier for task in spec.retry.tasks for earlier in task.continues))
         terms = [by_workspace(spec.workspace), by_ref(spec.owner, spec.repository, spec.ref) + _rank(job)]
+        if job.branch_identity is not None:  # the job's worktree may be removed
+            terms.append(by_ref(spec.owner, job.branch_identity.main_worktree, spec.ref) + _rank(job))
         terms += map(by_continued, filter(None, continued))
         if spec.retry.account:
             terms.append(by_account(spec.retry.account))

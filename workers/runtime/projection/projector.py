@@ -101,6 +101,7 @@ class WorkspaceProjector(workspace_fields.WorkspaceFold[ProjectedWorkspace], Sil
     ) -> Mapping[str, bytes | None]:
         changes = workspace_fields.dump(before.workspace if before else None, after.workspace)
         if before is None or before.workspace.base is not after.workspace.base:
+            changes |= dict.fromkeys(entries_of(key, before.workspace.base if before else None))
             changes |= dict.fromkeys(entries_of(key, after.workspace.base), b"")
         for change in after.landed:
             changes[change_field(key, change.number)] = _pack(change)

@@ -121,6 +121,10 @@ class Workspaces(Protocol):
         """Return all workspaces, sorted."""
         ...
 
+    async def moved_series(self, repository: str, ref: str) -> Sequence[str]:
+        """Return the first names of the series whose workspaces have moved to a repository and a ref."""
+        ...
+
     async def numbers(self, prefix: str, limit: int) -> Sequence[int]:
         """Return the highest numbers of the workspaces with a prefix in `workspace_index`, descending."""
         ...

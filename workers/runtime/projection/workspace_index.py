@@ -1,6 +1,7 @@
 """The index of the workspaces that jobs have chosen, which form series: NAME, NAME-2, NAME-3.
 
     ~s:DIGEST RANK NAME     the workspace has the properties that the digest stands for
+    ~s:DIGEST FIRST NAME    it works for this repository and ref, but its series is named after others
 
 The entries are in the partition of their workspace. The highest number has the lowest rank. The first
 workspace of a series needs no entry, and neither does a branch that is named after its workspace.
@@ -32,6 +33,14 @@ def by_adoption(first: str) -> str:
     return _prefix(first, "adopted")
 
 
+def by_moved(repository: str, ref: str) -> str:
+    return _prefix("moved", repository, ref, "")
+
+
+def series_in(moved_entry: str) -> str:
+    return moved_entry.rpartition(_END)[0].rpartition(":")[2]
+
+
 def number_in(entry: str) -> int:
     return place_of(entry.rpartition(_END)[2])[1]
 
@@ -44,9 +53,18 @@ def place_of(name: str) -> tuple[str, int]:
 
 
 def entries_of(name: str, base: Base | None) -> set[str]:
+    if base is None:
+        return set()
+    entries = _numbered_entries(name, base)
+    if (identity := base.identity) is not None and identity.series:
+        entries.add(f"{by_moved(identity.main_worktree, base.ref)}{identity.series}{_END}{name}")
+    return entries
+
+
+def _numbered_entries(name: str, base: Base) -> set[str]:
     first, number = place_of(name)
     # The digest of an owner may look like a number.
-    if base is None or number == 1 or name == workspace_of_owner(first, base.owner or ""):
+    if number == 1 or name == workspace_of_owner(first, base.owner or ""):
         return set()
     prefixes = [by_series(first), by_owner(first, base.owner)]
     if base.branch != f"convoy/{name}":

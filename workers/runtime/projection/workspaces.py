@@ -31,7 +31,7 @@ from codeconvoy.workers.runtime.projection.protocol import (
     WorkspaceView,
 )
 from codeconvoy.workers.runtime.projection.stored_fields import Fields, StoredFields
-from codeconvoy.workers.runtime.projection.workspace_index import number_in
+from codeconvoy.workers.runtime.projection.workspace_index import by_moved, number_in, series_in
 from codeconvoy.workers.runtime.store.reads import batches
 
 AT_ONCE = 1_000
@@ -54,6 +54,11 @@ class StoredWorkspaces(Workspaces):
         archived = await self.fields.find(self.partitions, [ARCHIVED])
         names += (name.removeprefix(ARCHIVED) for name, raw in archived.items() if archived_in(raw).kept)
         return sorted(set(names))
+
+    @override
+    async def moved_series(self, repository: str, ref: str) -> Sequence[str]:
+        entries = await self.fields.find(self.partitions, [by_moved(repository, ref)])
+        return sorted({series_in(entry) for entry in entries})
 
     @override
     async def numbers(self, prefix: str, limit: int) -> Sequence[int]:

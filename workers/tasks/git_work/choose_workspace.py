@@ -23,8 +23,10 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity
 from codeconvoy.workers.result.lifetime import why_not_pending, why_outdated, why_surplus, why_unfit
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.runtime.projection.workspace_index import place_of
 from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
 from codeconvoy.workers.tasks.git_work.enter_workspace import (
     Entered,
@@ -44,7 +46,7 @@ from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRem
 from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_kept_changes, record_ledger
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
-from codeconvoy.workers.tasks.git_work.workspace_series import WorkspaceSeries
+from codeconvoy.workers.tasks.git_work.workspace_series import WorkspaceSeries, oldest_first, opened_after
 
 _TRIES = 20
 """The most attempts to open a workspace. A job with other settings may open the same one first."""
@@ -108,7 +110,9 @@ async def choose_workspace(
         taken = remote.branches if remote else ()
         branch = work.branch or await asyncio.to_thread(_unused_branch, source, name, taken)
         follows = last.name if last else ""
-        base = msgspec.structs.replace(asked, branch=branch, follows=follows, owner=owner)
+        base = msgspec.structs.replace(
+            asked, branch=branch, follows=follows, owner=owner, identity=opened_after(asked, known)
+        )
         if last is not None and carries_from:
             base = msgspec.structs.replace(base, carried_by=task.job_id, carries_from=carries_from)
             base = with_shared_check(base, last.base)
@@ -181,6 +185,7 @@ async def _continue(
     access: WorkspaceAccess, task: Task, name: str, work: ImportWork, source: Source, asked: Base
 ) -> Entered | str:
     """Enter a workspace, or return the reason why the job needs a new one."""
+    await access.follow(name)
     view, tip = await read_branch(access, name, source)
     ledger = await record_ledger(access, view, source, tip)
     if work.check_failure and name == task.workspace:
@@ -214,37 +219,41 @@ async def _find_candidates(
 ) -> _Candidates:
     """Find the workspaces that a job may continue, and the name of the next one.
 
-    The first workspace of a ref is named after the ref as its job spelled it, such as `HEAD`.
+    The first workspace of a ref is named after the ref as its job spelled it, such as `HEAD`. Earlier ones
+    may be named after another worktree, or after a former name of the branch.
     """
-    stem = workspace_for(asked.repository, asked.ref)
+    finder = BranchFinder()
+    repository = finder.repository(asked.repository)
+    home = await asyncio.to_thread(repository.home_of, asked.ref)
+    stem = workspace_for(home, asked.ref)
     spelled = stem if work.is_again else task.workspace
-    spellings = dict.fromkeys((workspace_for(asked.repository, "HEAD"), spelled))
-    series_of = partial(WorkspaceSeries, access.workspaces, source, asked.ref)
-    spelled_first = {name: series_of(name) for name in spellings if name != stem}
-    unused = [name for name, series in spelled_first.items() if not await series.read(1)]
-    before = [view for series in spelled_first.values() for view in series.views]
-    shared = series_of(stem)
-    await shared.read_ends()
-    following = shared.next_name
-    if not (before or shared.views) and task.workspace in unused:
+    firsts = await _first_names(access, repository, asked.ref, spelled)
+    series_of = partial(WorkspaceSeries, access.workspaces, source, finder, asked.ref)
+    shared = {first: series_of(first) for first in firsts}
+    for series in shared.values():
+        await series.read_ends()
+    known = oldest_first(shared.values())
+    following = shared[stem].next_name
+    if not known and home == asked.repository and shared[spelled].next_name == task.workspace:
         following = task.workspace
     # A job without an owner stays with the result that it continues, which may have been adopted since.
     origin = task.workspace if work.is_again else work.earlier_workspace
     earlier = await access.workspaces.view(origin) if origin and not task.owner else None
-    owner = task.owner if earlier is None else owner_of(earlier, before + shared.views)
-    await shared.read_last_of(owner or "", work.branch)
-    if not owner:
-        await shared.read_since(stem if origin in spelled_first else origin)
-    known = before + shared.views
+    owner = task.owner if earlier is None else owner_of(earlier, known)
+    for first, series in shared.items():
+        await series.read_last_of(owner or "", work.branch)
+        if not owner and place_of(origin)[0] in shared:
+            await series.read_since(origin if place_of(origin)[0] == first else first)
+    known = oldest_first(shared.values())
     if owner:
-        own_stem = workspace_of_owner(stem, owner)
-        private = series_of(own_stem)
-        await private.read_ends()
-        await private.read_last_of(owner, work.branch)
+        private = {first: series_of(workspace_of_owner(first, owner)) for first in shared}
+        for series in private.values():
+            await series.read_ends()
+            await series.read_last_of(owner, work.branch)
         is_taken = bool(known) and known[-1] not in owned_by(owner, known, may_adopt=work.may_adopt)
-        if private.next_name != own_stem or is_taken:
-            following = private.next_name
-        known += private.views
+        if private[stem].next_name != workspace_of_owner(stem, owner) or is_taken:
+            following = private[stem].next_name
+        known = oldest_first((*shared.values(), *private.values()))
     own = owned_by(owner or "", known, may_adopt=work.may_adopt)
     if not owner:
         own = with_successors(origin, own) or own
@@ -259,13 +268,24 @@ async def _find_candidates(
     return _Candidates(own, following, owner, why_foreign)
 
 
+async def _first_names(
+    access: WorkspaceAccess, repository: RepositoryIdentity, ref: str, spelled: str
+) -> list[str]:
+    """Return the first names of all series that may have a workspace of a ref, the nearest last."""
+    spellings = await asyncio.to_thread(repository.spellings, ref)
+    moved: list[str] = []
+    for name in repository.names_of(ref):
+        moved += await access.workspaces.moved_series(repository.name, name)
+    derived = [workspace_for(*spelling) for spelling in spellings]
+    return [first for first in (*moved, spelled) if first not in derived] + derived
+
+
 def _last(known: Sequence[WorkspaceView], spelled: str) -> WorkspaceView | None:
     """Return the workspace that a job may continue. Earlier versions kept one for each spelling of a ref."""
     if not any(view.base.follows or view.base.owner is not None for view in known):
         known = [view for view in known if view.name == spelled] or known
-    if known:
-        return known[-1]
-    return None
+    replaced = {view.base.follows for view in known}
+    return next((view for view in reversed(known) if view.name not in replaced), None)
 
 
 def _unused_branch(source: Source, workspace: str, taken: Container[str]) -> str:

@@ -22,11 +22,12 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.publish import branch_tip, check_name_free, check_not_checked_out
-from codeconvoy.workers.git.source import Local, Source, locate
+from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.result.merges import displacement_id
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
@@ -72,7 +73,7 @@ async def enter_workspace(
     """
     name = task.workspace
     await access.workspaces.catch_up(name)
-    before = await access.workspaces.view(name)
+    before = await access.follow(name)
     if before is not None:
         await asyncio.to_thread(check_job, before, work, source)
     if before is None or before.base.missing:  # the worker that began to open it may have died
@@ -153,6 +154,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
             carried_by=base.carried_by,
             owner=base.owner,
             carries_from=base.carries_from,
+            identity=base.identity,
             files=part,
             part=number,
             parts=len(parts),
@@ -196,7 +198,7 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
         BadInput: names what differs.
     """
     base = view.base
-    if _canonical_name(work.repository) != _canonical_name(base.repository):
+    if repository_name(work.repository) != repository_name(base.repository, base.identity):
         raise BadInput("repository", f"its workspace {view.name!a} is one of {base.repository!a}", _OWN)
     for field, asked, has, is_same in (
         ("branch", work.branch, base.branch, work.branch == base.branch),
@@ -212,13 +214,6 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
         )
         raise BadInput("ref", reason, _OWN)
     check_name_free(source, base.branch)
-
-
-def _canonical_name(repository: str) -> str:
-    location = locate(repository)
-    if isinstance(location, Local):
-        return str(location.path.resolve()).removesuffix("/.git")
-    return location.url.rstrip("/").removesuffix(".git")
 
 
 def _check_new_branch(source: Source, workspace: str, base: Base) -> None:

@@ -37,6 +37,7 @@ from codeconvoy.workers.git.selection import (
 from codeconvoy.workers.git.signing import check_signing
 from codeconvoy.workers.git.source import Source, open_source, ref_name
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
+from codeconvoy.workers.result.identity import RepositoryIdentity, redirect
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git_work.carry_plan import add_carry_plan
 from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
@@ -90,6 +91,9 @@ async def import_files(
             edited.
         Unavailable: the repository can't be read, or the workspace does not open in time.
     """
+    continued = task.workspace if work.is_again or _is_for_plan(task) else work.earlier_workspace
+    if continued and (earlier := await access.follow(continued)) is not None:
+        work = redirect(work, earlier.base)
     if work.is_again and not work.chooses_workspace:  # `HEAD` may name another branch by now
         work = msgspec.structs.replace(work, ref=(await access.view(task.workspace)).base.ref)
     if task.terms.group and work.pull_request is not None:
@@ -108,7 +112,7 @@ async def import_files(
         task_id = ids.derived("carried", task.task_id, task.round, *(file.path for file in part))
         carried = Proposed(snapshot=view.changes, carried=part, result=Imported(commit="", files=()))
         await access.record(access.writer.of_round(view.name, task.job_id, task_id, 1, carried))
-    choice = WorkspaceChoice(workspace=view.name, ref=ref, change=view.changes)
+    choice = WorkspaceChoice(workspace=view.name, ref=ref, change=view.changes, identity=view.base.identity)
     reported_choice = choice if work.chooses_workspace and (is_elsewhere or not work.is_again) else None
     result = Imported(
         commit=commit or source.commit,
@@ -161,6 +165,9 @@ async def _enter(
         directory=task.directory,
         gate=work.gate,
         owner=task.owner,
+        identity=await asyncio.to_thread(
+            RepositoryIdentity(work.repository).identify, ref, access.writer.now()
+        ),
     )
     if not work.is_again:
         await asyncio.to_thread(check_push, source, check_branch(asked.branch))

@@ -79,6 +79,7 @@ async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork
     """
     await access.workspaces.snapshot(task.workspace, (), task.after)  # waits until it is there
     await access.workspaces.catch_up(task.workspace)
+    await access.follow(task.workspace)
     view = await access.view(task.workspace)
     source = await _open(access, view)
     for _ in range(_TRIES):

@@ -111,7 +111,8 @@ class PullRequestRemote:
         """
         repo = self.source.repo
         changes = await self.access.workspaces.changes(view.name)
-        taken = [change.commit for change in changes if change.taken_from == view.base.ref]
+        former_refs = view.base.identity.former_refs if view.base.identity else ()
+        taken = [change.commit for change in changes if change.taken_from in (view.base.ref, *former_refs)]
         public = [self.base_tip, start.tip, *filter(None, [pushed])]
         for commit in dict.fromkeys((view.base.commit, *taken)):
             if contains(repo, tip, commit) and not any(contains(repo, known, commit) for known in public):

@@ -23,6 +23,7 @@ from codeconvoy.schemas.proposals import (
     Proposed,
     Terms,
     Void,
+    WorkspaceMoved,
 )
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.git.attributes import Attributes, names_above
@@ -34,6 +35,7 @@ from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, fetch_commits
 from codeconvoy.workers.git.trailers import one_line, text_of
 from codeconvoy.workers.git.trees import Files, is_utf8
+from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, SeenFile, Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -70,6 +72,25 @@ class WorkspaceAccess:
         if view is None:
             raise BadInput("workspace", f"{workspace!a} is not open", "Import its repository first")
         return view
+
+    async def follow(self, workspace: str) -> WorkspaceView | None:
+        """Read a workspace, and record if the user has renamed its ref or removed its worktree.
+
+        The workspaces that it has replaced move with it, so that a new branch of the old name finds none.
+        """
+        finder = BranchFinder()
+        records: list[ProposalRecord] = []
+        name = workspace
+        while name and (view := await self.workspaces.view(name)) is not None:
+            base = (await asyncio.to_thread(finder.follow, view)).base
+            if base == view.base or base.identity is None:
+                break
+            moved = WorkspaceMoved(repository=base.repository, ref=base.ref, identity=base.identity)
+            records.append(self.writer.ownerless(name, "", moved))
+            name = base.follows
+        for record in reversed(records):  # after a crash, the last workspace still leads to the rest
+            await self.record(record)
+        return await self.workspaces.view(workspace)
 
     async def record(self, record: ProposalRecord) -> None:
         """Write a record that can't conflict, and wait until readers see it.

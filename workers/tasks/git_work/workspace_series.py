@@ -1,8 +1,15 @@
 """Reads only those workspaces of a series NAME, NAME-2, NAME-3 that decide which one a job gets."""
 
 import asyncio
+import heapq
+from collections.abc import Iterable
 
-from codeconvoy.workers.git.source import Source, ref_name
+from msgspec.structs import replace
+
+from codeconvoy.schemas.branch_identity import BranchIdentity
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.source import Local, Source, locate, ref_name
+from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
 from codeconvoy.workers.runtime.projection.workspace_index import by_adoption, by_owner, by_series, place_of
 
@@ -10,7 +17,10 @@ from codeconvoy.workers.runtime.projection.workspace_index import by_adoption, b
 class WorkspaceSeries:
     """The workspaces of a series that have been read so far. Those of other refs are left out."""
 
-    def __init__(self, workspaces: Workspaces, source: Source, ref: str, first: str) -> None:
+    def __init__(
+        self, workspaces: Workspaces, source: Source, finder: BranchFinder, ref: str, first: str
+    ) -> None:
+        self._finder = finder
         self._workspaces = workspaces
         self._source = source
         self._ref = ref
@@ -35,7 +45,8 @@ class WorkspaceSeries:
         await self._workspaces.catch_up(name)
         if (view := await self._workspaces.view(name)) is None:
             return await self._workspaces.is_forgotten(name)
-        if await asyncio.to_thread(ref_name, self._source, view.base.ref) == self._ref:
+        view = await asyncio.to_thread(self._finder.follow, view)
+        if await asyncio.to_thread(self._is_of_ref, view.base):
             self._views[number] = view
         return True
 
@@ -79,7 +90,32 @@ class WorkspaceSeries:
                 return 0
             limit *= 2
 
+    def _is_of_ref(self, base: Base) -> bool:
+        location = locate(base.repository)
+        if base.ref == "HEAD" and isinstance(location, Local) and location != self._source.location:
+            return False  # early versions did not resolve `HEAD`, and each worktree has its own
+        return ref_name(self._source, base.ref) == self._ref
+
     def _name(self, number: int) -> str:
         if number == 1:
             return self._first
         return f"{self._first}-{number}"
+
+
+def oldest_first(several: Iterable[WorkspaceSeries]) -> list[WorkspaceView]:
+    """Return the workspaces of several series. Those of earlier versions are in the order of their series."""
+    return list(heapq.merge(*(series.views for series in several), key=_opened_at))
+
+
+def opened_after(asked: Base, earlier: Iterable[WorkspaceView]) -> BranchIdentity | None:
+    """Return the identity of a new workspace, which comes after the others even if a clock is wrong."""
+    if asked.identity is None:
+        return None
+    latest = max(map(_opened_at, earlier), default=0)
+    return replace(asked.identity, since=max(asked.identity.since, latest + 1))
+
+
+def _opened_at(view: WorkspaceView) -> int:
+    if view.base.identity is None:
+        return 0
+    return view.base.identity.since

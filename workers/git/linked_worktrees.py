@@ -1,0 +1,58 @@
+"""Finds the worktrees of a repository in git's files. Every command needs that, so libgit2 is not loaded."""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from codeconvoy.schemas.branch_identity import BranchIdentity
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.git.command import GitFailed, git
+
+
+def shared_directory(worktree: Path) -> Path:
+    """Return the git directory with the branches of a worktree or of a bare repository."""
+    own = _git_directory(worktree)
+    return _path_in(own / "commondir") or own
+
+
+def main_worktree(worktree: Path) -> Path:
+    """Return the real path of a repository's main worktree, or of its git directory if it names none."""
+    shared = _path_in(_git_directory(worktree) / "commondir")
+    path = shared or Path(os.path.realpath(worktree))
+    if path.name == ".git" or _git_directory(path.parent) == path != path.parent:
+        return path.parent
+    if shared is not None:
+        with suppress(GitFailed, BadInput, Unavailable):  # only submodules have this setting
+            named = git(None, ["config", f"--file={shared / 'config'}", "core.worktree"])
+            return Path(os.path.realpath(shared / named.rstrip("\n")))
+    return path
+
+
+def all_worktrees(worktree: Path) -> list[Path]:
+    """Return the worktrees of a repository, the main one first. Some may have been deleted by hand."""
+    links = map(_path_in, sorted(shared_directory(worktree).glob("worktrees/*/gitdir")))
+    return [main_worktree(worktree), *(link.parent for link in links if link is not None)]
+
+
+def existing_worktree(repository: str, identity: BranchIdentity | None) -> str:
+    """Return the repository that a job has named, or its main worktree if that worktree was removed."""
+    if identity is None or not os.path.isabs(repository):
+        return repository
+    if os.path.exists(_git_directory(Path(repository)) / "HEAD"):
+        return repository
+    return identity.main_worktree
+
+
+def _git_directory(worktree: Path) -> Path:
+    if os.path.isdir(worktree / ".git"):
+        return worktree / ".git"
+    return _path_in(worktree / ".git") or worktree
+
+
+def _path_in(file: Path) -> Path | None:
+    """Return the real path to which one of git's files points; None if it can't be read."""
+    try:
+        named = os.fsdecode(file.read_bytes()).removeprefix("gitdir: ").rstrip("\r\n")
+        return Path(os.path.realpath(file.parent / named))
+    except (OSError, ValueError):
+        return None

@@ -1,0 +1,226 @@
+"""Decides to which branch of which repository a result belongs.
+
+1. All worktrees of a repository are one repository, which is named by its main worktree.
+2. A renamed branch is the same branch. A new branch with the old name is another one, and so is a copy.
+3. Work on a detached HEAD belongs to its commit and its worktree.
+
+A workspace records the renames that were past when it got its ref. The first other rename away from that name
+is therefore one of its own branch, whatever the clocks show. The git worker records that as `WorkspaceMoved`,
+since reflogs expire. Until then, each reader follows the rename by itself.
+"""
+
+import asyncio
+import dataclasses
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import cached_property
+from itertools import product
+from pathlib import Path
+from typing import TypeVar
+
+import pygit2
+from msgspec.structs import replace
+
+from codeconvoy.schemas.branch_identity import BranchIdentity
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec, workspace_for
+from codeconvoy.schemas.tasks import ImportWork
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.linked_worktrees import (
+    all_worktrees,
+    existing_worktree,
+    main_worktree,
+    shared_directory,
+)
+from codeconvoy.workers.git.renamed_branches import Rename, read_reflog, read_renames
+from codeconvoy.workers.git.source import Local, locate
+from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
+
+_HEADS = "refs/heads/"
+_Request = TypeVar("_Request", JobSpec, ImportWork)
+
+
+class RepositoryIdentity:
+    """A repository with its worktrees and renames, as they are when they are first asked for."""
+
+    def __init__(self, repository: str) -> None:
+        self._spelled = repository
+        self._path: Path | None = None
+        with suppress(BadInput):
+            if isinstance(location := locate(repository), Local):
+                self._path = location.path
+
+    @cached_property
+    def name(self) -> str:
+        """One name for all spellings and worktrees of the repository."""
+        if self._path is None:
+            return self._spelled.rstrip("/").removesuffix(".git")
+        return str(main_worktree(self._path))
+
+    @property
+    def is_linked_worktree(self) -> bool:
+        return self._path is not None and str(self._path.resolve()).removesuffix("/.git") != self.name
+
+    def identify(self, ref: str, now: int = 0) -> BranchIdentity | None:
+        """Return the identity of the branch that has a name now. At a URL, the name is all that is known."""
+        if self._path is None:
+            return None
+        past = tuple(rename.id for rename in self._renames_from(ref))
+        return BranchIdentity(main_worktree=self.name, past_renames=past, since=now)
+
+    def present_ref(self, ref: str, identity: BranchIdentity | None, commit: str) -> str:
+        """Return the present name of the branch that was called `ref`, and was at a commit."""
+        renames = self._renames_from(ref)
+        if identity is not None:
+            renames = [rename for rename in renames if rename.id not in identity.past_renames]
+        elif renames:
+            # Older records don't show which of two branches had the name, so their commits decide.
+            if self._was_at(ref, commit):
+                return ref
+            renames = [rename for rename in renames if self._was_at(rename.branch, commit)]
+        if not renames:
+            return ref
+        branch = renames[0].branch
+        if self._has(f"refs/tags/{branch}"):
+            return _HEADS + branch
+        return branch
+
+    def names_of(self, ref: str) -> list[str]:
+        """Return the names that a branch has had, the present one last."""
+        former = (rename.old_name for rename in self._renames if rename.branch == ref.removeprefix(_HEADS))
+        return [*dict.fromkeys(name for name in former if name != ref), ref]
+
+    def spellings(self, ref: str) -> list[tuple[str, str]]:
+        """Return the repositories and refs by which jobs may have named a branch. This worktree is last."""
+        paths = all_worktrees(self._path) if self._path is not None and self.is_branch(ref) else []
+        others = [str(path) for path in paths if str(path) != self._spelled]
+        return list(product((*others, self._spelled), ("HEAD", *self.names_of(ref))))
+
+    def home_of(self, ref: str) -> str:
+        """Return the repository after which the new workspaces of a ref are named."""
+        if self.is_linked_worktree and self.is_branch(ref):
+            return self.name
+        return self._spelled
+
+    def worktree_on(self, ref: str) -> Path | None:
+        """Return the worktree in which a branch is checked out."""
+        for path in all_worktrees(self._path) if self._path else ():
+            repo = _open(path)
+            if repo is not None and not repo.is_bare and repo.references["HEAD"].target == _full_name(ref):
+                return path
+        return None
+
+    def is_branch(self, ref: str) -> bool:
+        return self._has(_full_name(ref))
+
+    def _has(self, reference: str) -> bool:
+        repo = _open(self._path) if self._path else None
+        return repo is not None and pygit2.reference_is_valid_name(reference) and reference in repo.references
+
+    def _was_at(self, ref: str, commit: str) -> bool:
+        assert self._path is not None, "only a local repository has renames"
+        return commit in read_reflog(shared_directory(self._path), ref.removeprefix(_HEADS))
+
+    def _renames_from(self, ref: str) -> list[Rename]:
+        return [rename for rename in self._renames if rename.old_name == ref.removeprefix(_HEADS)]
+
+    @cached_property
+    def _renames(self) -> Sequence[Rename]:
+        if self._path is None:
+            return ()
+        return read_renames(shared_directory(self._path))
+
+
+class BranchFinder:
+    """Finds where the branches of workspaces and jobs are now. It reads each repository once."""
+
+    def __init__(self) -> None:
+        self._repositories: dict[str, RepositoryIdentity] = {}
+
+    def repository(self, spelled: str) -> RepositoryIdentity:
+        if spelled not in self._repositories:
+            self._repositories[spelled] = RepositoryIdentity(spelled)
+        return self._repositories[spelled]
+
+    def repository_of(self, job: JobState) -> str:
+        """Return the name of a job's repository; empty if its submission could not be read."""
+        if job.spec is None:
+            return ""
+        return self.repository(existing_worktree(job.spec.repository, job.branch_identity)).name
+
+    def follow(self, view: WorkspaceView) -> WorkspaceView:
+        """Return a workspace with a worktree that exists, and with the present name of its branch."""
+        base = view.base
+        path = existing_worktree(base.repository, base.identity)
+        repository = self.repository(path)
+        ref = repository.present_ref(base.ref, base.identity, base.commit)
+        needs_identity = base.identity is None and repository.is_linked_worktree
+        if (path, ref) == (base.repository, base.ref) and not needs_identity:
+            return view
+        present = repository.identify(ref)
+        assert present is not None, "only a local repository has worktrees and renames"
+        known = base.identity or present
+        stems = (
+            workspace_for(*pair) for pair in product((base.repository, repository.name), (base.ref, "HEAD"))
+        )
+        identity = replace(
+            known,
+            past_renames=present.past_renames,
+            former_refs=tuple(name for name in (*known.former_refs, base.ref) if name != ref),
+            series=known.series or next(filter(view.name.startswith, stems), ""),
+        )
+        return dataclasses.replace(view, base=replace(base, repository=path, ref=ref, identity=identity))
+
+    def place_of(self, job: JobState, base: Base | None = None) -> tuple[str, str]:
+        """Return the worktree and the ref of a job. `base` is that of its followed workspace, if known."""
+        spec = job.spec
+        assert spec is not None, "the job was submitted"
+        if base is not None:
+            spec = redirect(spec, base)
+            # A job that names its workspace keeps `HEAD` as its ref, and the workspace has the branch.
+            return spec.repository, base.ref if spec.ref == "HEAD" else spec.ref
+        if job.imported is None:
+            return spec.repository, spec.ref
+        path = existing_worktree(spec.repository, job.branch_identity)
+        return path, self.repository(path).present_ref(spec.ref, job.branch_identity, job.imported.commit)
+
+
+def repository_name(repository: str, identity: BranchIdentity | None = None) -> str:
+    """Return one name for all spellings and worktrees of a repository, also for removed worktrees."""
+    return RepositoryIdentity(existing_worktree(repository, identity)).name
+
+
+def redirect(request: _Request, base: Base) -> _Request:
+    """Return a job or its import with the present worktree and ref of the workspace that it continues."""
+    if base.identity is None:
+        return request
+    is_renamed = _full_name(request.ref) in map(_full_name, base.identity.former_refs)
+    ref = base.ref if is_renamed else request.ref
+    return replace(request, repository=existing_worktree(request.repository, base.identity), ref=ref)
+
+
+async def read_followed(workspaces: Workspaces, name: str) -> WorkspaceView | None:
+    """Read a workspace with its present worktree and ref; None if it is not open."""
+    if (view := await workspaces.view(name)) is None:
+        return None
+    return await asyncio.to_thread(BranchFinder().follow, view)
+
+
+async def redirect_successor(workspaces: Workspaces, job: JobState, successor: JobSpec) -> JobSpec:
+    """Return a job that continues an earlier one, with the present worktree and ref of that one's result."""
+    view = await read_followed(workspaces, job.spec.workspace) if job.spec and job.imported else None
+    if view is None:
+        return successor
+    return redirect(successor, view.base)
+
+
+def _full_name(ref: str) -> str:
+    return _HEADS + ref.removeprefix(_HEADS)
+
+
+def _open(path: Path) -> pygit2.Repository | None:
+    try:
+        return pygit2.Repository(str(path), pygit2.enums.RepositoryOpenFlag.NO_SEARCH)
+    except (pygit2.GitError, KeyError, ValueError, OSError):
+        return None

@@ -133,7 +133,9 @@ def test_a_retry_a_follow_up_and_an_update_draw_on_the_account_of_the_first_job(
     spec = JobSpec(repository="/r", files=("*",), retry=Retry(account=earlier, account_usd=3, spent_usd=2))
     job = JobState(job_id="j", spec=spec, ledger=Ledger(spent=Amounts(nano_usd=3 * NANO)))
     retry = asyncio.run(plan_retry(MemoryFleet({}, tmp_path), job, 1_000))
-    view = SimpleNamespace(name="w", base=SimpleNamespace(ref="main", check=""), published=None)
+    view = SimpleNamespace(
+        name="w", base=SimpleNamespace(identity=None, ref="main", check=""), published=None
+    )
     for successor in (retry, follow_up(job, ()), plan_update(view, [job], [job])):
         origin = Origin.of(JobWorld(successor).queue[0])
         assert (origin.account, origin.account_usd, successor.retry.spent_usd) == (account, 0, 5)

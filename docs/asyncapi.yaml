@@ -1492,7 +1492,7 @@ components:
           type: number
           default: 0.0
         workspace:
-          description: The workspace of the earlier job, if that has no owner by which its result could be found.
+          description: The workspace of the earlier job. It finds a result without an owner, or with a renamed branch.
           type: string
           default: ''
         account:

@@ -5,7 +5,8 @@ import pytest
 from codeconvoy.orchestrator.actions.apply import find_apply_target, prepare_apply
 from codeconvoy.orchestrator.actions.retry import plan_retry
 from codeconvoy.orchestrator.actions.tell import plan_follow_up, tell
-from codeconvoy.orchestrator.views.inbox import read_inbox, read_result_changes
+from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.views.job_result import read_job_changes
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.result.identity import RepositoryIdentity
@@ -80,7 +81,7 @@ def test_a_result_follows_its_branch_into_a_worktree(jobs, repo):
     second = move_to_worktree(jobs, repo)
     assert (listed(jobs, second), listed(jobs, repo)) == (["a"], [])
     job = jobs.run("b")
-    changes = jobs.wait(read_result_changes(jobs.fleet, second))
+    changes = jobs.wait(read_job_changes(jobs.fleet, job))
     assert find_apply_target(changes, jobs.fleet.cache).root == second
     jobs.wait(prepare_apply(jobs.fleet, job, second)).apply()
     assert texts_of(repo, "feature").keys() == {"base", "a", "b"}

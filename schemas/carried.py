@@ -29,6 +29,8 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """The new commits of the user's branch, as a message to the author."""
     earlier: tuple[int, ...] = ()
     """The goal's earlier changes that this one has revised. Their net change is carried."""
+    commits: str = ""
+    """A line for conflict markers that names those of the commits which have edited `paths`."""
 
     @property
     def numbers(self) -> tuple[int, ...]:

@@ -1,6 +1,6 @@
 """Describes the commits that a branch has gained: for the author of older work, and for the job's user."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Sequence, Set
 from itertools import islice
 
 import pygit2
@@ -16,14 +16,15 @@ _SEARCHED = 200
 _SHOWN = 8
 _MESSAGE_CHARS = 600
 _NAMED_FILES = 5
+_NAMED_COMMITS = 3
+_SUBJECT_CHARS = 72
 
 
 def describe_new_commits(
     repo: pygit2.Repository, ref: str, tip: str, known: Sequence[str], paths: Collection[str]
 ) -> str:
     """Tell an author of the commits that `known` lack. Those that have edited its `paths` come first."""
-    recent = islice(walk(repo, tip, [commit for commit in known if commit in repo]), _SEARCHED)
-    edits = [(commit, changed_paths(commit)) for commit in recent if len(commit.parent_ids) <= 1]
+    edits = _new_edits(repo, tip, known)
     edits.sort(key=lambda edit: edit[1].isdisjoint(paths))
     request = (
         f"Adapt your work to the user's branch {ref}, which has changed since. Keep the intent of both: "
@@ -34,6 +35,25 @@ def describe_new_commits(
     entries = [_entry(commit, edited) for commit, edited in edits[:_SHOWN]]
     more = ["… and more: see `git log`"] if edits[_SHOWN:] else []
     return "\n".join((f"{request} Your copy now has these commits:", *entries, *more))
+
+
+def name_new_commits(repo: pygit2.Repository, tip: str, known: Sequence[str], paths: Collection[str]) -> str:
+    """Name in one line the commits that `known` lack and that have edited `paths`; empty if none has."""
+    names = []
+    for commit, edited in _new_edits(repo, tip, known):
+        if not edited.isdisjoint(paths):
+            subject = text_of(commit).partition("\n")[0]
+            names.append(f"commit {str(commit.id)[:12]}: {one_line(subject, _SUBJECT_CHARS)}")
+    if names:
+        return f"The user's {first_names(names, _NAMED_COMMITS)}"
+    return ""
+
+
+def _new_edits(
+    repo: pygit2.Repository, tip: str, known: Sequence[str]
+) -> list[tuple[pygit2.Commit, Set[str]]]:
+    recent = islice(walk(repo, tip, [commit for commit in known if commit in repo]), _SEARCHED)
+    return [(commit, changed_paths(commit)) for commit in recent if len(commit.parent_ids) <= 1]
 
 
 def _entry(commit: pygit2.Commit, paths: Collection[str]) -> str:

@@ -2,15 +2,18 @@
 
 from collections.abc import Mapping
 
+from codeconvoy.schemas.proposals import BRANCH_CHANGE
 from codeconvoy.workers.merge.file_history import History, find_writers
 from codeconvoy.workers.merge.markers import name_other_sides, take_other_side
 
 
 def label_conflicts(
-    marked: bytes, history: History, contents: Mapping[str, bytes], titles: Mapping[int, str]
+    marked: bytes, history: History | None, contents: Mapping[str, bytes], titles: Mapping[int, str]
 ) -> bytes:
     """Put titles on the closing markers. `contents` are by blob id, and `titles` by the change's number."""
     theirs, spans = take_other_side(marked)
+    if history is None:  # nothing has landed in the file, so the conflict is from a move to this workspace
+        return name_other_sides(marked, [titles[BRANCH_CHANGE]] * len(spans))
     texts = [contents.get(version.entry.blob, b"") if version.entry else b"" for version in history]
     by_index = {index: titles[file.change] for index, file in enumerate(history) if index}
     labels = [

@@ -27,9 +27,12 @@ def has_conflict(content: bytes) -> bool:
     return _START.search(content) is not None
 
 
-def conflict_lines(content: bytes) -> list[int]:
-    """Return the numbers of the lines with which conflicts begin, from 1."""
-    return [number for number, line in enumerate(content.split(b"\n"), 1) if _START.match(line)]
+def conflicts_by_line(content: bytes) -> dict[int, str]:
+    """Return the text of each conflict with its markers, by the number of its first line, from 1."""
+    return {
+        content.count(b"\n", 0, region.start()) + 1: region[0].decode(errors="replace").replace("\0", "\\0")
+        for region in _REGION.finditer(content)
+    }
 
 
 def new_marker(content: bytes, sides: Sequence[bytes]) -> str:

@@ -33,7 +33,7 @@ from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.merge.file_history import FileVersion, HistoryStep
 from codeconvoy.workers.merge.marker_labels import label_conflicts
 from codeconvoy.workers.merge.markers import (
-    conflict_lines,
+    conflicts_by_line,
     drop_settled,
     has_conflict,
     original_of,
@@ -125,7 +125,7 @@ class OthersWork:
         marked = [
             path for path in paths if path in collected and has_conflict(collected[path].content or b"")
         ]
-        labelled = await asyncio.to_thread(_labelled, collected, marked, work, changes)
+        labelled = await asyncio.to_thread(_labelled, collected, marked, work, self._titles(changes))
         await asyncio.to_thread(self._checkout.write_edits, labelled.values())
         originals = {original_of(path) for path in collected}
         aside = {
@@ -134,11 +134,11 @@ class OthersWork:
             if path not in marked and any(f"{name}/".startswith(f"{path}/") for name in originals)
         }
         back = [path for path in paths if path not in marked and path not in aside]
-        shown = undone_changes(undoings, _titles(changes), work.contents, _contents(edits))
+        shown = undone_changes(undoings, self._titles(changes), work.contents, _contents(edits))
         refusals = {path: reason for path, reason in self._checkout.refusals.items() if path in marked}
         requests = (
             conflict_message(marked, aside, back),
-            markers_note({path: conflict_lines(collected[path].content or b"") for path in marked}),
+            markers_note({path: conflicts_by_line(labelled[path].content or b"") for path in marked}),
             refusal_message(refusals),
             confirm_message(to_confirm),
         )
@@ -153,14 +153,14 @@ class OthersWork:
             work.restore, _changed(edits), self._guard(changes, is_notified=False)
         )
         contents = {**work.contents, **restoration.contents}
-        shown = undone_changes(restoration.undoings, _titles(changes), contents, _contents(edits))
+        shown = undone_changes(restoration.undoings, self._titles(changes), contents, _contents(edits))
         restored = {
             path: (entry, contents[entry.blob] if entry else None)
             for path, entry in restoration.files.items()
         }
         edits = self._with_files(edits, restored)
         marked = [path for path, _, question in restoration.undoings if question == MARKED and path in edits]
-        edits = {**edits, **await asyncio.to_thread(_labelled, edits, marked, work, changes)}
+        edits = {**edits, **await asyncio.to_thread(_labelled, edits, marked, work, self._titles(changes))}
         contents |= {edit.after.blob: edit.content or b"" for edit in edits.values() if edit.after}
         work = replace(work, contents=contents)
         notified = _changed(edits), self._guard(changes, is_notified=True)
@@ -214,6 +214,11 @@ class OthersWork:
         asked = notices_of(reconciled.restored) if reconciled.questions else set()
         overlaps = (*reconciled.overlaps, *self._restored)
         return with_overlaps(proposed, self._task, self.began, self._notices | asked, overlaps)
+
+    def _titles(self, changes: Sequence[Change]) -> Mapping[int, str]:
+        carried = self._task.carried
+        branch = carried.commits if carried and carried.commits else BRANCH_TITLE
+        return {BRANCH_CHANGE: branch} | {change.number: change_title(change) for change in changes}
 
     def _guard(self, changes: Sequence[Change], *, is_notified: bool | None) -> Callable[[FileVersion], bool]:
         """Select the changes of others of which the agent has, or has not, had a notice. None: both."""
@@ -295,20 +300,18 @@ def _contents(edits: Edits) -> Mapping[str, bytes]:
     return {path: edit.content or b"" for path, edit in edits.items()}
 
 
-def _labelled(edits: Edits, marked: Sequence[str], work: ConcurrentWork, changes: Sequence[Change]) -> Edits:
+def _labelled(edits: Edits, marked: Sequence[str], work: ConcurrentWork, titles: Mapping[int, str]) -> Edits:
     """Return the `marked` edits, with the titles of the other changes on their conflict markers."""
     labelled = {}
-    titles = _titles(changes)
-    for path in work.histories.keys() & marked:
+    for path in marked:
         if (edit := edits[path]).after is not None:
-            content = label_conflicts(edit.content or b"", work.histories[path], work.contents, titles)
+            content = label_conflicts(edit.content or b"", work.histories.get(path), work.contents, titles)
             labelled[path] = FileChange(path, edit.before, *_text(edit.after, content))
     return labelled
 
 
-def _titles(changes: Sequence[Change]) -> Mapping[int, str]:
-    return {BRANCH_CHANGE: BRANCH_TITLE} | {change.number: change_title(change) for change in changes}
-
-
 def change_title(change: Change) -> str:
-    return title_of(change.summary or change.message) or change.role
+    title = title_of(change.summary or change.message) or change.role
+    if change.commit:  # the change holds all commits up to this one
+        return f"The user's commits up to {change.commit[:12]}: {title}"
+    return title

@@ -21,6 +21,8 @@ MAX_LISTED = 50
 """The most files that a message names."""
 MAX_OUTPUT_CHARS = 8_000
 """The length of a check's output that a message quotes."""
+MAX_CONFLICT_CHARS = 6_000
+"""The total length of the conflicts that a message quotes."""
 NUDGE = "You have been silent for a while. Go on with the task, or say what keeps you from it."
 
 INTERRUPTED = (
@@ -123,12 +125,22 @@ def conflict_message(marked: Sequence[str], aside: Mapping[str, str], back: Sequ
     return "\n".join(parts)
 
 
-def markers_note(lines: Mapping[str, Sequence[int]]) -> str:
-    """Say where the conflicts of each file begin; empty if there are none."""
-    places = [f"{path}:{line}" for path, numbers in lines.items() for line in numbers]
-    if places:
-        return f"The conflicts begin at {listed(places)}."
-    return ""
+def markers_note(conflicts: Mapping[str, Mapping[int, str]]) -> str:
+    """Quote conflicts, given by path and first line. Those without room are only named."""
+    parts = []
+    unquoted = []
+    room = MAX_CONFLICT_CHARS
+    for path, by_line in conflicts.items():
+        for line, text in by_line.items():
+            quote = f"{path}:{line}\n{text.rstrip()}"
+            if len(quote) <= room:
+                parts.append(quote)
+                room -= len(quote)
+            else:
+                unquoted.append(f"{path}:{line}")
+    if unquoted:
+        parts.append(f"Conflicts that are not shown here begin at {listed(unquoted)}.")
+    return "\n\n".join(parts)
 
 
 def refusal_message(refusals: Mapping[str, str]) -> str:

@@ -1,0 +1,65 @@
+"""The messages that an agent gets about a commit of the user."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.carried import CarriedChange
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.coding.wording.messages import MAX_CONFLICT_CHARS, markers_note
+from codeconvoy.workers.git.source import open_source
+from tests.support.agents.agent_rounds import Agent, follow
+from tests.support.samples.git_repos import commit
+
+
+@pytest.fixture
+def agent(tmp_path):
+    return Agent(tmp_path)
+
+
+def take_in_rename(agent):
+    """Return the title under which agents get the commit."""
+    world = agent.world
+    repository = world.log.workspace.base.repository
+    tip = commit(Path(repository), {"a.py": b"count = 1\n"}, "Rename x")
+    source = open_source(repository, tip, world.cache)
+    lineage = asyncio.run(world.access.lineage(asyncio.run(world.access.view("w")), source))
+    assert not asyncio.run(world.access.take_in(source, lineage, tip, "main"))
+    return f"The user's commits up to {tip[:12]}: Rename x"
+
+
+def test_a_working_agent_learns_of_a_commit_in_a_file_that_it_has_read(agent):
+    editing = agent.begin(lambda root: None)
+    (editing.checkout.path / "a.py").read_bytes()
+    title = take_in_rename(agent)
+    assert follow(editing).endswith(f"\n- {title} (a.py)")
+
+
+def test_a_conflict_is_quoted_and_its_marker_names_the_commit(agent):
+    agent.interrupt_round(lambda root: (root / "a.py").write_text("x = 2\n"))
+    title = take_in_rename(agent)
+    agent.do_round(lambda root: (root / "a.py").write_text("count = 2\n"))
+    assert f"a.py:1\n<<<<<<< yours\nx = 2\n=======\ncount = 1\n>>>>>>> {title}\n" in agent.told
+
+
+@pytest.mark.parametrize("known", [{}, {"a.py": b"x = 0\n"}], ids=["no conversation", "conversation"])
+def test_the_markers_of_a_carried_change_name_the_commit(agent, known):
+    carried = CarriedChange(
+        workspace="old", change=1, paths=("a.py",), job_id="j", author=TaskSpec(role="r"), commits="abc: Mine"
+    )
+    agent.task = replace(agent.task, work=EditWork(carried=carried))
+    editing = agent.begin(lambda root: None)
+    editing.others.known = known
+    file = editing.checkout.path / "a.py"
+    file.write_text("<<<<<<< yours\nx = 2\n=======\nx = 1\n>>>>>>> others\n")
+    request, _ = asyncio.run(editing.others.explain_conflicts({"a.py": "conflict"}, ()))
+    assert file.read_text().endswith(">>>>>>> abc: Mine\n")
+    assert file.read_text().strip() in request
+
+
+def test_a_long_conflict_is_only_named():
+    note = markers_note({"a": {1: "x" * MAX_CONFLICT_CHARS, 900: "short\n"}})
+    assert note == "a:900\nshort\n\nConflicts that are not shown here begin at a:1."

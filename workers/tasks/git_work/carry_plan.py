@@ -14,7 +14,7 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
-from codeconvoy.workers.git.new_commits import describe_new_commits
+from codeconvoy.workers.git.new_commits import describe_new_commits, name_new_commits
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.carrying import KeptChange, files_in_flight, net_changes, without
 from codeconvoy.workers.result.goals import GoalRecord, authors_of_changes, goal_records
@@ -134,6 +134,9 @@ class _Planner:
             author=TaskSpec(role=self._last_role(kept), goal=change.message or change.summary),
             cause=cause,
             earlier=tuple(revised.number for revised in kept.earlier),
+            commits=name_new_commits(
+                self.source.repo, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
+            ),
         )
         if (made := self.authors.get(kept.first.task_id)) is None:
             return carried

@@ -148,6 +148,8 @@ class CheckBegun(_Record, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The run decides no landing: it is limited to failed tests, is warm, or runs old tests on new code."""
     step: str = ""
     """An id that is shared by runs which start together. Runs of other steps are over."""
+    commit: str = ""
+    """The commit of the user that is checked on the head, if the run is for one."""
 
 
 class CheckEnded(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CheckEnded"):

@@ -72,6 +72,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.guides_campaign`. False in records from before those rules."""
     follows_ref: bool = False
     """See `Switches.follows_ref`. False in records from before that rule."""
+    watches_ref: bool = False
+    """See `Switches.watches_ref`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):
@@ -404,6 +406,12 @@ class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The pull request that `convoy publish` has opened after the job's end; None: unchanged."""
 
 
+class RefMoved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RefMoved"):
+    """The worker of an agent has found a new commit on the job's ref."""
+
+    commit: str
+
+
 FactPayload = (
     JobSubmitted
     | CancelRequested
@@ -427,6 +435,7 @@ FactPayload = (
     | TasksWaiting
     | JobAdmitted
     | GroupChanged
+    | RefMoved
 )
 
 

@@ -277,6 +277,12 @@ class FindWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The groundwork of an earlier job, if the snapshot is to be searched for it."""
 
 
+class FollowWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.FollowWork"):
+    """Take in a new commit of the ref while agents work, if it merges and passes the gate's check."""
+
+    commit: str
+
+
 Work = (
     EditWork
     | ReviewWork
@@ -294,6 +300,7 @@ Work = (
     | ReleaseWork
     | FindWork
     | CarryWork
+    | FollowWork
 )
 
 
@@ -337,6 +344,8 @@ class Task(_Part, frozen=True, kw_only=True):
     """The job's `models`. Another role may take the task over."""
     owner: str = ""
     """The job's `owner`."""
+    watches_ref: bool = False
+    """The worker reports new commits of the job's ref, before the agent starts and while it works."""
 
     @property
     def subject(self) -> str:

@@ -66,6 +66,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) 
         paces_goals=True,
         guides_campaign=True,
         follows_ref=True,
+        watches_ref=True,
     )
     return _fact(job_id, submitted, now)
 

@@ -66,6 +66,8 @@ def _rounded(seconds: float) -> str:
 
 
 def describe_run(job: JobState, run: RunningCheck) -> str:
+    if run.commit:
+        return f"checking your commit {run.commit[:12]} before the agents get it"
     if not run.tasks:
         return f"checking change {run.head}"
     names = [plain(label_of(job.tasks[task])) if task in job.tasks else "another job's" for task in run.tasks]

@@ -20,7 +20,7 @@ from codeconvoy.schemas.job.branch.gate import on_queued, publish_landed
 from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
 from codeconvoy.schemas.job.life_cycle.beginning import on_admitted, on_submitted
 from codeconvoy.schemas.job.life_cycle.ending import end_if_over, on_cancel_requested, on_close_answered
-from codeconvoy.schemas.job.life_cycle.following import follow_ref
+from codeconvoy.schemas.job.life_cycle.following import follow_ref, on_ref_moved
 from codeconvoy.schemas.job.life_cycle.restore import on_restored
 from codeconvoy.schemas.job.life_cycle.submission_replies import on_submission, reply
 from codeconvoy.schemas.job.rounds import on_answered
@@ -64,6 +64,7 @@ from codeconvoy.schemas.job_facts import (
     JobSubmitted,
     MergeBegun,
     Queued,
+    RefMoved,
     RoundAnswered,
     TaskDelayed,
     TaskDispatched,
@@ -102,7 +103,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
     if isinstance(payload, CallBegun | CallEnded):
         _on_call(step, payload, fact.timestamp)
-    elif isinstance(payload, TaskDropped | GroupChanged | JobAdmitted):
+    elif isinstance(payload, TaskDropped | GroupChanged | JobAdmitted | RefMoved):
         _on_fact_without_passes(step, payload)
     elif isinstance(payload, JobSubmitted):
         on_submission(step, payload)
@@ -124,12 +125,14 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     return step.finish(facts=job.facts + 1, updated_at=updated_at)
 
 
-def _on_fact_without_passes(step: Step, payload: TaskDropped | GroupChanged | JobAdmitted) -> None:
+def _on_fact_without_passes(step: Step, payload: TaskDropped | GroupChanged | JobAdmitted | RefMoved) -> None:
     match payload:
         case TaskDropped():
             on_dropped(step, payload)
         case GroupChanged():
             on_group_changed(step, payload)
+        case RefMoved():
+            on_ref_moved(step, payload)
         case JobAdmitted():
             on_admitted(step, payload)
 

@@ -512,6 +512,13 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         return self.gate.is_wanted and self.has_gate
 
     @property
+    def watches_ref(self) -> bool:
+        """Whether commits are taken in while agents work. Only a gate keeps out one that breaks a command."""
+        if self.spec is None or not self.switches.watches_ref:
+            return False
+        return self.is_gated or not (self.has_gate or self.spec.check or self.spec.prepare)
+
+    @property
     def own_deadline(self) -> int:
         """The deadline of the job itself, or of the attempt to close it."""
         if self.status is JobStatus.RUNNING:

@@ -278,6 +278,7 @@ class Step:
             models=spec.models,
             owner=spec.owner,
             fresh_check=self.job.switches.has_fresh_check,
+            watches_ref=self.job.watches_ref and isinstance(work, EditWork) and work.carried is None,
         )
         state = self._with_last_round(
             TaskState(task=task, unit=unit, author=author, deadline=self.no_deadline_yet)

@@ -106,6 +106,7 @@ _KINDS: Mapping[type[tasks.Work], WorkRules] = {
     ),
     tasks.FindWork: WorkRules("find", results.Found, RUNNER_ROLE, runs_commands=True, is_essential=True),
     tasks.ImportWork: WorkRules("import", results.Imported, GIT_ROLE, is_essential=True),
+    tasks.FollowWork: WorkRules("follow", results.Worked, GIT_ROLE, failure=None, is_shared=True),
     tasks.CarryWork: WorkRules("carry", results.Worked, GIT_ROLE),
     tasks.RevertWork: WorkRules("revert", results.Worked, GIT_ROLE, extra_rounds=3),
     tasks.PublishWork: WorkRules(

@@ -97,7 +97,9 @@ def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, ti
         case CheckBegun(run_id=run_id, head=head, tasks=tasks, step=step):
             # A worker that has died leaves its runs behind.
             others = (run for run in gate.running if run.step == step and run.run_id != run_id)
-            begun = RunningCheck(run_id=run_id, head=head, tasks=tasks, since=timestamp, step=step)
+            begun = RunningCheck(
+                run_id=run_id, head=head, tasks=tasks, since=timestamp, step=step, commit=record.commit
+            )
             return replace(gate, running=(*others, begun))
         case CheckEnded(run_id=run_id, outcome=outcome, is_flaky=is_flaky):
             running = tuple(run for run in gate.running if run.run_id != run_id)

@@ -130,6 +130,7 @@ class RunningCheck(_State, frozen=True, kw_only=True):
     """The run's start time, in milliseconds since the epoch."""
     step: str = ""
     commands: tuple[str, ...] = ()
+    commit: str = ""
 
 
 class GateState(_State, frozen=True, kw_only=True):

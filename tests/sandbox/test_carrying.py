@@ -13,6 +13,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import AcceptSpec
 from codeconvoy.workers.runtime.engine.archive import ArchivingFold
 from codeconvoy.workers.runtime.engine.archiver import Archiver
+from codeconvoy.workers.tasks import ref_watch
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
@@ -32,7 +33,8 @@ def coder():
 
 
 @pytest.fixture
-def jobs(repo, coder):
+def jobs(repo, coder, monkeypatch):
+    monkeypatch.setattr(ref_watch, "read_tip", lambda *_: None)  # each commit comes too late for the agents
     with goal_jobs(repo, coder, CHECK) as running:
         yield running
 

@@ -16,7 +16,8 @@ from functools import partial
 from cachetools import LRUCache
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import TornState, Unavailable
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.errors import AgentError, TornState, Unavailable
 from codeconvoy.schemas.gate_records import (
     RED_HEAD,
     Basis,
@@ -56,7 +57,9 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, WorkspaceView
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots
+from codeconvoy.workers.tasks.git_work.early_commits import MergedCommit
 from codeconvoy.workers.tasks.run_while import LOOK_SECONDS, run_while
+from codeconvoy.workers.tasks.task_handler import is_awaited
 
 MAX_REMEMBERED = 64
 """The number of workspaces whose runs a worker remembers."""
@@ -126,6 +129,44 @@ class Gate:
                 raise Unavailable("gate", "its last step had no effect on the queue", "It is retried")
             before = state
             await self._step(head, chosen, memory)
+
+    async def serve_before_commit(self, workspace: str) -> None:
+        """Serve the queue first if the last run was for a commit too, so that commits can't starve it."""
+        head = await self._workspaces.view(workspace)
+        if head is None or not head.gate.queue:
+            return
+        memory = await self._memory_of(head)
+        if memory.moves == memory.moves_at_commit:
+            await self.serve(workspace, head.gate.queue[0].proposal)
+
+    async def land_commit(self, task: Task, merged: MergedCommit) -> None:
+        """Land a commit of the user if the head passes with it. Its task has the gate's lane: no step runs.
+
+        Raises:
+            AgentError: it has not passed. One run is enough for that, since nobody is blamed.
+        """
+        head = merged.head
+        settings = _settings(head)
+        memory = await self._memory_of(head)
+        if memory.slowest is None:
+            await self._recall_durations(head, task.job_id, memory)
+        memory.moves_at_commit = memory.moves
+        record = self._writer.record(task, merged.proposed)
+        stack = Stack.on(self._workspaces, head).with_commit(record, merged.blobs)
+        seconds = memory.time_limit(1, settings.seconds, is_slow=False)
+        request = CheckRequest(
+            stack, 1, seconds, reuse=Reuse.SAME_TREE, is_fresh=settings.fresh_check, prepare_seconds=seconds
+        )
+
+        async def is_wanted() -> bool:
+            return await self._is_current(stack, 0) and await is_awaited(self._workspaces, task)
+
+        run = await run_while(is_wanted, self._checks.run(request, self._step_id(head), ()), math.inf)
+        if run is None or not run.has_passed or not await is_wanted():
+            raise AgentError("it has not passed the check on the present head")
+        answer = await merged.land()
+        if answer is not None and (answer.kind, answer.change) == (AnswerKind.LANDED, head.changes + 1):
+            await self._record_head(replace(head, changes=answer.change), run)
 
     async def _expects_more(self, chosen: Sequence[QueueEntry], memory: CheckMemory) -> bool:
         """Return whether a short wait may save a run."""

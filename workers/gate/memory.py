@@ -62,6 +62,8 @@ class CheckMemory:
     backlog: Backlog = field(default_factory=Backlog)
     forgotten_at: Ends = field(default_factory=dict)
     """Distinguishes the workspace from an erased one of the same name."""
+    moves_at_commit: int | None = None
+    """The value of `moves` when a commit of the user was last checked."""
 
     def move_to(self, stack: Stack, landed: Iterable[Change]) -> None:
         """Follow the head through the changes that have landed, and forget the passes outside the stack."""

@@ -41,6 +41,7 @@ class RecordedChecks:
             tasks=tuple(item.entry.task_id for item in request.stack.items[: request.prefix]),
             is_recheck=bool(request.tests or request.unedited) or request.is_warm,
             step=step,
+            commit=next((item.proposed.commit for item in request.stack.items), ""),
         )
         started = clock()
         run = CheckRun(CheckOutcome.CANCELLED)

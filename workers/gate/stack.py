@@ -15,7 +15,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import Basis, Stamp
-from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
+from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys, fold, required_keys
 from codeconvoy.schemas.workspace.state import QueueEntry, Round, Workspace
 from codeconvoy.workers.runtime.bus.forgotten import Ends
@@ -83,6 +83,20 @@ class Stack(Workspaces):
             landed=landed,
             blobs={**self.blobs, **dict(contents_of(record))},
         )
+
+    def with_commit(self, record: ProposalRecord, blobs: Mapping[str, bytes]) -> "Stack":
+        """Return a stack for the check of a person's commit, which fits the head and is not queued."""
+        proposed = record.payload
+        assert isinstance(proposed, Proposed), "a commit is proposed as edits"
+        entry = QueueEntry(
+            job_id=record.job_id,
+            task_id=record.task_id,
+            round=record.round,
+            proposal=NOT_QUEUED,
+            since=record.timestamp,
+        )
+        changed = tuple(Changed(edit.path, edit.base, edit.result) for edit in proposed.edits)
+        return replace(self, items=(Stacked(entry, record, proposed, changed=changed),), blobs=blobs)
 
     def edited(self, prefix: int) -> Mapping[str, Entry | None]:
         """Return the files that the first proposals change, as they leave them."""

@@ -239,6 +239,18 @@ def ref_tip(source: Source, ref: str) -> str | None:
     return _resolve(source.opened, ref)
 
 
+def read_tip(location: Local | Remote, branch: str) -> str | None:
+    """Return the commit of a branch without fetching it; None if there is no such branch.
+
+    Raises:
+        BadInput: there is no such repository.
+        Unavailable: the remote can't be reached.
+    """
+    if isinstance(location, Local):
+        return _resolve(_open_local(location.path), branch)
+    return remote_refs_of(location.url).get(f"refs/heads/{branch.removeprefix('refs/heads/')}")
+
+
 def refresh(source: Source) -> None:
     """Bring the mirror of a URL up to date; a local repository always is.
 

@@ -43,6 +43,7 @@ from codeconvoy.workers.tasks.agent_work.context_agent import ContextAgent
 from codeconvoy.workers.tasks.agent_work.contexts import ContextReader
 from codeconvoy.workers.tasks.agent_work.executor import AgentTasks
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.git_work.early_commits import EarlyCommits
 from codeconvoy.workers.tasks.git_work.executor import GitTasks
 from codeconvoy.workers.tasks.git_work.publish_pull_request import Describe
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
@@ -135,13 +136,16 @@ class Handlers:
             is_broker_down=self._is_broker_down,
         )
 
-    def _git_tasks(self, describe: Describe) -> Executor:
+    def _access(self) -> WorkspaceAccess:
         fleet = self._fleet
         settings = self._fleet.settings
-        access = WorkspaceAccess(
+        return WorkspaceAccess(
             self.workspaces, self.writer, settings.cache, fleet.tracing, settings.identity, fleet.jobs()
         )
-        return GitTasks(access, fleet.jobs(), os.environ, describe)
+
+    def _git_tasks(self, describe: Describe) -> Executor:
+        access = self._access()
+        return GitTasks(access, access.jobs, os.environ, describe, EarlyCommits(access, self.records))
 
     def _runner_tasks(self) -> Executor:
         redact = self._fleet.redact
@@ -166,7 +170,7 @@ class Handlers:
         gate = Gate(
             self.files, self.records, checks, settings.gate_checks, snapshots, quotas, jobs, are_checking
         )
-        return RunnerTasks(gate, self.workspaces, sandboxed)
+        return RunnerTasks(gate, self.workspaces, sandboxed, EarlyCommits(self._access(), self.records))
 
     def _agent_tasks(self, role: Role, chain: Chain) -> Executor:
         agent = make_agent(

@@ -1,6 +1,7 @@
 """Dispatches the tasks of the service role `runner`: to a workspace's gate, or to a sandbox of their own."""
 
 from dataclasses import dataclass, replace
+from functools import partial
 
 import msgspec
 from typing_extensions import override
@@ -8,12 +9,13 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked
-from codeconvoy.schemas.tasks import CheckWork, FindWork, GateWork, RunWork, Task, TrialWork
+from codeconvoy.schemas.tasks import CheckWork, FindWork, FollowWork, GateWork, RunWork, Task, TrialWork
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.preflight.preflight import after_earlier_pass
 from codeconvoy.workers.gate.gate import Gate
 from codeconvoy.workers.runner.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
+from codeconvoy.workers.tasks.git_work.early_commits import EarlyCommits
 from codeconvoy.workers.tasks.task_handler import Executor
 
 
@@ -24,6 +26,7 @@ class RunnerTasks(Executor):
     gate: Gate
     workspaces: Workspaces
     sandboxed: SandboxTasks
+    commits: EarlyCommits | None = None
 
     @override
     async def close(self) -> None:
@@ -34,6 +37,10 @@ class RunnerTasks(Executor):
         match work := task.work:
             case GateWork():
                 await self.gate.serve(task.workspace, work.proposal)
+                return None
+            case FollowWork() if self.commits is not None:
+                await self.gate.serve_before_commit(task.workspace)
+                await self.commits.take_in(task, work.commit, partial(self.gate.land_commit, task))
                 return None
             case RunWork():
                 return await self.sandboxed.test(task, work)

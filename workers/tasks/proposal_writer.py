@@ -8,7 +8,7 @@ from typing import TypeVar
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.errors import TooLarge
-from codeconvoy.schemas.job_facts import FactPayload, JobFact, TaskDelayed, TasksWaiting, WorkPaused
+from codeconvoy.schemas.job_facts import FactPayload, JobFact, RefMoved, TaskDelayed, TasksWaiting, WorkPaused
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.backoff import poll
@@ -123,6 +123,10 @@ class ProposalWriter:
     async def report_pause(self, task: Task, pause: WorkPaused) -> None:
         """Write to the log of a task's job that its deadlines are to wait."""
         await self._report(task, ids.derived("pause", task.task_id, self.source, self.now()), pause)
+
+    async def report_commit(self, task: Task, commit: str) -> None:
+        """Write to the log of a task's job that its ref has a new commit."""
+        await self._report(task, ids.derived("ref moved", task.task_id, commit), RefMoved(commit=commit))
 
     async def report_waiting(self, waits: Sequence[tuple[Task, int]]) -> None:
         """Write to the log of each task's job that its tasks wait for their turn, with `waited_ms`."""

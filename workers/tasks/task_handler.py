@@ -67,6 +67,7 @@ from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 from codeconvoy.workers.tasks.queue_reports import QueueReports
 from codeconvoy.workers.tasks.redact_results import MAX_CHARS, clean_text, redact_payload
+from codeconvoy.workers.tasks.ref_watch import RefWatch
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_while
 
 VISIBLE_SECONDS = 10.0
@@ -129,6 +130,7 @@ class TaskHandler(Handler):
         """`reader` is closed with the handler. No agent starts while a disk of the `folders` is full."""
         self._pauses = Pauses(writer, redact, folders, is_broker_down)
         self._queue_reports = QueueReports(codec, writer)
+        self._ref_watch = RefWatch(writer)
         self._executor = executor
         self._codec = codec
         self._workspaces = workspaces
@@ -194,8 +196,9 @@ class TaskHandler(Handler):
         if stored is None and not task.is_last_call:
             self._pauses.check_start(task)
             await self._wait_for_previous(record.key)
-            if await self._wait_for_room(record, task):
-                stored = await self._execute(task)
+            if await self._wait_for_room(record, task) and await self._wait_for_ref(record, task):
+                with self._ref_watch.watching(task):
+                    stored = await self._execute(task)
         if stored is None:
             return ()
         await self._workspaces.cache_contents(stored)
@@ -249,6 +252,14 @@ class TaskHandler(Handler):
             has_room = await wait_for(look, task.deadline_seconds / 2)
             has_timed_out = has_room is None  # the task then starts despite the queue
             return has_timed_out or bool(has_room)
+
+    async def _wait_for_ref(self, record: Record, task: Task) -> bool:
+        """Hold back a task while a commit of the user is taken in. Return whether it is still awaited."""
+        if not task.watches_ref:
+            return True
+        with self._queue_reports.holding_back(record):
+            await self._ref_watch.catch_up(task)
+        return await is_awaited(self._workspaces, task)
 
     async def _report_delay(self, task: Task, reason: str) -> None:
         """Report to the task's job why it has to wait, once for each cause. Its user sees no worker's log."""

@@ -7,6 +7,7 @@ import msgspec
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.branch.gate import gate_settings, wants_gate
 from codeconvoy.schemas.job.campaign.tasks import begin_campaign
@@ -22,7 +23,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, TaskState
 from codeconvoy.schemas.job.state_parts.features import GateUse, Switches
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, JobSubmitted
-from codeconvoy.schemas.job_spec import JobSpec, TaskKind, TaskSpec, complete
+from codeconvoy.schemas.job_spec import JobMode, JobSpec, TaskKind, TaskSpec, complete
 from codeconvoy.schemas.results import Checked, Imported, Planned
 from codeconvoy.schemas.tasks import ImportWork, PlanWork
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
@@ -46,6 +47,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             paces_goals=fact.paces_goals and spec.budget.usd > 0,
             guides_campaign=fact.guides_campaign and bool(spec.until or spec.retry.finder),
             follows_ref=fact.follows_ref and not spec.plan_only,
+            watches_ref=fact.watches_ref and fact.follows_ref and _may_watch_ref(spec),
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )
@@ -53,6 +55,15 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
         _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
     else:
         join_group(step, chooses_workspace=fact.chooses_workspace)
+
+
+def _may_watch_ref(spec: JobSpec) -> bool:
+    """Return whether a job may get the user's commits at any time. Its authors must resolve the conflicts."""
+    if spec.until or spec.retry.finder or spec.pull_request is not None or JobMode.FILES in spec.mode:
+        return False
+    dropping = {Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS}
+    lists = (spec.strategies, *(override.strategies for override in spec.overrides))
+    return all(Strategy.REWORK in listed and dropping.isdisjoint(listed) for listed in lists)
 
 
 def on_admitted(step: Step, fact: JobAdmitted) -> None:

@@ -1,4 +1,4 @@
-"""Keeps a job's result on top of the user's branch, before the job's own work and again after it.
+"""Keeps a job's result on top of the user's branch, before the job's own work, during it, and after it.
 
     import ─▶ merged with new commits ─▶ check ─▶ passes
        ▲  └─▶ does not merge ─┐            │
@@ -7,6 +7,9 @@
        └───────────────────────────────────┘
 
 The git worker decides in each import whether the work moves to another workspace.
+
+While agents work, their workers report each new commit. It lands like another agent's change if it merges
+and passes the check. Otherwise it waits for the import after the work.
 """
 
 from codeconvoy.schemas import ids
@@ -14,11 +17,12 @@ from codeconvoy.schemas.job.branch.carrying import lacking_goals, resume_first, 
 from codeconvoy.schemas.job.life_cycle.beginning import import_again, plan_or_begin
 from codeconvoy.schemas.job.life_cycle.preflight import start_preflight
 from codeconvoy.schemas.job.scheduling.needs import follow_needs
-from codeconvoy.schemas.job.state import RUNNER_ROLE
-from codeconvoy.schemas.job.step import Step
-from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, JobState
+from codeconvoy.schemas.job.step import Dispatch, Step
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus, RefMoved
 from codeconvoy.schemas.results import Checked
-from codeconvoy.schemas.tasks import CheckWork
+from codeconvoy.schemas.tasks import CheckWork, FollowWork, Task
 
 MAX_IMPORTS = 6
 """The most times that a job reads its ref again, so that it ends even if the branch keeps moving."""
@@ -41,6 +45,39 @@ def follow_ref(step: Step) -> None:
     # A step may dispatch nothing, for example if all of its changes are left out.
     while not (step.open_tasks or step.open_units or step.job.ends_as) and _take_step(step):
         pass
+
+
+def on_ref_moved(step: Step, fact: RefMoved) -> None:
+    """Have a new commit taken in. The job does not wait for that, since its end reads the ref anyway."""
+    if step.job.ended or not step.job.watches_ref:
+        return
+    spec = step.spec
+    role = RUNNER_ROLE if step.job.has_gate else GIT_ROLE
+    task = Task(
+        task_id=follow_id(spec.workspace, fact.commit),
+        job_id=step.job.job_id,
+        workspace=spec.workspace,
+        role=role,
+        path="",
+        round=1,
+        goal="",
+        work=FollowWork(commit=fact.commit),
+        owner=spec.owner,
+    )
+    step.commands.append(Dispatch(task))
+
+
+def follow_id(workspace: str, commit: str) -> str:
+    """Return the id of the round that decides whether a commit is taken in while agents work."""
+    return ids.derived("follow", workspace, commit)
+
+
+def can_take_commit(job: JobState) -> bool:
+    """Return whether a commit may land in a job's workspace now. Each author needs a round to adapt to it."""
+    if not job.watches_ref or job.status is not JobStatus.RUNNING:
+        return False
+    working = (state.task for state in job.tasks.values() if state.status.is_open)
+    return not any(task.terms.is_last_round and kind_of(task.work).is_authored for task in working)
 
 
 def _take_step(step: Step) -> bool:

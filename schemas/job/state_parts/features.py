@@ -50,6 +50,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """A campaign's agents see its pilot and can't accept problems, and one that gives up is replaced."""
     follows_ref: bool = False
     """Kept changes are carried onto the tip of the ref, before the job's own work and after it."""
+    watches_ref: bool = False
+    """New commits of the ref are also taken in while agents work."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

@@ -12,11 +12,12 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import ProposalPayload
-from codeconvoy.schemas.tasks import CarryWork, ImportWork, PublishWork, RevertWork, Task
+from codeconvoy.schemas.tasks import CarryWork, FollowWork, ImportWork, PublishWork, RevertWork, Task
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work.carry_change import carry_change
+from codeconvoy.workers.tasks.git_work.early_commits import EarlyCommits
 from codeconvoy.workers.tasks.git_work.forge_pause import ForgePause
 from codeconvoy.workers.tasks.git_work.import_files import import_files
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
@@ -35,12 +36,14 @@ class GitTasks(Executor):
         jobs: Jobs | None = None,
         environment: Mapping[str, str] | None = None,
         describe: Describe | None = None,
+        commits: EarlyCommits | None = None,
     ) -> None:
         """`environment` names forges and holds their tokens."""
         self._access = access
         self._jobs = jobs
         self._environment = environment or {}
         self._describe = describe
+        self._commits = commits
         self._forge_pause = ForgePause()
         self._snapshots = Snapshots(FileReader(access.workspaces, access.cache))
 
@@ -54,6 +57,9 @@ class GitTasks(Executor):
                     return await self._with_remedy(
                         task, import_files(self._access, task, work, self._environment)
                     )
+            case FollowWork() if self._commits is not None:
+                await self._commits.take_in(task, work.commit, lambda merged: merged.land())
+                return None
             case CarryWork():
                 return await carry_change(self._access.workspaces, self._snapshots, task, work.carried)
             case RevertWork():

@@ -183,30 +183,30 @@ class WorkspaceAccess:
         if answer is not None:
             return _reason(answer)
         await asyncio.to_thread(protect, source, tip, self.cache)
-        *parts, last = parts_of(await self._edits(source, lineage, differences))
+        *parts, last = parts_of(await self.edits(source, lineage, differences))
         for part in parts:
             # A commit is taken in when its last part is. Conflicts are in the first one: if they can't be
             # merged, nothing has landed. Parts are named by their files: after a crash, other ones are left.
             part_id = ids.derived(task_id, *(edit.path for edit in part))
             part_origin = "" if held else origin
-            proposed = await self._proposed(source, lineage.workspace, held or tip, tip, part, part_origin)
+            proposed = await self.proposed(source, lineage.workspace, held or tip, tip, part, part_origin)
             reason = await self._propose(lineage.workspace, part_id, proposed)
             if reason:
                 return reason
-        proposed = await self._proposed(source, lineage.workspace, tip, tip, last, origin)
+        proposed = await self.proposed(source, lineage.workspace, tip, tip, last, origin)
         return await self._propose(lineage.workspace, task_id, proposed)
 
     async def _propose(self, workspace: str, task_id: str, proposed: Proposed) -> str:
         record = self.writer.ownerless(workspace, task_id, proposed)
         return _reason(await self.writer.answer(record, MERGE_SECONDS))
 
-    async def _edits(self, source: Source, lineage: Lineage, differences: Differences) -> Sequence[Edit]:
+    async def edits(self, source: Source, lineage: Lineage, differences: Differences) -> Sequence[Edit]:
         paths = [path for path in differences if is_normal(path)]
         snapshot = await self.workspaces.snapshot(lineage.workspace, paths)
         with await self.attributes(source, lineage.workspace, paths) as attributes:
             return await asyncio.to_thread(edits_of, source.repo, differences, snapshot.files, attributes)
 
-    async def _proposed(
+    async def proposed(
         self, source: Source, workspace: str, commit: str, tip: str, edits: Sequence[Edit], origin: str
     ) -> Proposed:
         author, subject = _author_and_subject(source.repo, tip)

@@ -6,11 +6,13 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.carried import CarriedChange
+from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
-from codeconvoy.schemas.job_facts import CommandSubmitted, GoalAdded, JobStatus, Submission
-from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.job.life_cycle.following import can_take_commit
+from codeconvoy.schemas.job_facts import CommandSubmitted, GoalAdded, JobStatus, RefMoved, Submission
+from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.results import Checked, Imported, Worked, WorkspaceChoice
-from codeconvoy.schemas.tasks import CarryWork, CheckWork, EditWork, ImportWork, PublishWork
+from codeconvoy.schemas.tasks import CarryWork, CheckWork, EditWork, FollowWork, ImportWork, PublishWork
 from tests.support.samples.submitted import old_log, submitted
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
@@ -110,6 +112,33 @@ def test_the_git_worker_chooses_an_unnamed_workspace_unless_the_log_is_old(submi
     task, work = JobWorld(spec(workspace=""), submit).one(ImportWork)
     assert work.chooses_workspace is chooses
     assert task.workspace
+
+
+GOAL = {"files": (), "tasks": (TaskSpec(role="coder", goal="own"),), "pipeline": EDITS_ONLY}
+
+
+@pytest.mark.parametrize(
+    ("submit", "fields", "watches"),
+    [
+        (submitted, {}, True),
+        (old_log(without="watches_ref"), {}, False),
+        (submitted, {"pull_request": PullRequestSpec()}, False),
+        (submitted, {"strategies": (Strategy.THREE_WAY, Strategy.HUMAN)}, False),
+        (submitted, {"strategies": (Strategy.LAST_WRITER_WINS, Strategy.REWORK)}, False),
+        (submitted, {"prepare": "make", "preflight": False}, False),
+    ],
+)
+def test_a_job_takes_commits_in_during_its_work_only_if_that_is_safe(submit, fields, watches):
+    world = JobWorld(spec(**GOAL, **fields), submit)
+    answer_import(world)
+    assert world.one(EditWork)[0].watches_ref is watches
+    assert can_take_commit(world.state) is watches
+    world.say(RefMoved(commit="new"))
+    assert (world.queue[-1].work == FollowWork(commit="new")) is watches
+
+
+def test_a_campaign_takes_no_commit_in():
+    assert not JobWorld(spec(**GOAL, until="lint")).state.switches.watches_ref
 
 
 def update_with_one_goal_carried():

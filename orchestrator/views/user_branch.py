@@ -24,7 +24,7 @@ from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.git.trailers import text_of
 from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity
-from codeconvoy.workers.result.observing import Observation, ResultBranch, observe
+from codeconvoy.workers.result.observing import GitObservation, ResultBranch, observe
 from codeconvoy.workers.runtime.projection.job_index import by_ref
 from codeconvoy.workers.runtime.projection.job_search import with_workspaces
 from codeconvoy.workers.runtime.projection.protocol import Jobs, WorkspaceView
@@ -91,7 +91,7 @@ class UserRepository:
         names = ("HEAD", *(f"refs/heads/{name}" for name in self._repo.branches.local))
         return (self.current_branch().name, *(f"{name} {self._commit(name)}" for name in names))
 
-    def observe(self, branch: UserBranch, workspace: WorkspaceView, next_base: str = "") -> Observation:
+    def observe(self, branch: UserBranch, workspace: WorkspaceView, next_base: str = "") -> GitObservation:
         """Compare a workspace's result with a branch, or with `HEAD` if that branch is gone.
 
         `next_base` is the commit at which the workspace that has replaced it began. Older logs have no
@@ -99,14 +99,14 @@ class UserRepository:
         """
         head = self._commit(f"refs/heads/{branch.name}") or self._commit("HEAD")
         if self._repo is None or head is None:
-            return Observation()
+            return GitObservation()
         result = ResultBranch.of(self._repo, workspace, self._commit(f"refs/heads/{workspace.base.branch}"))
         try:
             if self._commit(next_base):
                 result = result._replace(applied=_observe(self._name, result, next_base).applied)
             return _observe(self._name, result, head)
         except _GIT_ERRORS:  # a shallow or partial clone; `convoy apply` names the cause
-            return Observation(is_exhausted=result.tip is None)
+            return GitObservation(is_exhausted=result.tip is None)
 
     def _commit(self, ref: str) -> str | None:
         if self._repo is None:
@@ -118,7 +118,7 @@ class UserRepository:
 
 
 @lru_cache(maxsize=1024)  # commits never change, and the board asks again whenever a log has moved
-def _observe(repository: str, result: ResultBranch, head: str) -> Observation:
+def _observe(repository: str, result: ResultBranch, head: str) -> GitObservation:
     return observe(pygit2.Repository(repository), result, head)
 
 

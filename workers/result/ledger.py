@@ -7,7 +7,7 @@ from functools import cached_property
 
 from codeconvoy.schemas.applied import AppliedChanges
 from codeconvoy.workers.result.merges import Merges
-from codeconvoy.workers.result.observing import Observation
+from codeconvoy.workers.result.observing import GitObservation
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
@@ -35,7 +35,7 @@ class ResultLedger:
 
     view: WorkspaceView
     changes: Sequence[Change]
-    seen: Observation = field(default_factory=Observation)
+    seen: GitObservation = field(default_factory=GitObservation)
     merges: Merges = field(default_factory=Merges)
     """Only carrying needs this: people's commits belong to no goal."""
     is_red_discarded: bool = False

@@ -39,7 +39,7 @@ class ResultBranch(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Observation:
+class GitObservation:
     """A result beside one commit of the user's branch. The defaults mean that git was not asked."""
 
     applied: AppliedChanges = NOTHING_APPLIED
@@ -58,11 +58,11 @@ class Observation:
     """The files in which they conflict."""
 
 
-def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> Observation:
+def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObservation:
     """Compare a result with a commit of the user's branch."""
     tip = result.tip
     if not result.change:
-        return Observation(result.applied)
+        return GitObservation(result.applied)
     compared = {
         commit: compare_result(
             repo, result.workspace, result.base, commit, head, result.applied, result.former_heads
@@ -76,9 +76,9 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> Observa
     left = compared.get(tip or "")
     if left is None or left.is_applied:
         has_copies = not contains(repo, head, tip or result.published)
-        return Observation(applied, is_exhausted=True, is_deleted=tip is None, has_copies=has_copies)
+        return GitObservation(applied, is_exhausted=True, is_deleted=tip is None, has_copies=has_copies)
     has_copies = bool(_numbers(result, left.copied))
-    seen = Observation(applied, has_copies=has_copies, has_foreign=bool(left.foreign))
+    seen = GitObservation(applied, has_copies=has_copies, has_foreign=bool(left.foreign))
     if not left.conflicts:
         return seen
     # If a person's commit on the result branch conflicts, no change can be applied.

@@ -16,6 +16,7 @@ from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.life_cycle.following import follow_id
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.source import Remote, locate, read_tip
+from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 LOOK_SECONDS = 5.0
@@ -83,7 +84,7 @@ class RefWatch:
             logger.debug("the ref of job %s was not read: %r", task.job_id, error)
 
     async def _report_new_tip(self, task: Task, branch: _Branch) -> None:
-        view = await self._workspaces.view(task.workspace)
+        view = await read_followed(self._workspaces, task.workspace)
         if view is None or view.base.ref in (view.base.branch, view.base.commit):
             return
         location = locate(view.base.repository)

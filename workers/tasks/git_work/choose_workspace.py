@@ -42,7 +42,7 @@ from codeconvoy.workers.tasks.git_work.ownership import (
     with_successors,
 )
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
-from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of
+from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
 from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_kept_changes, record_ledger
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
@@ -130,7 +130,7 @@ async def _stay(
     view, tip = await read_branch(access, task.workspace, source)
     if tip is None and view.published is not None and view.published.change:
         return Entered(view, "")  # the user has deleted the branch, and the job's end writes it again
-    if work.branch or _has_pull_request(view):
+    if work.branch or view.has_pull_request:
         return await enter_workspace(access, task, work, source, asked)
     lineage = await access.lineage(view, source)
     ledger = await record_ledger(access, view, source, tip)
@@ -177,10 +177,6 @@ async def _leave(access: WorkspaceAccess, task: Task, name: str, source: Source)
     return oldest
 
 
-def _has_pull_request(view: WorkspaceView) -> bool:
-    return bool(link_of(view).commit)
-
-
 async def _continue(
     access: WorkspaceAccess, task: Task, name: str, work: ImportWork, source: Source, asked: Base
 ) -> Entered | str:
@@ -198,7 +194,7 @@ async def _continue(
         return f"a campaign needs a gate, and {view.base.branch} has none"
     lineage = await access.lineage(view, source)
     # A pull request keeps its branch, so a conflict is resolved by a merge.
-    merges = work.follows_ref and _has_pull_request(view)
+    merges = work.follows_ref and view.has_pull_request
     over = why_not_pending(ledger, tip, source.commit)
     if not over:
         over = await asyncio.to_thread(

@@ -82,6 +82,7 @@ class EarlyCommits:
 
     async def _merge(self, task: Task, commit: str) -> MergedCommit:
         access = self.access
+        await access.follow(task.workspace)
         head = await access.view(task.workspace)
         await self._require_ready_jobs(head)
         source = await asyncio.to_thread(open_source, head.base.repository, head.base.ref, access.cache)

@@ -12,8 +12,23 @@ from pathlib import Path
 NO_FETCH = {"GIT_ALLOW_PROTOCOL": "none"}
 """Variables that keep a partial clone from starting ssh or a credential helper."""
 FILTER_COMMAND = re.compile(r"(filter\..*)\.(clean|smudge|process)")
-_DRIVER = re.compile(r"merge\..*\.driver")
+MERGE_DRIVER = re.compile(r"merge\..*\.driver")
 _PROMISOR = re.compile(r"remote\..*\.promisor|extensions\.partialclone")
+_DRIVER_SCRIPT = """\
+from=$PWD; {enter}
+kept="$from"/%A.kept
+if [ -f ./%P ]; then cp -p ./%P "$kept" || exit 129; fi
+if [ -e ./%P ] || [ -L ./%P ]; then existed=true; else existed=false; fi
+cp "$from"/%O "$from"/%A "$from"/%B . && (
+{command}
+); status=$?
+cp %A "$from" || status=129
+if [ -f "$kept" ]; then cmp -s "$kept" ./%P || cp -p "$kept" ./%P || status=129; fi
+$existed || rm -f ./%P
+rm -f %O %A %B "$kept"
+exit $status"""
+"""A driver expects git's three temporary files where it starts. One for lock files also rewrites the file
+itself, which is put back, since the merge is only a trial."""
 
 
 def started_in(
@@ -33,11 +48,8 @@ def started_in(
         if match := FILTER_COMMAND.fullmatch(key):
             prefix = enter if match[2] == "process" else escaped  # that command has no placeholders
             wrapped[key] = f"{prefix}; {command}"
-        elif _DRIVER.fullmatch(key):  # it expects git's three temporary files where it starts
-            wrapped[key] = (
-                f'from=$PWD; {escaped}; cp "$from"/%O "$from"/%A "$from"/%B . && (\n{command}\n); status=$?; '
-                'cp %A "$from" || status=129; rm -f %O %A %B; exit $status'
-            )
+        elif MERGE_DRIVER.fullmatch(key):
+            wrapped[key] = _DRIVER_SCRIPT.format(enter=escaped, command=command)
     return wrapped
 
 

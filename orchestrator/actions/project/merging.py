@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
+from itertools import combinations, product
 from pathlib import Path, PurePosixPath
 
 import pygit2
@@ -21,6 +22,7 @@ import pygit2
 from codeconvoy.orchestrator.actions.project import replay_filter
 from codeconvoy.orchestrator.actions.project.git_programs import (
     FILTER_COMMAND,
+    MERGE_DRIVER,
     NO_FETCH,
     fetching_diff,
     is_partial_clone,
@@ -63,15 +65,21 @@ class TrialMerge:
 
     commit: str
     state: MergeState
+    misplaced: Sequence[str] = ()
+    """New files in a folder that the other side has moved, for which git has found no place."""
 
     @property
     def conflicts(self) -> list[str]:
-        return paths_of(self.state.unmerged)
+        return [*paths_of(self.state.unmerged), *self.misplaced]
 
     @property
     def tree(self) -> pygit2.Oid | None:
         """The files after the merge; None if it has conflicts."""
-        return None if self.state.unmerged else pygit2.Oid(hex=self.state.tree)
+        return None if self.conflicts else pygit2.Oid(hex=self.state.tree)
+
+
+def _folders_of(paths: Collection[str]) -> set[PurePosixPath]:
+    return {folder for path in paths for folder in PurePosixPath(path).parents}
 
 
 class MergeTarget:
@@ -130,9 +138,16 @@ class MergeTarget:
         theirs = self._child_of(base, commit) if base else commit
         options = ["--no-verify-signatures"] if base else []  # as in a cherry-pick
         fork = base or str(self.repo.merge_base(pygit2.Oid(hex=ours), pygit2.Oid(hex=theirs)))
-        self._fetch_missing(fork, commit)
-        with self._scratch(ours, changed_files(self.repo, fork, commit)) as scratch:
-            merge = TrialMerge(commit, scratch.merge(theirs, self._branch_options(), *options))
+        self._fetch_missing(ours, theirs)
+        changed = changed_files(self.repo, fork, commit)
+        if any(map(MERGE_DRIVER.fullmatch, self._settings())):  # it may rewrite the file that it merges
+            self._check_untouched(changed.keys() & changed_files(self.repo, fork, self.head).keys())
+        edited = set(self._list("ls-files", "--modified", "--", f":(glob)**/{ATTRIBUTES}")) - changed.keys()
+        with self._scratch(ours, changed) as scratch:
+            state = scratch.merge(theirs, self._branch_options(), *options, edited_attributes=edited)
+            merge = TrialMerge(commit, state, self._misplaced(fork, commit) if state.failure else ())
+            if state.failure and not merge.conflicts:
+                raise GitFailed(state.failure)
         self._check_untouched({*changed_files(self.repo, self.head, merge.state.tree), *merge.conflicts})
         return merge
 
@@ -226,12 +241,30 @@ class MergeTarget:
 
     # Files ----------------------------------------------------------------------------------------
 
-    def _fetch_missing(self, fork: str, commit: str) -> None:
+    def _misplaced(self, fork: str, commit: str) -> list[str]:
+        """Return the files that one side has added to a folder which the other side no longer has."""
+        old, ours, theirs = (set(files_of(self.repo, side)) for side in (fork, self.head, commit))
+        paths: list[str] = []
+        for adding, moving in ((ours, theirs), (theirs, ours)):
+            gone = _folders_of(old) - _folders_of(moving)
+            paths += [path for path in adding - old if gone & _folders_of([path])]
+        return sorted(paths)
+
+    def _fetch_changes(self, ours: str, theirs: str) -> None:
+        """Fetch the files that differ from the merge bases. If there are several, git merges those first."""
+        if self.repo.merge_base(pygit2.Oid(hex=ours), pygit2.Oid(hex=theirs)) is None:
+            return
+        forks = self._git("merge-base", "--all", ours, theirs).split()
+        for fork, side in product(forks, (ours, theirs)):
+            self._git(*fetching_diff(fork, side), remedy=_UNCHANGED)
+        for pair in combinations(forks, 2):
+            self._fetch_changes(*pair)
+
+    def _fetch_missing(self, ours: str, theirs: str) -> None:
         """Fetch what a partial clone lacks for a merge, since later commands may not."""
         if not is_partial_clone(self._settings()):
             return
-        for side in (self.head, commit):
-            self._git(*fetching_diff(fork, side), remedy=_UNCHANGED)
+        self._fetch_changes(ours, theirs)
         files = files_of(self.repo, self.head)
         blobs = (f"{entry.blob}\n" for path, entry in files.items() if os.path.basename(path) == ATTRIBUTES)
         self._git("cat-file", "--batch-check", given="".join(blobs).encode(), remedy=_UNCHANGED)
@@ -271,7 +304,7 @@ class MergeTarget:
         changed = changed_files(self.repo, self.head, state.tree)
         with self._scratch(self.head, changed) as scratch:
             if any(map(FILTER_COMMAND.fullmatch, self._settings())):
-                scratch.check_out(state.tree, [path for path, (_, new) in changed.items() if new])
+                scratch.check_out(self._git_directory, self.head, state.tree)
                 for path, (old, _) in changed.items():
                     if old and old.mode is not Mode.SUBMODULE:
                         replay_filter.stored_file(scratch.directory, path).write_bytes(

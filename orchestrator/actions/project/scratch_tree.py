@@ -19,7 +19,7 @@ _INHERITED = re.compile(r"(merge|pull|diff|rerere|filter|gpg)\..+|core\.(autocrl
 """The settings that are passed on, since they may be set only for the user's branch or worktree."""
 _FILE = re.compile(r"core\.attributesfile|gpg\.ssh\.(allowedsigners|revocation)file")
 _VERIFIER = re.compile(r"gpg\.(.*\.)?program")
-_OWN_INDEX = {"core.splitIndex": "false", "index.sparse": "false", "core.sparseCheckoutCone": "false"}
+_SPARSE = {"core.sparseCheckout": "true", "index.sparse": "false", "core.sparseCheckoutCone": "false"}
 _SUBJECT = "Merge"
 
 
@@ -37,6 +37,8 @@ class MergeState:
     """What git adds to the message, as for `merge.log`."""
     rerere: bytes
     """The conflicts whose resolutions rerere waits for."""
+    failure: str
+    """git's reason, if it has stopped although no file was left unmerged."""
 
 
 def paths_of(entries: Iterable[str]) -> list[str]:
@@ -57,7 +59,9 @@ class ScratchTree:
         """Its git directory."""
         self.files = directory / "files"
         self._root = root
-        self._settings = _inherited(settings, root) | started_in(root, settings) | _OWN_INDEX
+        self._settings = (
+            _inherited(settings, root) | started_in(root, settings) | {"core.splitIndex": "false"}
+        )
 
     @classmethod
     @contextmanager
@@ -82,27 +86,36 @@ class ScratchTree:
                 (self.files / name).parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(self._root / name, self.files / name)
 
-    def merge(self, commit: str, branch_options: str, *options: str) -> MergeState:
+    def merge(
+        self, commit: str, branch_options: str, *options: str, edited_attributes: Iterable[str]
+    ) -> MergeState:
         """Merge a commit into `HEAD`. git verifies a signature before it writes any file of that commit."""
-        self._settings |= {"core.sparseCheckout": "true", "branch.HEAD.mergeOptions": branch_options}
+        self._settings |= _SPARSE | {"branch.HEAD.mergeOptions": branch_options}
         self._git("read-tree", "-m", "-u", "HEAD")
+        for name in edited_attributes:
+            if (copy := self.files / name).is_file() and not copy.is_symlink():
+                self._git("update-index", "--assume-unchanged", "--", name)  # or git would stash it
+                copy.write_bytes(_content(self._root / name))
+        failure = ""
         fixed = ("--no-ff", "--no-commit", "--no-squash", "--no-autostash", "--no-stat")
         try:
             self._git("merge", *fixed, *options, "-m", _SUBJECT, commit)
-        except GitFailed:
+        except GitFailed as failed:
             if not self._read("MERGE_HEAD"):
                 raise
+            # The second option lists what rerere has resolved.
+            if not self._git("ls-files", "--unmerged", "--resolve-undo"):
+                failure = failed.reason
         unmerged = self._git("ls-files", "-z", "--unmerged").split("\0")[:-1]
         marked = self._take_sides(unmerged) if unmerged else {}
         tree = self._git("write-tree", "--missing-ok").strip()
         body = self._read("MERGE_MSG").partition(b"\n")[2]
-        return MergeState(tree, unmerged, marked, body, self._read("MERGE_RR"))
+        return MergeState(tree, unmerged, marked, body, self._read("MERGE_RR"), failure)
 
-    def check_out(self, tree: str, paths: Collection[str]) -> None:
-        """Write these files of a tree, converted as its attributes say."""
-        self._settings["core.sparseCheckout"] = "false"
-        self._git("read-tree", tree)
-        self._git("checkout-index", "--force", "-z", "--stdin", given=nul_terminated(paths))
+    def check_out(self, git_directory: Path, head: str, tree: str) -> None:
+        """Write and convert the files that git would write in the user's tree, by a copy of its index."""
+        shutil.copyfile(git_directory / "index", self.directory / "index")
+        self._git("read-tree", "-m", "-u", head, tree, git_directory=git_directory)
 
     def _take_sides(self, unmerged: Sequence[str]) -> dict[str, bytes]:
         """Stage one side of each conflict, ours if it exists. Return the files with conflict markers."""
@@ -124,24 +137,28 @@ class ScratchTree:
         return marked
 
     def _read(self, name: str) -> bytes:
-        file = self.directory / name
-        return file.read_bytes() if file.exists() else b""
+        return _content(self.directory / name)
 
-    def _git(self, *arguments: str, given: bytes = b"") -> str:
+    def _git(self, *arguments: str, given: bytes = b"", git_directory: Path | None = None) -> str:
         name, email = COMMITTER  # git wants one even for a merge that it does not commit
         variables = {
             "GIT_WORK_TREE": str(self.files),
+            "GIT_INDEX_FILE": str(self.directory / "index"),
             "GIT_COMMITTER_NAME": name,
             "GIT_COMMITTER_EMAIL": email,
         }
         return git(
-            self.directory,
+            git_directory or self.directory,
             arguments,
             given=given,
             further=variables | NO_FETCH,
             config=self._settings,
             directory=self.files,
         )
+
+
+def _content(file: Path) -> bytes:
+    return file.read_bytes() if file.exists() else b""
 
 
 def _inherited(settings: Mapping[str, str], root: Path) -> dict[str, str]:

@@ -240,6 +240,76 @@ def test_the_outcome_is_that_of_git_merge(tmp_path, mine, settings):
     assert outcome_in(result.repo) == outcome_in(plain)
 
 
+def test_a_new_file_in_a_folder_that_was_split_is_a_conflict(tmp_path):
+    result = Result(tmp_path)
+    commit(result.repo, {"far/off": b"y\n"})
+    git(result.repo, "switch", "-qC", "result")
+    result.commit = commit(result.repo, {"far/new": b"new\n", "other/new": b"other\n"})
+    git(result.repo, "switch", "-q", "main")
+    head = commit(result.repo, MOVED | {"far/off": None, "close/off": b"y\n"})
+    assert result.merge() == ["far/new"]
+    assert git(result.repo, "rev-parse", "HEAD", "MERGE_HEAD").split() == [head, result.commit]
+
+
+def test_a_merge_that_git_gives_up_is_not_committed(tmp_path, monkeypatch):
+    result = Result(tmp_path)
+    (tmp_path / "git-merge-own").write_text("#!/bin/sh\necho no luck >&2; exit 1")
+    (tmp_path / "git-merge-own").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    result.configure({"pull.twohead": "own"})
+    with pytest.raises(BadInput, match=r"no luck\. Nothing was changed"):
+        result.merge()
+
+
+def test_a_driver_that_rewrites_its_file_changes_nothing_in_a_trial(tmp_path):
+    result = Result(tmp_path)
+    driver = f"touch {tmp_path}/driven; git merge-file -p %A %O %B >%P && cp %P %A"
+    result.configure({"merge.lock.driver": driver}, "a.txt merge=lock")
+    (result.repo / "a.txt").write_text("uncommitted\n")
+    with pytest.raises(BadInput, match="would be overwritten"):
+        result.merge()
+    assert not (tmp_path / "driven").exists()
+    git(result.repo, "restore", "a.txt")
+    MergeTarget(result.repo, tmp_path / "cache").work_out(result.commit, None)
+    assert git(result.repo, "status", "--porcelain") == ""
+    result.apply()
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_uncommitted_changes_of_attributes_apply_to_a_merge(tmp_path, is_deleted):
+    result = Result(tmp_path)
+    commit(result.repo, {".gitattributes": b"a.txt merge=ours\n"})
+    result.configure({"merge.ours.driver": "true"})
+    (result.repo / ".gitattributes").write_text("a.txt merge=text\n")
+    if is_deleted:
+        (result.repo / ".gitattributes").unlink()
+    result.apply()
+
+
+@pytest.mark.parametrize("index", ["--sparse-index", "--no-sparse-index"])
+def test_no_file_outside_a_sparse_checkout_is_converted(tmp_path, index):
+    result = Result(tmp_path, {"far/away": b"agent\n"})
+    git(result.repo, "sparse-checkout", "init", "--cone", index)
+    result.configure(FILTER | {"filter.own.smudge": "false"}, "far/* filter=own")
+    result.apply()
+    assert git(result.repo, "show", "HEAD:far/away") == "agent"
+
+
+def test_a_partial_clone_fetches_for_all_merge_bases(tmp_path, monkeypatch):
+    monkeypatch.delenv("GIT_NO_LAZY_FETCH", raising=False)
+    result = Result(tmp_path)
+    git(result.repo, "merge", "--no-edit", "result")
+    git(result.repo, "switch", "-q", "result")
+    git(result.repo, "merge", "--no-edit", result.head)
+    result.commit = commit(result.repo, {"new": b"new\n"})
+    result.configure({"uploadpack.allowFilter": "true"})
+    git(tmp_path, "clone", "--filter=blob:none", "--branch=main", result.repo.as_uri(), "clone")
+    result.repo = tmp_path / "clone"
+    result.configure({"user.name": "Ann", "user.email": "ann@example.org"})
+    result.apply()
+    assert (result.repo / "new").exists()
+
+
 def test_rerere_records_a_resolution_and_uses_it_again(tmp_path):
     result = Result(tmp_path)
     before = commit(result.repo, CONFLICT)

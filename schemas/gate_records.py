@@ -4,6 +4,7 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.services import ServiceSpec
 
@@ -49,9 +50,12 @@ class GateSettings(_Record, frozen=True, kw_only=True):
 
 
 class GateConfigured(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GateConfigured"):
-    """A later job replaces the settings of a gate, for example to correct `prepare`. The check stays."""
+    """A later job replaces the settings of a gate, for example to correct `prepare`."""
 
     settings: GateSettings
+    replaces_check: bool = False
+    """The workspace also gets `check`, even if it has no gate."""
+    check: ProjectCheck = ""
 
 
 class Basis(StrEnum):

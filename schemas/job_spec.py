@@ -230,6 +230,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """The first of the earlier jobs, if any. All jobs that continue it share its ceiling."""
     account_usd: float = 0.0
     """No call of this job takes the cost of all those jobs above this amount; 0: only the ceiling applies."""
+    replaces_check: bool = False
+    """The job's check is the one that convoy.toml has now. It replaces that of the job's workspace."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):
@@ -282,6 +284,12 @@ class GroupSpec(_Spec, frozen=True, kw_only=True):
     """The number of targets after which the others wait for a person's approval; 0: they don't wait."""
     rules: tuple[str, ...] = ()
     """Rules for the agents of all jobs that start from now on."""
+
+
+class GivenSettings(_Spec, frozen=True, kw_only=True):
+    """The settings that come from a job's options or its job file, and not from convoy.toml."""
+
+    names: tuple[str, ...] = ()
 
 
 class JobMode(Flag):
@@ -391,6 +399,9 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """A client has filled in `owner`. The job may continue a result from before jobs had owners."""
     group: GroupSpec | None = None
     """The job waits for its turn in this group, and its coding agents write only in `directory`."""
+    given: GivenSettings | None = None
+    """The settings of the check that the user has chosen. Later work on the result reads the others from
+    convoy.toml again. None: it was not recorded."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

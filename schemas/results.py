@@ -1,5 +1,7 @@
 """Results of tasks: one type for each kind of work."""
 
+from enum import StrEnum
+
 import msgspec
 
 from codeconvoy.schemas.branch_identity import BranchIdentity
@@ -80,6 +82,19 @@ class Tested(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The reason why the tests did not pass, in a few words."""
 
 
+class Effect(StrEnum):
+    """How a result that fails the check compares with the user's branch alone."""
+
+    NONE = "none"
+    """The check has passed, or there was no control run."""
+    WORSE = "worse"
+    """The result breaks something that passes without it."""
+    NO_WORSE = "no_worse"
+    """Each test or named command that fails with the result also fails without it."""
+    HIDDEN = "hidden"
+    """The branch fails as a whole, which hides what the result breaks."""
+
+
 class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Checked"):
     """The job's check command was run on the final tree, or in the preflight."""
 
@@ -111,6 +126,12 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The time that `prepare` and that check take from scratch; 0: it is not known."""
     needs_report: bool = False
     """A preflight's check has left no usable test report, and the remedy asks for one."""
+    effect: Effect = Effect.NONE
+    """How a failure compares with a run of the user's branch alone, as in an update."""
+    is_ref_red: bool = False
+    """The user's branch has failed that run."""
+    needs_pass: bool = False
+    """The workspace has been green, so this snapshot is published only if it passes."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):
@@ -165,6 +186,8 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """A sentence for the user if the ref is behind its fetched upstream."""
     inherited_check: ProjectCheck = ""
     """The check that the job takes on, because it shares a result that has this check."""
+    is_control: bool = False
+    """If kept work fails the check, it is compared with `commit` alone. False in old logs."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

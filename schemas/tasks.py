@@ -188,6 +188,8 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The job's `has_default_owner`."""
     earlier_workspace: str = ""
     """The job's `retry.workspace`."""
+    replaces_check: bool = False
+    """The job's `retry.replaces_check`."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):
@@ -214,6 +216,8 @@ class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """Only a run that has reused nothing but downloads counts."""
     has_changes: bool = True
     """The job has landed changes. If not, a pass of the gate may be older than the job."""
+    control: str = ""
+    """The commit of the user's branch with which a failure is compared; empty: any failure counts."""
 
 
 class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RevertWork"):

@@ -252,7 +252,7 @@ class PendingApply:
         if not self.can_separate:
             raise BadInput("job", f"{self._short} builds on the other work", "Apply all of it")
         applied = self._pick(self.plan.own, f"{self._name_goals(self.plan.own)} alone", options)
-        if checked_spec(self.changes) is not None:
+        if checked_spec(self.changes, self.target) is not None:
             return applied
         note = "The job has no check, so nothing has tested it without the other work"
         return replace(applied, notes=(*applied.notes, note))

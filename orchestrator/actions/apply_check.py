@@ -1,28 +1,30 @@
-"""Decides whether the user's branch may get a merge: it must not fail a check that the branch passes."""
+"""Runs the checks that the verdict on a merge needs, on this machine, and words that verdict."""
 
+import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pygit2
-from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.project.current_settings import held_to, with_settings_at
+from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, FILE_NAME
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.job_result import JobChanges
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
-from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.named_checks import is_same_check
+from codeconvoy.schemas.results import Effect
 from codeconvoy.workers.git.picks import scratch_commit
 from codeconvoy.workers.operating_system import require_linux
+from codeconvoy.workers.result.passes import has_ever_passed, passed_commits
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
 if TYPE_CHECKING:
     from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+    from codeconvoy.workers.result.verdict import Verdict
 
 CheckCommit = Callable[[JobSpec, Path, str], "CommandOutcome"]
 """Runs the check of a job on a commit of a repository. Raises `Unavailable` if it can't run."""
@@ -53,10 +55,11 @@ def check_here(
     # These are slow to import, and need Linux.
     from codeconvoy.orchestrator.actions.project.commit_check import check_commit
     from codeconvoy.workers.checks.runs.outcome import Prerequisite
+    from codeconvoy.workers.result.verdict import cause_of
 
     outcome = check_commit(settings, log, spec, root, commit)
     if outcome.failed_prerequisite not in (None, Prerequisite.PREPARE):  # the files may break only that one
-        raise Unavailable("check", _cause_of(outcome), outcome.remedy or "Try it in `convoy shell`")
+        raise Unavailable("check", cause_of(outcome), outcome.remedy or "Try it in `convoy shell`")
     return outcome
 
 
@@ -76,32 +79,54 @@ class ApplyCheck:
         """Return a sentence on the verdict; none if there is no check, or the tree has passed it before.
 
         Raises:
-            MergeRefused: the tree fails the check, and the branch passes it.
+            MergeRefused: the tree breaks a test or a command that passes on the branch.
+            BadInput: the branch's own failure hides whether it does, or its convoy.toml is invalid.
             Unavailable: the check can't run.
         """
-        spec = checked_spec(changes)
-        own_tree = target.repo[target.head].peel(pygit2.Tree).id
-        if spec is None or tree == own_tree:
+        spec = checked_spec(changes, target)
+        if spec is None:
             return ()
-        passed = _passed_commits(changes, spec, target.repo)
-        if any(commit.tree_id == tree for commit in passed):
+        repo = target.repo
+        view = changes.workspace
+        passed = passed_commits(view, changes.jobs, spec)
+        if any(repo[one].peel(pygit2.Tree).id == tree for one in (target.head, *passed) if one in repo):
             return ()
-        branch = target.branch or "HEAD"
-        self.on_note(f"Running the check on {branch} with {what}…")
-        merged = self._run(spec, target, scratch_commit(target.repo, tree, [target.head]))
-        if merged.status is CheckOutcome.PASSED:
+        has_passed = bool(passed) or (view is not None and has_ever_passed(view))
+        verdict = self._reach_verdict(spec, target, tree, what, has_passed=has_passed)
+        if (control := verdict.control) is None:
             return ("The check has passed on exactly these files",)
-        self.on_note(f"It fails. Running the check on {branch} as it is…")
-        alone = self._run(spec, target, target.head)
-        if alone.status is CheckOutcome.PASSED:
-            reason = f"{what} would make {branch} fail the check: {_cause_of(merged)}"
-            raise MergeRefused(changes.latest.job_id, reason, _SKIP)
-        if passed and not _has_run(alone):  # this machine may lack a tool, or the network
-            self.on_note("It can't run. Running the check on the result, which has passed it…")
-            if not _has_run(known := self._run(spec, target, str(passed[-1].id))):
-                reason = f"it can't run on this machine: {_cause_of(known)}"
-                raise Unavailable("check", reason, f"Nothing was changed. Try it in `convoy shell`. {_SKIP}")
-        return (f"{branch} failed the check by itself, and still does: {_cause_of(merged)}",)
+        branch = target.branch or "HEAD"
+        if verdict.effect is Effect.WORSE:
+            how_much = "the check" if control.has_passed else "more of the check"
+            raise _refusal(changes, spec, f"{what} would make {branch} fail {how_much}: {verdict.cause}")
+        if verdict.effect is Effect.NO_WORSE or not has_passed:
+            return (f"{branch} failed the check by itself, and still does: {verdict.cause}",)
+        if control.failed_prerequisite or control.timed_out or control.exit_code in _NOT_STARTED:
+            reason = f"it can't run on {branch}, even without {what}: {verdict.cause}"
+            raise Unavailable("check", reason, f"Nothing was changed. Try it in `convoy shell`. {_SKIP}")
+        reason = f"{branch} fails it by itself, which hides what {what} would break: {verdict.cause}"
+        hint = "" if spec.check_report else f", or set check_report in {FILE_NAME} to compare single tests"
+        raise BadInput("check", reason, f"Nothing was changed. Make {branch} pass first{hint}. {_SKIP}")
+
+    def _reach_verdict(
+        self, spec: JobSpec, target: MergeTarget, tree: pygit2.Oid, what: str, *, has_passed: bool
+    ) -> "Verdict":
+        # These are slow to import.
+        from codeconvoy.workers.checks.blame import Blame
+        from codeconvoy.workers.result.verdict import ResultRun, judge_result
+
+        merged = scratch_commit(target.repo, tree, [target.head])
+        deltas = target.repo.diff(target.head, merged).deltas
+        deleted = [os.fsdecode(delta.old_file.raw_path) for delta in deltas if delta.status_char() == "D"]
+        runs: list[ResultRun] = []
+        while isinstance(verdict := judge_result(runs, deleted, has_passed=has_passed), Blame):
+            has_result = verdict is Blame.RUN_WITH
+            failed = "It fails. " if runs and not runs[-1].outcome.has_passed else ""
+            again = " again" if any(run.has_result == has_result for run in runs) else ""
+            files = f"with {what}" if has_result else "as it is"
+            self.on_note(f"{failed}Running the check{again} on {target.branch or 'HEAD'} {files}…")
+            runs.append(ResultRun(self._run(spec, target, merged if has_result else target.head), has_result))
+        return verdict
 
     def _run(self, spec: JobSpec, target: MergeTarget, commit: str) -> "CommandOutcome":
         try:
@@ -111,50 +136,22 @@ class ApplyCheck:
             raise Unavailable(error.service, error.reason, remedy) from error
 
 
-def checked_spec(changes: JobChanges) -> JobSpec | None:
-    """Return a job whose check the result is held to; None if there is no check.
-
-    A job without a check may have joined a workspace that has one.
-    """
-    spec = changes.latest.spec
-    if spec is None or spec.check:
-        return spec
-    if changes.workspace is None or not (base := changes.workspace.base).check:
+def checked_spec(changes: JobChanges, target: MergeTarget) -> JobSpec | None:
+    """Return a job with the settings by which a merge into a working tree is judged; None without a check."""
+    job = changes.latest
+    if job.spec is None:
         return None
-    if (gate := base.gate) is None:
-        return replace(spec, check=base.check, prepare=base.prepare or "", directory=base.directory)
-    return replace(
-        spec,
-        check=base.check,
-        prepare=gate.prepare,
-        prepare_inputs=gate.prepare_inputs,
-        directory=gate.directory,
-        check_report=gate.check_report,
-        services=gate.services,
-    )
+    spec = held_to(job.spec, changes.workspace.base) if changes.workspace else job.spec
+    spec = with_settings_at(target.root, target.repo, job, spec)
+    if spec.check:
+        return spec
+    return None
 
 
-def _passed_commits(changes: JobChanges, spec: JobSpec, repo: pygit2.Repository) -> list[pygit2.Commit]:
-    """Return the commits that have passed this check as a job's last verdict, or freshly in the gate."""
-    commits = [
-        job.published.checked_commit
-        for job in changes.jobs
-        if job.published and job.spec and is_same_check(job.spec.check, spec.check)
-    ]
-    view = changes.workspace
-    if view and view.published and is_same_check(view.base.check, spec.check):
-        change = view.published.change
-        if view.gate.fresh == change and view.gate.is_green_at(change) and view.published.rewritten != change:
-            commits.append(view.published.commit)
-    return [repo[commit].peel(pygit2.Commit) for commit in commits if commit and commit in repo]
-
-
-def _has_run(outcome: "CommandOutcome") -> bool:
-    """Return whether a check has started, and has ended by itself."""
-    is_cut_off = outcome.status is CheckOutcome.TIMED_OUT
-    return not (outcome.failed_prerequisite or outcome.exit_code in _NOT_STARTED or is_cut_off)
-
-
-def _cause_of(outcome: "CommandOutcome") -> str:
-    cause = outcome.cause or last_lines(outcome.output, MAX_QUOTE_CHARS) or f"exit status {outcome.exit_code}"
-    return cause.strip().rstrip(".")
+def _refusal(changes: JobChanges, spec: JobSpec, reason: str) -> BadInput:
+    """Advise an update, unless that would not see the failure: a pull request keeps its settings."""
+    job = changes.latest
+    if spec.pull_request and any(getattr(spec, name) != getattr(job.spec, name) for name in CHECK_SETTINGS):
+        advice = f'Its pull request has an older {FILE_NAME}, so name the failure: convoy tell GOAL "…"'
+        return BadInput("result", reason, f"Nothing was changed. {advice}. {_SKIP}")
+    return MergeRefused(job.job_id, reason, _SKIP)

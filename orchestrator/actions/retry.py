@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.actions.successor import plan_successor
 from codeconvoy.orchestrator.actions.update import is_deleted
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -42,7 +43,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 from codeconvoy.workers.result.goals import latest_tasks
-from codeconvoy.workers.result.identity import read_followed, redirect_successor
+from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
@@ -87,8 +88,7 @@ async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Con
     if job.ended:
         _check_needs(job, state, jobs)
         spec = follow_up(job, [without_answer(state)], len(continuing_jobs(jobs, [state])), jobs)
-        spec = await redirect_successor(fleet.workspaces(), job, spec)
-        successor = spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
+        successor = await plan_successor(fleet, job, spec, usd)
         return Continuation(job, state, successor)
     if not takes_messages(job):
         return Continuation(job, state, is_ending=True)
@@ -128,10 +128,7 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
     landed = {change.task_id for change in changes}
     is_outdated = await _is_outdated(fleet, job, jobs)
     spec = Leftovers(job, job.spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
-    spec = await redirect_successor(fleet.workspaces(), job, on_account_of(job, spec))
-    if usd is None:
-        return spec
-    return replace(spec, budget=replace(spec.budget, usd=usd))
+    return await plan_successor(fleet, job, on_account_of(job, spec), usd)
 
 
 async def _is_outdated(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -> bool:

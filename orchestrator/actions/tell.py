@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.actions.successor import plan_successor
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -26,7 +27,7 @@ from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_facts import JobStatus, MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import new_rule
-from codeconvoy.workers.result.identity import BranchFinder, redirect_successor
+from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 
 
@@ -67,7 +68,7 @@ async def tell(
         if state.status.is_open and not job.ended:
             return Continuation(job, state, is_ending=True)
         spec = plan_follow_up(jobs, {task.task_id: text}, command.by, usd)
-        return Continuation(job, state, await redirect_successor(fleet.workspaces(), job, spec))
+        return Continuation(job, state, await plan_successor(fleet, job, spec))
     assert job.spec is not None, "a job with tasks has a spec"
     if usd not in (None, job.spec.budget.usd):
         raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", "Leave it out")

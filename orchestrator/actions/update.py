@@ -9,8 +9,10 @@ from msgspec.structs import replace
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.project.current_settings import held_to
 from codeconvoy.orchestrator.actions.record_applied import record_applied
 from codeconvoy.orchestrator.actions.submit import CHOICE_SECONDS
+from codeconvoy.orchestrator.actions.successor import plan_successor
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import current_job
@@ -29,6 +31,7 @@ from codeconvoy.workers.result.identity import read_followed, redirect
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.lifetime import why_surplus
 from codeconvoy.workers.result.observing import ResultBranch, observe
+from codeconvoy.workers.result.passes import passed_commits
 from codeconvoy.workers.runtime.projection.job_search import jobs_around
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -67,14 +70,19 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
         is_joined = running.spec is not None and running.spec.retry.is_update and running.ends_as is None
         return Continuation(running, is_ending=not is_joined)
     latest = on_result[0]
+    planned = plan_update(view, on_result, jobs)
+    spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd)
+    # `convoy apply` checks exactly the commits that have not passed, so it can refuse no others.
+    commit = view.published.commit if view.published else ""
+    has_passed = not spec.check or commit in passed_commits(view, on_result, spec)
     ledger = ResultLedger(view, await fleet.workspaces().changes(view.name))
     may_move = _is_replaceable(latest, jobs)
     is_complete = has_all_goals(latest) and not is_advised
-    if is_complete and await asyncio.to_thread(_is_up_to_date, ledger, fleet.cache, may_move=may_move):
+    if is_complete and await asyncio.to_thread(
+        _is_up_to_date, ledger, fleet.cache, may_move=may_move, has_passed=has_passed
+    ):
         return Continuation(latest)
-    spec = plan_update(view, on_result, jobs)
-    successor = spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
-    return Continuation(latest, successor=successor)
+    return Continuation(latest, successor=spec)
 
 
 def _is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:
@@ -89,10 +97,14 @@ def _has_worked_on(job: JobState, view: WorkspaceView) -> bool:
     )
 
 
+def _giver_of_settings(on_result: Sequence[JobState]) -> JobState:
+    """Return the latest job that is no follow-up, which may have had only the rest of a budget."""
+    return next((one for one in on_result if one.spec and not one.spec.retry.follow_up), on_result[0])
+
+
 def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequence[JobState]) -> JobSpec:
     """Return the update of a workspace, with the settings of its jobs, of which the latest comes first."""
-    # A follow-up may have had only the rest of a budget.
-    job = next((one for one in on_result if one.spec and not one.spec.retry.follow_up), on_result[0])
+    job = _giver_of_settings(on_result)
     assert job.spec is not None, "the job has worked on the result"
     # If two users ask at the same moment, the work is still paid for once.
     updates = [other.job_id for other in jobs if other.spec and other.spec.retry.is_update and other.ended]
@@ -100,15 +112,14 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     spec = with_tasks(job.spec, (), Retry(follow_up=key, rules=job.rule_texts, is_update=True))
     escalate = spec.escalate if job.spec.mode is JobMode.GOALS else ""
     spec = replace(redirect(on_account_of(job, spec), view.base), ref=view.base.ref, escalate=escalate)
-    if not spec.check and view.base.check:  # a job without a check is held to that of its workspace
-        spec = replace(spec, check=view.base.check)
+    spec = replace(held_to(spec, view.base), gate=True)  # only a gate finds the goal that is at fault
     link = view.published.pull_request if view.published else None
     if link is not None and link.commit:
         return replace(spec, pull_request=link.settings)
     return with_free_choice(job, spec, jobs)
 
 
-def _is_up_to_date(ledger: ResultLedger, cache: Path, *, may_move: bool) -> bool:
+def _is_up_to_date(ledger: ResultLedger, cache: Path, *, may_move: bool, has_passed: bool) -> bool:
     """Return whether a whole result is on its branch, and was applied or has passed with the ref's tip.
 
     Raises:
@@ -130,7 +141,6 @@ def _is_up_to_date(ledger: ResultLedger, cache: Path, *, may_move: bool) -> bool
         raise BadInput("job", reason, "To get it back: convoy publish JOB")
     if may_move and why_surplus(ResultLedger(view, ledger.changes, seen), is_update=True):
         return False
-    has_passed = view.base.gate is None or view.gate.is_green_at(view.changes)
     # After a reset, the result contains the ref's tip, and also the commits that the ref has dropped.
     return has_passed and contains(source.repo, tip, source.commit) and not seen.has_foreign
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
+from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, JobDefaults, find_defaults
 from codeconvoy.orchestrator.actions.project.job_of_goals import (
     StartingPoint,
     Warn,
@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.actions.project.job_of_goals import (
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import IssueLink, JobSpec, PullRequestSpec, parse_label
+from codeconvoy.schemas.job_spec import GivenSettings, IssueLink, JobSpec, PullRequestSpec, parse_label
 from codeconvoy.schemas.paths import check_workspace
 from codeconvoy.workers.git.remotes import find_remotes
 from codeconvoy.workers.git.source import open_source, ref_name
@@ -121,7 +121,8 @@ def make_job(
     spec = job_of_goals(
         start, chosen, (*goals, *issues.values()), workspace=workspace, plan=plan, until=until
     )
-    return _over_job(_with_issues(replace(spec, pull_request=pull_request), tuple(issues)), options)
+    spec = replace(spec, pull_request=pull_request, given=_given_settings(options))
+    return _over_job(_with_issues(spec, tuple(issues)), options)
 
 
 def make_job_at(start: StartingPoint, defaults: JobDefaults, goal: str, options: JobOptions) -> JobSpec:
@@ -129,7 +130,7 @@ def make_job_at(start: StartingPoint, defaults: JobDefaults, goal: str, options:
     chosen = _over_defaults(defaults, options)
     spec = job_of_goals(start, chosen, [goal], plan=options.get("plan", False), until=options.get("until"))
     spec = replace(spec, repository=start.repository, pull_request=pull_request_of(None, options))
-    return _over_job(spec, options)
+    return _over_job(replace(spec, given=_given_settings(options)), options)
 
 
 def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpec:
@@ -155,6 +156,7 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
     spec = replace(
         spec,
         ref=ref,
+        given=GivenSettings(names=CHECK_SETTINGS),
         models=spec.models | models_of(authors, chosen.model),
         pull_request=_for_start(wanted, spec.repository, spec.ref, ref, cache),
         budget=replace(spec.budget, usd=chosen.budget),
@@ -177,6 +179,10 @@ def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullR
 def _check_names(options: Mapping[str, object]) -> None:
     if unknown := sorted(options.keys() - JobOptions.__annotations__):
         raise TypeError(f"unexpected keyword argument {unknown[0]!r}")
+
+
+def _given_settings(options: Mapping[str, object]) -> GivenSettings:
+    return GivenSettings(names=tuple(name for name in CHECK_SETTINGS if options.get(name) is not None))
 
 
 def _over_defaults(defaults: JobDefaults, options: Mapping[str, object]) -> JobDefaults:

@@ -86,7 +86,7 @@ def planned_job(job: JobState) -> JobSpec:
 
 def job_file_text(spec: JobSpec) -> str:
     """Return a job as YAML for a person to edit: without defaults, and with the tasks last."""
-    fields = _without_defaults(spec)
+    fields = _without_defaults(replace(spec, given=None))
     fields["tasks"] = [
         dict(sorted(task.items(), key=lambda field: (field[0] != "id", field[0] == "goal")))
         for task in fields.pop("tasks", ())

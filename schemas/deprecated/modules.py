@@ -167,6 +167,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.checks.preflight.durations": ("workers.checks.preflight.preflight",),
     "workers.engine": ("workers.runtime.engine",),
     "workers.forge": ("workers.git.forge",),
+    "workers.gate.regressions": ("workers.checks.regressions",),
     "workers.git.comparison": ("workers.result.comparison",),
     "workers.git.forge.address": ("workers.git.forge.hosts",),
     "workers.git.forge.common": ("workers.git.forge.github_and_gitea",),

@@ -7,6 +7,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.job.branch.carrying import hand_to_author, needs_author
 from codeconvoy.schemas.job.branch.gate import check_feedback, conflict_advice
+from codeconvoy.schemas.job.branch.red_ref import control_of, on_red_ref
 from codeconvoy.schemas.job.branch.weakening import (
     after_failed_check,
     asked_about_delay,
@@ -47,7 +48,7 @@ from codeconvoy.schemas.results import (
     Tested,
     Worked,
 )
-from codeconvoy.schemas.tasks import EarlierProposal, EditWork, TestWork
+from codeconvoy.schemas.tasks import CarryWork, EarlierProposal, EditWork, TestWork
 from codeconvoy.schemas.votes import PERSON
 
 
@@ -91,6 +92,10 @@ def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     elif has_landed:
         note_missed_rules(step, state)
         _on_landed(step, state, fact)
+    elif answer.is_head_red and isinstance(state.task.work, CarryWork) and control_of(step.job):
+        # No author can help. The job goes on, since its own goals may repair the branch.
+        step.move(state, TaskEvent.FAILED, reason=answer.check_cause)
+        advance(step, state.unit)
     elif needs_author(step, state, answer):
         hand_to_author(step, state, answer)
     elif answer.check_output or answer.weakened:
@@ -211,15 +216,8 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
             on_preflight(step, result)
         case Checked() if state.task.task_id == merge_check_id(step):
             on_merge_checked(step, result)
-        case Checked(executed=False, detail=detail):
-            step.ends(JobStatus.FAILED, f"the check was not run: {detail}")
-        case Checked(passed=False, exit_code=exit_code, reason=cause) if cause:
-            step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}: {cause}")
-        case Checked(passed=False, exit_code=exit_code, detail=detail):
-            # Jobs without a preflight include those on old logs, whose reasons must stay as they were.
-            excerpt = last_lines(detail, 500) if step.job.switches.has_preflight else detail[-500:]
-            output = f": {excerpt}" if detail.strip() else ", without output"
-            step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}{output}")
+        case Checked():
+            _on_last_check(step, result)
         case Published():
             step.change(published=result)
         case Reviewed(approved=approved):
@@ -229,6 +227,23 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
         case _:
             pass
     advance(step, state.unit)
+
+
+def _on_last_check(step: Step, result: Checked) -> None:
+    match result:
+        case Checked(executed=False, detail=detail):
+            step.ends(JobStatus.FAILED, f"the check was not run: {detail}")
+        case Checked(is_ref_red=True):
+            on_red_ref(step, result)
+        case Checked(passed=False, exit_code=exit_code, reason=cause) if cause:
+            step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}: {cause}")
+        case Checked(passed=False, exit_code=exit_code, detail=detail):
+            # Jobs without a preflight include those on old logs, whose reasons must stay as they were.
+            excerpt = last_lines(detail, 500) if step.job.switches.has_preflight else detail[-500:]
+            output = f": {excerpt}" if detail.strip() else ", without output"
+            step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}{output}")
+        case _:
+            pass
 
 
 def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:

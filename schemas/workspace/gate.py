@@ -70,6 +70,10 @@ def after_check(
 def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Workspace:
     base = workspace.base
     gate = workspace.gate
+    if base is not None and isinstance(record, GateConfigured) and record.replaces_check:
+        base = replace(base, check=record.check, prepare=record.settings.prepare)
+        gate = replace(gate, fresh=None)
+        workspace = replace(workspace, base=base)
     if base is None or base.gate is None:
         return workspace
     if isinstance(record, GateConfigured):

@@ -683,6 +683,7 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
         owner=opened.owner,
         carries_from=opened.carries_from,
         identity=opened.identity,
+        has_passed=opened.has_passed,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
     if base.missing:

@@ -98,6 +98,8 @@ class Base(_State, frozen=True, kw_only=True):
     """The oldest of the replaced workspaces that had kept changes or open jobs left; empty: any may have."""
     identity: BranchIdentity | None = None
     """None: the repository is at a URL, or the record is of an earlier version."""
+    has_passed: bool = False
+    """The result whose goals are carried here has passed the check, so nothing lands unchecked."""
 
 
 class QueueEntry(_State, frozen=True, kw_only=True):

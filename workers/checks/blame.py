@@ -1,4 +1,4 @@
-"""Decides whether a change is to blame for a failure. Agents' checks, hooks and testers use it.
+"""Decides whether a change is to blame for a failure. The gate, results, hooks and testers use it.
 
 Blame needs a failure with the change before and after a pass without it. Neither one flaky run nor one
 outage, however long, can cause all three.
@@ -6,6 +6,19 @@ outage, however long, can cause all three.
 
 from collections.abc import Awaitable, Callable, Sequence
 from enum import Enum, auto
+from itertools import takewhile
+from typing import TypeVar
+
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.checks.regressions import Regressions
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+
+Run = TypeVar("Run", bound=CommandOutcome)
+
+FAILURES = 2
+"""The number of failed runs after which a head is red or a proposal is blamed."""
+FLAKY_FAILURES = 4
+"""Replaces `FAILURES` once the check has been flaky."""
 
 
 class Observation(Enum):
@@ -62,3 +75,45 @@ async def investigate(
             without_change = Observation.PASSES_WITHOUT if passes else Observation.FAILS_WITHOUT
             history.append(without_change)
     return blame
+
+
+def is_worse(
+    run: CommandOutcome,
+    control: CommandOutcome,
+    regressions: Regressions,
+    *,
+    has_report: bool,
+    is_alone: bool = True,
+) -> bool:
+    """Return whether a run with a change has a failure that the control run does not explain.
+
+    Args:
+        regressions: the difference between their reports.
+        has_report: the control's report names its failed tests, and can be trusted.
+        is_alone: the run has a single change.
+    """
+    if run.has_passed or control.has_passed:
+        return not run.has_passed
+    if run.failed_prerequisite is not None:
+        return True
+    if not has_report:  # each named command counts as a test
+        hangs = run.timed_out and not control.timed_out
+        return hangs or bool(run.failed_commands - control.failed_commands)
+    if run.status is not CheckOutcome.FAILED or run.junit is None or regressions.names:
+        return True
+    assert control.junit is not None, "the control has a report"
+    # If all tests pass, a later step of the check fails, which the control may never have reached.
+    return not (run.junit.failed or (is_alone and run.junit.tests >= control.junit.tests))
+
+
+def latest_failures(runs: Sequence[Run]) -> list[Run]:
+    return list(takewhile(lambda run: not run.has_passed, reversed(runs)))[::-1]
+
+
+def judge_head(verdicts: Sequence[CommandOutcome], *, is_flaky: bool) -> bool | None:
+    """Return whether the head is green; None if that takes another run. A pass overrules earlier failures."""
+    if verdicts and verdicts[-1].has_passed:
+        return True
+    if len(latest_failures(verdicts)) < (FLAKY_FAILURES if is_flaky else FAILURES):
+        return None
+    return False

@@ -80,6 +80,7 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         excerpt="\n".join(f"[{name} failed]\n{outcome.excerpt}" for name, outcome in failed.items()),
         tests_passed=tests_passed,
         failed_commands=frozenset(failed),
+        passed_commands=frozenset(ended.keys() - failed.keys()),
         last_output_seconds=max(outcomes, key=lambda outcome: outcome.seconds).last_output_seconds,
         seconds=max(outcome.seconds for outcome in outcomes),
         provenance=last.provenance.of_whole_check([outcome.provenance for outcome in outcomes]),

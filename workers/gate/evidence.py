@@ -7,15 +7,10 @@ head, and prefix 1 is the first proposal alone.
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from itertools import takewhile
 
+from codeconvoy.workers.checks.blame import judge_head
+from codeconvoy.workers.checks.regressions import Regressions, regressions_of
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
-from codeconvoy.workers.gate.regressions import Regressions, find_regressions
-
-FAILURES = 2
-"""The number of failed runs after which a head is red or a proposal is blamed."""
-FLAKY_FAILURES = 4
-"""Replaces `FAILURES` once the check has been flaky."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,7 +81,9 @@ class Evidence:
     is_flaky: bool = False
     """The check has passed and failed on one tree before."""
     was_green: bool = False
-    """A snapshot of the workspace has passed."""
+    """A snapshot of the workspace has passed, or one of a workspace whose goals it has got."""
+    is_pass_inherited: bool = False
+    """Only such an earlier workspace has passed, so a red head is due to the user's commits."""
     has_head_passed: bool = False
     """The head itself has passed, so a failure of the head has an outside cause."""
     is_half_landed: bool = False
@@ -140,23 +137,8 @@ class Evidence:
 
     def regressions(self, prefix: int, run: CheckRun) -> Regressions:
         """Return the tests that are worse in a run on a prefix than on the head."""
-        if run.junit is not None:
-            deleted = self.deleted.get(prefix, ())
-            on_head = None if self.head.has_passed else self.head.junit
-            # In a stack, one's repair would excuse another's new failure. So would the end of an outage.
-            may_reveal = prefix == 1 and not self.was_green
-            return find_regressions(on_head, run.junit, deleted, may_reveal=may_reveal)
-        return Regressions()
-
-
-def latest_failures(runs: Sequence[CheckRun]) -> list[CheckRun]:
-    return list(takewhile(lambda run: not run.has_passed, reversed(runs)))[::-1]
-
-
-def judge_head(verdicts: Sequence[CheckRun], *, is_flaky: bool) -> bool | None:
-    """Return whether the head is green; None if that takes another run. A pass overrules earlier failures."""
-    if verdicts and verdicts[-1].has_passed:
-        return True
-    if len(latest_failures(verdicts)) < (FLAKY_FAILURES if is_flaky else FAILURES):
-        return None
-    return False
+        if run.junit is None:
+            return Regressions()
+        # In a stack, one's repair would excuse another's new failure. So would the end of an outage.
+        may_reveal = prefix == 1 and not self.was_green
+        return regressions_of(run, self.head, self.deleted.get(prefix, ()), may_reveal=may_reveal)

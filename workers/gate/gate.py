@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+import msgspec
 from cachetools import LRUCache
 
 from codeconvoy.schemas import ids
@@ -34,17 +35,12 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.schemas.workspace.state import QueueEntry
+from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.passes import Reuse
-from codeconvoy.workers.checks.time_limits import is_much_cheaper, patience_within, pause_after
+from codeconvoy.workers.checks.time_limits import is_much_cheaper, patience_within
 from codeconvoy.workers.gate.checker import CheckRequest
-from codeconvoy.workers.gate.evidence import (
-    CheckRun,
-    Doubt,
-    Evidence,
-    judge_head,
-    latest_failures,
-)
+from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
 from codeconvoy.workers.gate.inspection import Inspection
 from codeconvoy.workers.gate.memory import CheckMemory
 from codeconvoy.workers.gate.quotas import QuotaRule
@@ -54,6 +50,8 @@ from codeconvoy.workers.gate.search import LandBatch, Postpone, RunChecks, SendB
 from codeconvoy.workers.gate.stack import Stack
 from codeconvoy.workers.gate.stacking import stack_queue
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.result.last_check import ReadControl, run_last_check
+from codeconvoy.workers.result.passes import has_ever_passed
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, WorkspaceView
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots
@@ -193,11 +191,15 @@ class Gate:
         return []
 
     async def check_head(
-        self, head: WorkspaceView, task: Task, work: CheckWork, log: CommandLog | None = None
+        self,
+        head: WorkspaceView,
+        task: Task,
+        work: CheckWork,
+        log: CommandLog | None = None,
+        control: ReadControl | None = None,
     ) -> Checked:
         """Run a job's last check, unless its changes have passed the gate in the way that it asks for."""
         green = head.gate.green
-        clock = asyncio.get_running_loop().time
         is_enough = work.has_changes and (head.gate.fresh == green or not work.is_fresh)
         if green is not None and green >= task.after and head.gate.is_green_at(green) and is_enough:
             if log is not None:
@@ -208,35 +210,24 @@ class Gate:
         seconds = task.deadline_seconds * 2 / 3
         runs: list[CheckRun] = []
         stack = Stack.on(self._workspaces, head)
-        ends = clock() + seconds
-        took = 0.0
-        began = clock()
-        while clock() + took < ends:
-            waited = clock() - began
-            if runs and runs[-1].may_be_outage and waited < patience_within(seconds):
-                await asyncio.sleep(min(pause_after(waited), (ends - clock()) / 2))
-            elif judge_head(runs, is_flaky=head.gate.flaky > 0) is not None:
-                break
-            begun = clock()
-            reuse = Reuse.SAME_TREE if not runs and head.gate.red is None else Reuse.NONE
-            limit = min(_settings(head).seconds, ends - begun)
+
+        async def run(limit: float, reuse: Reuse) -> CheckRun:
             request = CheckRequest(
-                stack, 0, limit, log=log, reuse=reuse, is_fresh=work.is_fresh, job_id=task.job_id
+                stack,
+                0,
+                min(_settings(head).seconds, limit),
+                log=log,
+                reuse=reuse if head.gate.red is None else Reuse.NONE,
+                is_fresh=work.is_fresh,
+                job_id=task.job_id,
+                max_core_wait=task.deadline_seconds / WAIT_SHARE,
             )
-            request = replace(request, max_core_wait=task.deadline_seconds / WAIT_SHARE)
             runs.append(await self._checks.run(request, self._step_id(head), runs))
-            took = clock() - begun
-        last = runs[-1]
-        await self._record_head(head, last)
-        return Checked(
-            snapshot=head.changes,
-            passed=last.has_passed,
-            executed=last.has_verdict,
-            exit_code=last.exit_code,
-            detail=last.output,
-            reason=last.cause,
-            is_remembered=last.provenance.is_remembered,
-        )
+            return runs[-1]
+
+        checked = await run_last_check(run, head.changes, seconds, control, is_flaky=head.gate.flaky > 0)
+        await self._record_head(head, runs[-1])
+        return msgspec.structs.replace(checked, needs_pass=green is not None)
 
     async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
         """Record that a snapshot has passed or failed a preflight, and remember how long that took."""
@@ -375,6 +366,10 @@ class Gate:
         gate = head.gate
         first = stack.items[0]
         standing = memory.backlog.standing_of(first, _now(), patience_within(_settings(head).seconds))
+        is_pass_inherited = head.base.has_passed and gate.green is None
+        if is_pass_inherited and all(run.failed_prerequisite is None for run in memory.runs_on(0)):
+            # The user's commits have made the head red, so there is no outage to wait for.
+            standing = replace(standing, expired={*standing.expired, Doubt.HEAD})
         # One of the working agents may be about to repair the head.
         if Doubt.HEAD in standing.expired and await self._working_tasks(first.entry.job_id) != []:
             standing = replace(standing, expired=set(standing.expired) - {Doubt.HEAD})
@@ -386,7 +381,8 @@ class Gate:
             first=standing,
             width=self._width,
             is_flaky=gate.flaky > 0,
-            was_green=gate.green is not None,
+            was_green=has_ever_passed(head),
+            is_pass_inherited=is_pass_inherited,
             has_head_passed=gate.green == head.changes,
             is_half_landed=gate.turn is not None and gate.turn.head == head.changes,
             can_recheck=bool(_settings(head).recheck),

@@ -9,8 +9,9 @@ from functools import partial
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, MAX_REASON_CHARS, last_lines, without_colours
 from codeconvoy.schemas.gate_records import CheckBegun, CheckEnded, CheckOutcome, CheckProgress, GateRecord
+from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.gate.checker import Checker, CheckRequest
-from codeconvoy.workers.gate.evidence import CheckRun, latest_failures
+from codeconvoy.workers.gate.evidence import CheckRun
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter

@@ -6,21 +6,28 @@
    It is blamed if it fails, a new run of the head does not, and it fails again alone.
 4. If it can't be installed or is slow, it waits behind the others. Then its agent is asked, once for free.
 5. On a red head, a change that breaks no further test of the report lands. Without a report, nothing else
-   lands if the workspace has ever passed. If it has not, changes land one at a time.
+   lands if the workspace has ever passed. If it has not, changes land one at a time. Goals that were carried
+   keep their pass, but on a red branch of the user, the named commands that still pass can judge them.
 """
 
 from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.gate_records import Basis, CheckOutcome
+from codeconvoy.workers.checks.blame import (
+    FLAKY_FAILURES,
+    Blame,
+    Observation,
+    assign_blame,
+    is_worse,
+    latest_failures,
+)
+from codeconvoy.workers.checks.regressions import Regressions
 from codeconvoy.workers.checks.time_limits import is_overdue
 from codeconvoy.workers.gate.evidence import (
-    FLAKY_FAILURES,
     CheckRun,
     Doubt,
     Evidence,
-    latest_failures,
 )
-from codeconvoy.workers.gate.regressions import Regressions
 
 MAX_RECHECKED = 50
 """The most failed tests that are run again to find the proposal at fault."""
@@ -115,7 +122,8 @@ def _go_one_at_a_time(evidence: Evidence) -> Move:
         return _RUN_ALONE
     head = evidence.head
     alone = evidence.verdicts(1)[-1]
-    if evidence.was_green or head.failed_prerequisite is not None:
+    judges_by_command = evidence.is_pass_inherited and bool(head.passed_commands)
+    if (evidence.was_green and not judges_by_command) or head.failed_prerequisite is not None:
         if Doubt.HEAD not in evidence.first.expired:
             return Postpone(Doubt.HEAD, head)
         # The head may have recovered during the other runs.
@@ -146,18 +154,10 @@ def _failure_of(run: CheckRun) -> object:
 
 def _is_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
     """Return whether a run has a failure that the head does not explain."""
-    head = evidence.head
-    if run.has_passed or head.has_passed:
-        return not run.has_passed
-    if run.failed_prerequisite is not None or run.is_cut_short:
-        return True
-    if not evidence.has_red_report:  # each named command counts as a test
-        return bool(run.failed_commands - head.failed_commands) or (run.timed_out and not head.timed_out)
-    if run.status is not CheckOutcome.FAILED or run.junit is None or evidence.regressions(prefix, run).names:
-        return True
-    assert head.junit is not None, "the head has a report"
-    # If all tests pass, a later step of the check fails, which the head may never have reached.
-    return not (run.junit.failed or (prefix == 1 and run.junit.tests >= head.junit.tests))
+    regressions = evidence.regressions(prefix, run)
+    return run.is_cut_short or is_worse(
+        run, evidence.head, regressions, has_report=evidence.has_red_report, is_alone=prefix == 1
+    )
 
 
 # The search ---------------------------------------------------------------------------------------
@@ -241,9 +241,10 @@ def _judge_first(evidence: Evidence) -> Move:
         return SendBack(last, doubt)
     if first.is_slow and last.timed_out and doubt is None:  # the run that was cut short was its first failure
         return SendBack(last)
-    if last.order <= control.order:
+    blame = assign_blame(_observations(evidence, last))
+    if blame is Blame.RUN_WITH:
         return _RUN_ALONE
-    if not _has_failed_before(evidence, last):
+    if blame is Blame.RUN_WITHOUT:
         return _RUN_HEAD
     if evidence.is_flaky and doubt is None and len(alone) < FLAKY_FAILURES:
         return _RUN_ALONE
@@ -278,11 +279,16 @@ def _doubt_about(run: CheckRun) -> Doubt | None:
     return None
 
 
-def _has_failed_before(evidence: Evidence, last: CheckRun) -> bool:
-    """Return whether the first proposal has failed in the same way before the control run of the head.
+def _observations(evidence: Evidence, last: CheckRun) -> list[Observation]:
+    """Return the first proposal's failures, in their order around the latest run of the head."""
+    if last.order <= evidence.head.order:
+        return [Observation.FAILS_WITH, Observation.PASSES_WITHOUT]
+    before = [Observation.FAILS_WITH] if _has_failed_before(evidence, last) else []
+    return [*before, Observation.PASSES_WITHOUT, Observation.FAILS_WITH]
 
-    Neither one flaky run nor one outage, however long, can cause a failure on both sides of that run.
-    """
+
+def _has_failed_before(evidence: Evidence, last: CheckRun) -> bool:
+    """Return whether the first proposal has failed in the same way before the control run of the head."""
     tests = _broken_tests(evidence, 1, last)
     # A change that always fails, each time in another test, is at fault all the same.
     is_steady = len(evidence.verdicts(1)) >= FLAKY_FAILURES

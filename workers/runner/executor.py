@@ -7,6 +7,7 @@ import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.named_checks import check_commands
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, FindWork, FollowWork, GateWork, RunWork, Task, TrialWork
@@ -51,27 +52,32 @@ class RunnerTasks(Executor):
             case CheckWork():
                 await self.workspaces.catch_up(task.workspace)
                 head = await self.workspaces.view(task.workspace)
-                if head is None or head.base.gate is None:
-                    return await self.sandboxed.check(task, work)
                 return await (self._preflight if work.is_preflight else self._last_check)(task, work, head)
             case _:
                 raise AgentError(f"role runner can't do {type(work).__name__}")
 
-    async def _preflight(self, task: Task, work: CheckWork, head: WorkspaceView) -> Proposed:
+    async def _preflight(self, task: Task, work: CheckWork, head: WorkspaceView | None) -> Proposed:
         """Run a preflight. If it has run the gate's own check to its end, its snapshot is green or red."""
-        proposed = await self.sandboxed.check(task, work)
+        proposed = await self.sandboxed.preflight(task, work)
+        if head is None or head.base.gate is None:
+            return proposed
         setup = CheckSetup.of_task(task, work.command, work.check_report)
         is_same = setup == replace(CheckSetup.of_gate(head.base), recheck="")
         if is_same and isinstance(checked := proposed.result, Checked) and (checked.passed or checked.is_red):
             await self.gate.record_preflight(replace(head, changes=proposed.snapshot), checked)
-            if head.gate.green is not None:
+            if head.gate.green is not None or (
+                head.base.has_passed and len(check_commands(work.command)) == 1
+            ):
                 return msgspec.structs.replace(proposed, result=after_earlier_pass(checked))
         return proposed
 
-    async def _last_check(self, task: Task, work: CheckWork, head: WorkspaceView) -> Proposed:
+    async def _last_check(self, task: Task, work: CheckWork, head: WorkspaceView | None) -> Proposed:
         """Run a job's last check. If the gate has another `prepare`, the job's own must pass as well."""
+        if head is None or head.base.gate is None:
+            return await self.sandboxed.check(task, work, head)
         async with self.sandboxed.recording(task) as log:
-            checked = await self.gate.check_head(head, task, work, log)
+            control = self.sandboxed.control(task, work, head, log)
+            checked = await self.gate.check_head(head, task, work, log, control)
         if checked.passed and work.prepare not in ("", CheckSetup.of_gate(head.base).prepare):
             own = await self.sandboxed.check(task, work)
             if not (isinstance(own.result, Checked) and own.result.passed):

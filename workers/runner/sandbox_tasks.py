@@ -18,7 +18,7 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError, UnreadableFinder
 from codeconvoy.schemas.job.reviews.test_paths import fill_test_command
 from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Checked, Result, Tested
+from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Result, Tested
 from codeconvoy.schemas.tasks import CheckWork, FindWork, RunWork, Task, TrialWork
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.campaigns.examples import holds_example
@@ -36,9 +36,12 @@ from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.result.last_check import Control, ReadControl, run_last_check
+from codeconvoy.workers.result.passes import has_ever_passed
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.scratch import remove_left_over
-from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree, read_commit
 from codeconvoy.workers.snapshots.update import with_edits
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
@@ -135,10 +138,46 @@ class SandboxTasks:
             commands = self._commands(task, log).with_setup(check=work.command)
             return self.propose(task, head, await _compare(run, tree, baselines, commands))
 
-    async def check(self, task: Task, work: CheckWork) -> Proposed:
+    async def preflight(self, task: Task, work: CheckWork) -> Proposed:
+        tree = await self._snapshots.read(task.workspace, await self._head(task))
+        seconds = task.deadline_seconds * 2 / 3
+        trial_seconds = min(seconds, CHECK_SECONDS)
+        async with self.recording(task) as log:
+            commands = self._check_commands(task, work, log)
+            # A group starts no agent on a red target, so it needs the verdict.
+            checked = await run_preflight(commands, tree, seconds if task.terms.group else trial_seconds)
+            checked = await with_hook_trial(checked, HookRunner(task.hooks, commands, trial_seconds), tree)
+        return self.propose(task, tree.number, checked)
+
+    async def check(self, task: Task, work: CheckWork, head: WorkspaceView | None = None) -> Proposed:
+        """Run a job's last check with its own settings. Only with `head` can there be a control run."""
         tree = await self._snapshots.read(task.workspace, await self._head(task))
         async with self.recording(task) as log:
-            return self.propose(task, tree.number, await _check(self._commands(task, log), task, work, tree))
+            run = partial(run_check, self._check_commands(task, work, log), tree)
+            control = self.control(task, work, head, log) if head else None
+            checked = await run_last_check(run, tree.number, task.deadline_seconds * 2 / 3, control)
+        return self.propose(task, tree.number, checked)
+
+    def control(
+        self, task: Task, work: CheckWork, head: WorkspaceView, log: CommandLog
+    ) -> ReadControl | None:
+        """Return the reader of the user's commit with which a failure is compared, if the work names one."""
+
+        async def read() -> Control:
+            commands = self._check_commands(task, work, log)
+            if head.base.gate is not None:
+                commands = replace(commands, setup=CheckSetup.of_gate(head.base))
+            files = self._files
+            alone = await asyncio.to_thread(
+                read_commit, head.base.repository, work.control, files.cache, files.submodule_hosts
+            )
+            result = await self._snapshots.read(head.name, head.changes)
+            deleted = [path for path in alone.files if path not in result.files]
+            return Control(partial(run_check, commands, alone), deleted, has_ever_passed(head))
+
+        if work.control:
+            return read
+        return None
 
     async def find(self, task: Task, work: FindWork) -> Proposed:
         head = await self._head(task)
@@ -163,6 +202,10 @@ class SandboxTasks:
             self._preparations, setup, log, job_id=task.job_id, max_core_wait=wait, report_delay=report
         )
 
+    def _check_commands(self, task: Task, work: CheckWork, log: CommandLog) -> SnapshotCommands:
+        commands = self._commands(task, log).with_setup(check=work.command, check_report=work.check_report)
+        return replace(commands, is_fresh=work.is_fresh)
+
     async def _head(self, task: Task) -> int:
         return (await self._files.snapshot(task.workspace, (), task.after)).number
 
@@ -175,27 +218,6 @@ class SandboxTasks:
 
     async def _base(self, task: Task, test: bytes) -> SnapshotTree:
         return (await self._snapshots.read(task.workspace, 0)).with_file(task.path, test)
-
-
-async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: SnapshotTree) -> Checked:
-    commands = commands.with_setup(check=work.command, check_report=work.check_report)
-    seconds = task.deadline_seconds * 2 / 3
-    if work.is_preflight:
-        trial_seconds = min(seconds, CHECK_SECONDS)
-        # A group starts no agent on a red target, so it needs the verdict.
-        checked = await run_preflight(commands, tree, seconds if task.terms.group else trial_seconds)
-        return await with_hook_trial(checked, HookRunner(task.hooks, commands, trial_seconds), tree)
-    outcome = await run_check(replace(commands, is_fresh=work.is_fresh), tree, seconds, Reuse.SAME_TREE)
-    return Checked(
-        passed=outcome.has_passed,
-        executed=outcome.has_verdict,
-        exit_code=outcome.exit_code,
-        detail=outcome.output,
-        reason=outcome.cause,
-        snapshot=tree.number,
-        is_remembered=outcome.provenance.is_remembered,
-        earlier_failure=outcome.earlier_failure,
-    )
 
 
 async def _compare(

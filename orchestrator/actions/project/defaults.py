@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Annotated
 
 import msgspec
+import pygit2
 
 from codeconvoy.orchestrator.job_file.job_yaml import as_spec, did_you_mean
 from codeconvoy.schemas import decoding
@@ -23,6 +24,12 @@ from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
 FILE_NAME = "convoy.toml"
 MAX_BYTES = 64 * 1024
+CHECK_SETTINGS = (
+    *("check", "check_report", "recheck", "fresh_check"),
+    *("prepare", "prepare_inputs", "services", "hooks", "protect"),
+)
+"""The keys that decide whether work is accepted. A job has fields of the same names."""
+_REMEDY = "Correct it, or replace it: convoy init --force"
 _MEANINGS = {
     "agent": "The coding agent, or a list of agents that take turns. `convoy roles` lists them.",
     "model": "The agent's model, such as sonnet. Default: the one that the agent chooses.",
@@ -109,12 +116,31 @@ def find_defaults(here: Path, root: Path) -> tuple[Path | None, JobDefaults]:
     """
     for folder in (here, *here.parents):
         if folder.is_relative_to(root) and os.path.lexists(path := folder / FILE_NAME):
-            defaults = read_defaults(path)
-            below = "/".join(folder.relative_to(root).parts)
-            return path, defaults.overridden(
-                protect=tuple(from_top(glob, below) for glob in defaults.protect)
-            )
+            return path, _protecting_from_top(read_defaults(path), folder.relative_to(root))
     return None, JobDefaults()
+
+
+def committed_defaults(repo: pygit2.Repository, commit: str, directory: str) -> JobDefaults | None:
+    """Return the defaults that a commit has for a job in a directory; None if it has no such file.
+
+    Raises:
+        BadInput: the file is invalid.
+    """
+    tree = repo[commit].peel(pygit2.Tree)
+    start = Path(directory)
+    for folder in (start, *start.parents):
+        if (path := (folder / FILE_NAME).as_posix()) in tree:
+            file = tree[path]
+            if not isinstance(file, pygit2.Blob) or file.filemode == pygit2.enums.FileMode.LINK:
+                return None
+            defaults = _parse(Path(f"{commit[:12]}:{path}"), file.data)
+            return _protecting_from_top(defaults, folder).moved(folder, start)
+    return None
+
+
+def _protecting_from_top(defaults: JobDefaults, folder: Path) -> JobDefaults:
+    below = "/".join(folder.parts)
+    return defaults.overridden(protect=tuple(from_top(glob, below) for glob in defaults.protect))
 
 
 def read_defaults(path: Path) -> JobDefaults:
@@ -123,13 +149,21 @@ def read_defaults(path: Path) -> JobDefaults:
     Raises:
         BadInput: the file can't be read, or has an unknown key or an invalid value.
     """
-    remedy = "Correct it, or replace it: convoy init --force"
     try:
         if not path.is_file() or path.stat().st_size > MAX_BYTES:
-            raise BadInput(str(path), f"it is not a regular file of at most {MAX_BYTES:,} bytes", remedy)
-        values = tomllib.loads(path.read_text(encoding="utf-8-sig"))
-    except (OSError, ValueError, RecursionError) as error:
-        raise BadInput(str(path), f"it can't be read as TOML: {error}", remedy) from error
+            raise BadInput(str(path), f"it is not a regular file of at most {MAX_BYTES:,} bytes", _REMEDY)
+        return _parse(path, path.read_bytes())
+    except OSError as error:
+        raise BadInput(str(path), f"it can't be read as TOML: {error}", _REMEDY) from error
+
+
+def _parse(path: Path, content: bytes) -> JobDefaults:
+    if len(content) > MAX_BYTES:
+        raise BadInput(str(path), f"it has more than {MAX_BYTES:,} bytes", _REMEDY)
+    try:
+        values = tomllib.loads(content.decode("utf-8-sig"))
+    except (ValueError, RecursionError) as error:
+        raise BadInput(str(path), f"it can't be read as TOML: {error}", _REMEDY) from error
     if isinstance(values.get("check"), dict):
         try:
             validate_named_checks(values["check"])
@@ -146,7 +180,7 @@ def read_defaults(path: Path) -> JobDefaults:
         except msgspec.ValidationError as error:
             raise BadInput(str(path), f"{key} can't be {value!r}", f"{key}: {_MEANINGS[key]}") from error
         if isinstance(value, str) and "\0" in value:
-            raise BadInput(str(path), f"{key} contains a NUL character", remedy)
+            raise BadInput(str(path), f"{key} contains a NUL character", _REMEDY)
     compile_globs(values.get("protect", ()), f"{path}: protect")
     return decoding.convert(values, JobDefaults)
 

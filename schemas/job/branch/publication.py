@@ -4,6 +4,7 @@ A person may push to the branch between the two. Then both are repeated, a bound
 """
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.branch.red_ref import control_of
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Checked, Published
@@ -35,6 +36,7 @@ def start_check(step: Step) -> bool:
             check_report=spec.check_report,
             is_fresh=job.switches.has_fresh_check,
             has_changes=has_changes or not job.switches.has_fresh_check,
+            control=control_of(job) if spec.retry.is_update else "",
         )
         step.send_to_service(_task_id(step, "check", len(checks)), work)
     return is_due
@@ -64,8 +66,9 @@ def publication_failure(step: Step) -> str:
     return ""
 
 
-def last_check(job: JobState) -> Checked | None:
-    states = (job.tasks.get(ids.task_id(job.job_id, "check", "", "", n)) for n in reversed(range(MAX_CHECKS)))
+def last_check(job: JobState | Step) -> Checked | None:
+    job_id = job.job.job_id if isinstance(job, Step) else job.job_id
+    states = (job.tasks.get(ids.task_id(job_id, "check", "", "", n)) for n in reversed(range(MAX_CHECKS)))
     return next((state.result for state in states if state and isinstance(state.result, Checked)), None)
 
 

@@ -122,7 +122,7 @@ def _import_work(
     spec = step.spec
     tests = bool(spec.pipeline.test) or any(task.kind is TaskKind.TEST for task in spec.tasks)
     test_directory = spec.test_directory if tests else ""
-    prepare = spec.prepare if chooses_workspace else None
+    prepare = spec.prepare if chooses_workspace or spec.retry.replaces_check else None
     pull_request = None if spec.plan_only else spec.pull_request
     return ImportWork(
         repository=spec.repository,
@@ -141,6 +141,7 @@ def _import_work(
         pull_request=pull_request,
         follows_ref=step.job.switches.follows_ref,
         is_update=spec.retry.is_update,
+        replaces_check=spec.retry.replaces_check,
         may_adopt=spec.has_default_owner,
         earlier_workspace=spec.retry.workspace,
     )

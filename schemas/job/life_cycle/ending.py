@@ -21,7 +21,12 @@ from collections.abc import Callable, Sequence
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.branch.carrying import carried_tasks, describe_lacking, own_units
-from codeconvoy.schemas.job.branch.publication import publication_failure, start_check, start_publication
+from codeconvoy.schemas.job.branch.publication import (
+    last_check,
+    publication_failure,
+    start_check,
+    start_publication,
+)
 from codeconvoy.schemas.job.campaign.end import campaign_outcome, expected_outcome, start_last_count
 from codeconvoy.schemas.job.reviews.stages import judge_again, judgements
 from codeconvoy.schemas.job.reviews.written_tests import kept_tests
@@ -177,12 +182,16 @@ def describe_failed_units(
 
 def _end_update(step: Step) -> None:
     carried = count_carried(step)
+    ref = step.spec.ref
+    remarks = []
+    if (checked := last_check(step)) is not None and checked.is_ref_red:
+        remarks.append(f"the result breaks nothing further, but {ref} fails by itself: {checked.reason}")
     if carried or describe_lacking(step):
         goals = "1 goal" if carried == 1 else f"{carried} goals"
-        step.ends(JobStatus.SUCCEEDED, f"{goals} carried onto {step.spec.ref}")
-        step.change(closing=step.job.closing.updated(remarks=()))
+        step.ends(JobStatus.SUCCEEDED, "; ".join((f"{goals} carried onto {ref}", *remarks)))
+        step.change(closing=step.job.closing.updated(remarks=tuple(remarks)))
     else:
-        step.ends(JobStatus.SUCCEEDED, f"up to date with {step.spec.ref}")
+        step.ends(JobStatus.SUCCEEDED, "; ".join((f"up to date with {ref}", *remarks)))
 
 
 def count_carried(job: JobState | Step) -> int:

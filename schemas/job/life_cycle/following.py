@@ -14,6 +14,7 @@ and passes the check. Otherwise it waits for the import after the work.
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.branch.carrying import lacking_goals, resume_first, start_wave
+from codeconvoy.schemas.job.branch.red_ref import can_repair, control_of
 from codeconvoy.schemas.job.life_cycle.beginning import import_again, plan_or_begin
 from codeconvoy.schemas.job.life_cycle.preflight import start_preflight
 from codeconvoy.schemas.job.scheduling.needs import follow_needs
@@ -119,6 +120,8 @@ def _start_check(step: Step) -> None:
         prepare=spec.prepare,
         check_report=spec.check_report,
         is_fresh=is_last and job.switches.has_fresh_check,  # its pass then stands for the job's last check
+        control=control_of(job),
+        has_changes=not (spec.retry.is_update and control_of(job)),  # an older pass may have other settings
     )
     step.change(following=job.following.updated(needs_check=False))
     step.send_to_service(merge_check_id(step), work)
@@ -135,7 +138,7 @@ def on_merge_checked(step: Step, result: Checked) -> None:
         return
     if result.passed and following.imports <= _MAX_IMPORTS_BEFORE_CHASE:  # the ref may have moved meanwhile
         step.change(following=following.updated(seen_changes=-1))
-    elif not result.passed and following.imports < MAX_IMPORTS:
+    elif not result.passed and following.imports < MAX_IMPORTS and can_repair(step, result):
         import_again(step, result.detail[-_OUTPUT_CHARS:].strip() or f"exit status {result.exit_code}")
 
 

@@ -52,6 +52,8 @@ def _is_same(again: JobSpec, first: JobSpec) -> bool:
     """Compare two jobs, ignoring a default owner: the same key may be submitted from another login."""
     if again.has_default_owner:
         again = msgspec.structs.replace(again, owner=first.owner, has_default_owner=first.has_default_owner)
+    if first.given is None:  # it may be from before that was recorded
+        again = msgspec.structs.replace(again, given=None)
     return again == first
 
 

@@ -128,15 +128,15 @@ class GateWorld(TaskWorld):
 def runner_with(gate, workspaces, stub) -> RunnerTasks:
     """Return the runner's executor with a real gate, and with a stub executor in place of the sandboxes."""
 
-    def execute(task, work):
+    def execute(task, work, head=None):
         return stub.execute(task)
 
     def propose(task, snapshot, result):
         return Proposed(snapshot=snapshot, terms=task.terms, result=result, agent_id="", role=task.role)
 
-    sandboxed = dict.fromkeys(("test", "trial", "check", "find"), execute)
+    sandboxed = dict.fromkeys(("test", "trial", "preflight", "check", "find"), execute)
     others = {"close": stub.close, "recording": lambda task: nullcontext(), "propose": propose}
-    return RunnerTasks(gate, workspaces, SimpleNamespace(**sandboxed, **others))
+    return RunnerTasks(gate, workspaces, SimpleNamespace(**sandboxed, **others, control=lambda *_: None))
 
 
 def report_of(failed: Iterable[str], passed: Iterable[str] = ()) -> JunitReport:

@@ -91,6 +91,8 @@ class CommandOutcome:
     """Why this command, which has now passed, once failed on the same files. If set, it is flaky."""
     failed_commands: frozenset[str] = frozenset()
     """The names of the failed commands, if the check has several."""
+    passed_commands: frozenset[str] = frozenset()
+    """The names of its other commands."""
     seconds: float = 0.0
     """The time of the slowest command, including those that were not run again."""
     durations: dict[str, float] = field(default_factory=dict)

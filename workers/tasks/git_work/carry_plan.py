@@ -19,9 +19,10 @@ from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.carrying import KeptChange, files_in_flight, net_changes, without
 from codeconvoy.workers.result.goals import GoalRecord, authors_of_changes, goal_records
 from codeconvoy.workers.result.merges import is_displacement
+from codeconvoy.workers.result.passes import awaits_verdict
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY, by_workspace
 from codeconvoy.workers.runtime.projection.job_search import with_families
-from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_kept_changes
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -68,7 +69,7 @@ async def add_carry_plan(
     """Add to the result of an import what its job has to do for the kept changes."""
     changes = await access.workspaces.changes(view.name, 0, view.changes)
     is_mended = bool(work.check_failure) and view.name == task.workspace
-    needs_check = not is_mended and _awaits_check(view, changes)
+    needs_check = not is_mended and awaits_verdict(view, changes, work)
     if not (view.base.carried_by or is_mended or any(is_displacement(view.name, one) for one in changes)):
         return msgspec.structs.replace(result, needs_check=needs_check)
     await _wait_for_opener(access, task, view)
@@ -84,14 +85,6 @@ async def add_carry_plan(
     return msgspec.structs.replace(
         result, carried=tuple(carried[:listed]), unlisted=len(carried[listed:]), needs_check=needs_check
     )
-
-
-def _awaits_check(view: WorkspaceView, changes: Sequence[Change]) -> bool:
-    """Return whether work has passed the gate, and only commits of the ref have come since."""
-    if view.gate.green is None or all(change.commit for change in changes):
-        return False
-    later = changes[view.gate.green :]
-    return bool(later) and all(change.commit and change.taken_from != view.base.branch for change in later)
 
 
 async def _wait_for_opener(access: WorkspaceAccess, task: Task, view: WorkspaceView) -> None:

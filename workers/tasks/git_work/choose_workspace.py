@@ -25,6 +25,7 @@ from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity
 from codeconvoy.workers.result.lifetime import why_not_pending, why_outdated, why_surplus, why_unfit
+from codeconvoy.workers.result.passes import inherits_pass
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.runtime.projection.workspace_index import place_of
 from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
@@ -115,6 +116,7 @@ async def choose_workspace(
         )
         if last is not None and carries_from:
             base = msgspec.structs.replace(base, carried_by=task.job_id, carries_from=carries_from)
+            base = msgspec.structs.replace(base, has_passed=inherits_pass(last, work))
             base = with_shared_check(base, last.base)
         if (await open_workspace(access, name, base, source)).base == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)

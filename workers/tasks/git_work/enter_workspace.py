@@ -13,7 +13,8 @@ import pygit2
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
-from codeconvoy.schemas.gate_records import GateConfigured
+from codeconvoy.schemas.gate_records import GateConfigured, GateSettings
+from codeconvoy.schemas.job_spec import TASK_SECONDS
 from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Listed, WorkspaceOpened
@@ -90,12 +91,26 @@ async def enter_workspace(
     start = _describe_start(before, work, branch, asked.ref)
     if work.gate is not None and view.base.gate is None:
         start += "; its workspace was opened without a gate, so the check runs only at the end"
-    # A campaign without a check of its own leaves the settings of the workspace's check as they are.
-    elif work.gate is not None and work.gate != view.base.gate and is_same_check(work.check, view.base.check):
-        await access.writer.append(access.writer.ownerless(name, "", GateConfigured(settings=work.gate)))
+    if (configured := _new_settings(view.base, task, work)) is not None:
+        await access.writer.append(access.writer.ownerless(name, "", configured))
     if conflict:
         start += f"; the branch's new commits are left out until `convoy conflicts` resolves: {conflict}"
     return Entered(await access.view(name), start)
+
+
+def _new_settings(base: Base, task: Task, work: ImportWork) -> GateConfigured | None:
+    """Return the record that gives a workspace the settings of a job; None if it keeps its own."""
+    if is_same_check(work.check, base.check):
+        if work.gate is None or base.gate in (None, work.gate):
+            return None
+        return GateConfigured(settings=work.gate)
+    if not work.replaces_check:  # such as a campaign without a check of its own
+        return None
+    seconds = base.gate.seconds if base.gate else TASK_SECONDS
+    settings = work.gate or GateSettings(
+        prepare=work.prepare or "", directory=task.directory, services=task.services, seconds=seconds
+    )
+    return GateConfigured(settings=settings, replaces_check=True, check=work.check)
 
 
 def _describe_start(before: WorkspaceView | None, work: ImportWork, branch: str, ref: str) -> str:
@@ -155,6 +170,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
             owner=base.owner,
             carries_from=base.carries_from,
             identity=base.identity,
+            has_passed=base.has_passed,
             files=part,
             part=number,
             parts=len(parts),
@@ -202,7 +218,7 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
         raise BadInput("repository", f"its workspace {view.name!a} is one of {base.repository!a}", _OWN)
     for field, asked, has, is_same in (
         ("branch", work.branch, base.branch, work.branch == base.branch),
-        ("check", work.check, base.check, is_same_check(work.check, base.check)),
+        ("check", work.check, base.check, work.replaces_check or is_same_check(work.check, base.check)),
     ):
         if asked and not is_same:
             raise BadInput(field, f"{asked!a} differs from {has!a}, which workspace {view.name!a} has", _OWN)

@@ -123,6 +123,7 @@ async def import_files(
         choice=reported_choice,
         has_gate=view.base.gate is not None,
         protected=linked,
+        is_control=work.follows_ref,
         inherited_check=await shared_check(access, view, task, work),
     )
     if work.follows_ref and not _is_for_plan(task):

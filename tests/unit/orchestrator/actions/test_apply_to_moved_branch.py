@@ -2,7 +2,6 @@
 
 import io
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -64,7 +63,12 @@ class Check:
         self.runs.append(texts_of(root, commit_id))
         self._meanwhile()
         if self._failing and self._failing <= self.runs[-1].keys():
-            return CommandOutcome(CheckOutcome.FAILED, cause="test_total fails")
+            return CommandOutcome(
+                CheckOutcome.FAILED,
+                cause="test_total fails",
+                failed_commands=frozenset({"tests"}),
+                passed_commands=frozenset({"lint"}),
+            )
         return CommandOutcome(CheckOutcome.PASSED)
 
 
@@ -98,7 +102,7 @@ def test_a_green_branch_gets_only_the_tree_that_has_passed(jobs, squash):
 
 
 @pytest.mark.smoke
-def test_a_branch_that_fails_by_itself_gets_the_result(jobs):
+def test_a_branch_that_fails_by_itself_in_one_command_gets_the_result(jobs):
     job = run(jobs, "b.txt")
     commit(jobs.repo, {"broken.txt": b"x\n"})
     applied = prepared(jobs, job).apply(Check("broken.txt").options)
@@ -117,18 +121,13 @@ def test_a_check_that_cannot_run_changes_nothing_and_can_be_skipped(jobs):
     assert prepared(jobs, job).apply(ApplyOptions(check=None)).outcome is ApplyOutcome.MERGED
 
 
-@pytest.mark.parametrize("is_machines_fault", [True, False])
-def test_a_missing_program_excuses_the_result_only_if_the_branch_has_lost_it(jobs, is_machines_fault):
-    def check(spec, root, commit_id):
-        if is_machines_fault or "mine.txt" in texts_of(root, commit_id):
-            return CommandOutcome(CheckOutcome.FAILED, cause="make: not found", exit_code=127)
-        return CommandOutcome(CheckOutcome.PASSED)
-
+def test_a_missing_program_excuses_nothing(jobs):
+    missing = CommandOutcome(CheckOutcome.FAILED, cause="make: not found", exit_code=127)
     job = run(jobs, "b.txt")
     commit(jobs.repo, {"mine.txt": b"x\n"})
-    with suppress(Unavailable):
-        prepared(jobs, job).apply(ApplyOptions(ApplyCheck(check)))
-    assert ("b.txt" in texts_of(jobs.repo, "main")) is not is_machines_fault
+    with pytest.raises(Unavailable, match="make: not found"):
+        prepared(jobs, job).apply(ApplyOptions(ApplyCheck(lambda *_: missing)))
+    assert "b.txt" not in texts_of(jobs.repo, "main")
 
 
 @pytest.mark.parametrize("what", ["commit", "switch", "edit"])

@@ -2,8 +2,8 @@
 
 import pytest
 
+from codeconvoy.workers.checks.regressions import find_regressions
 from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest
-from codeconvoy.workers.gate.regressions import find_regressions
 
 
 def report(results):

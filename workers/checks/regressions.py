@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +20,16 @@ class Regressions:
     @property
     def names(self) -> frozenset[str]:
         return self.failed | self.lost
+
+
+def regressions_of(
+    run: CommandOutcome, control: CommandOutcome, deleted: Collection[str], *, may_reveal: bool
+) -> Regressions:
+    """Compare the reports of a run with a change and of one without it."""
+    if run.junit is None:
+        return Regressions()
+    on_head = None if control.has_passed else control.junit
+    return find_regressions(on_head, run.junit, deleted, may_reveal=may_reveal)
 
 
 def find_regressions(

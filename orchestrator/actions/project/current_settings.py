@@ -1,0 +1,120 @@
+"""Gives later work on a result the convoy.toml that the user's branch has now, below the user's options.
+
+As for `convoy run`, that is the file in the working tree, with its uncommitted edits. If the branch is not
+checked out, it is the committed one. The result's own copy is never read, since agents can edit it. Without
+any file, as after `git clean`, the job's settings stay.
+"""
+
+import asyncio
+from contextlib import suppress
+from pathlib import Path
+
+import pygit2
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.project.defaults import (
+    CHECK_SETTINGS,
+    JobDefaults,
+    committed_defaults,
+    find_defaults,
+)
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.source import Source, open_source, ref_name
+
+
+def held_to(spec: JobSpec, base: Base) -> JobSpec:
+    """Give a job without a check that of the workspace which it has joined."""
+    if spec.check or not base.check:
+        return spec
+    spec = replace(spec, check=base.check, directory=base.directory, given=None)
+    if (gate := base.gate) is None:
+        return replace(spec, prepare=base.prepare or spec.prepare)
+    return replace(
+        spec,
+        prepare=gate.prepare,
+        prepare_inputs=gate.prepare_inputs,
+        check_report=gate.check_report,
+        services=gate.services,
+    )
+
+
+def with_settings_at(root: Path, repo: pygit2.Repository, job: JobState, spec: JobSpec) -> JobSpec:
+    """Return a spec that stems from `job` with the settings of a working tree.
+
+    Raises:
+        BadInput: its convoy.toml is invalid.
+    """
+    if _ignores_file(spec):
+        return spec
+    return _below_options(_working_defaults(root, spec.directory), repo, job, spec)
+
+
+async def with_current_settings(job: JobState, successor: JobSpec, cache: Path) -> JobSpec:
+    """Return a job that continues `job` with the settings of its ref.
+
+    A pull request keeps its own: it follows the remote's base, which may lack the user's commits.
+
+    Raises:
+        BadInput: the ref's convoy.toml is invalid.
+    """
+
+    def read() -> JobSpec:
+        try:
+            source = open_source(successor.repository, successor.ref, cache)
+            ref = ref_name(source, successor.ref)
+        except (BadInput, Unavailable):  # perhaps only the workers can read the repository
+            return successor
+        defaults = _defaults_of_ref(source, ref, successor.directory)
+        return _below_options(defaults, source.repo, job, successor)
+
+    if successor.pull_request is not None or _ignores_file(successor):
+        return successor
+    return await asyncio.to_thread(read)
+
+
+def _ignores_file(spec: JobSpec) -> bool:
+    return spec.given is not None and set(spec.given.names).issuperset(CHECK_SETTINGS)
+
+
+def _defaults_of_ref(source: Source, ref: str, directory: str) -> JobDefaults | None:
+    if source.opened.workdir and ref_name(source, "HEAD") == ref:
+        return _working_defaults(Path(source.opened.workdir), directory)
+    if ref == source.commit:  # a commit never changes, and may lack the edits with which the job began
+        return None
+    return committed_defaults(source.repo, source.commit, directory)
+
+
+def _working_defaults(root: Path, directory: str) -> JobDefaults | None:
+    file, defaults = find_defaults(root / directory, root)
+    if file is None:
+        return None
+    return defaults.moved(file.parent, root / directory)
+
+
+def _below_options(
+    defaults: JobDefaults | None, repo: pygit2.Repository, job: JobState, spec: JobSpec
+) -> JobSpec:
+    if defaults is None:
+        return spec
+    given = _infer_given(repo, job, spec) if spec.given is None else spec.given.names
+    chosen = defaults.overridden(**{name: getattr(spec, name) for name in CHECK_SETTINGS if name in given})
+    # A job that has never had a check must not remove the one that other jobs have given its workspace.
+    replaces_check = "check" not in given and bool(spec.check or chosen.check)
+    return replace(
+        spec,
+        given=GivenSettings(names=given),
+        retry=replace(spec.retry, replaces_check=replaces_check),
+        **{name: getattr(chosen, name) for name in CHECK_SETTINGS},
+    )
+
+
+def _infer_given(repo: pygit2.Repository, job: JobState, spec: JobSpec) -> tuple[str, ...]:
+    """Take each setting for the user's own that differs from the convoy.toml of the job's commit."""
+    with suppress(BadInput):  # the job can't have used an invalid file
+        commit = job.imported.commit if job.imported else ""
+        if commit and commit in repo and (then := committed_defaults(repo, commit, spec.directory)):
+            return tuple(name for name in CHECK_SETTINGS if getattr(spec, name) != getattr(then, name))
+    return CHECK_SETTINGS

@@ -1,0 +1,142 @@
+"""`apply` and `update` judge a result as the gate does, with the settings that the user's branch has now."""
+
+from functools import partial
+
+import pytest
+
+from codeconvoy.orchestrator.actions.apply import ApplyOptions, prepare_apply
+from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, check_here
+from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import GivenSettings
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.daily_jobs import texts_of
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
+
+REPORTING = """{ echo '<testsuite><testcase name="base"/>'; for file in *.call; do
+echo "<testcase name='$file'>"; [ ! -e "$file" ] || cmp -s "$file" api || echo '<failure/>'
+echo '</testcase>'
+done; echo '</testsuite>'; } > report.xml; ! grep failure report.xml"""
+BY_TEST = {"check": REPORTING, "check_report": "report.xml"}
+BY_COMMAND = {"check": {"a": "[ ! -e a.call ] || cmp a.call api", "old": "[ ! -e old.call ]"}}
+RED = {"old.call": b"nothing\n"}
+RENAMED = {"api": b"sum\n"}
+OLD_SCRIPT = {"all.sh": CHECK.encode(), "convoy.toml": b'check = "sh all.sh"\n'}
+NEW_SCRIPT = {"all.sh": None, "tests.sh": CHECK.encode(), "convoy.toml": b'check = "sh tests.sh"\n'}
+
+
+@pytest.fixture
+def jobs(tmp_path):
+    repo = repository(tmp_path / "shop", FILES)
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    with goal_jobs(repo, ShopAgent(), CHECK) as running:
+        yield running
+
+
+def apply(jobs, job):
+    check = ApplyCheck(partial(check_here, Settings(cache=jobs.fleet.cache), CommandLog()))
+    jobs.wait(prepare_apply(jobs.fleet, job)).apply(ApplyOptions(check))
+    return texts_of(jobs.repo, "main")
+
+
+def succeeded(job):
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    return job
+
+
+def is_refused_until_its_culprit_is_updated(jobs, job):
+    with pytest.raises(MergeRefused):
+        apply(jobs, job)
+    jobs.rounds.clear()
+    updated = succeeded(jobs.update(job))
+    assert [task.goal for task in jobs.rounds] == ["call a"]
+    assert jobs.audit().clean
+    return apply(jobs, updated)["a.call"] == "sum\n"
+
+
+@pytest.mark.parametrize("fields", [BY_TEST, BY_COMMAND], ids=["test", "command"])
+def test_a_red_branch_excuses_only_its_own_failure(jobs, fields):
+    first = jobs.run("call a", "write b", preflight=True, fresh_check=True, **fields)
+    commit(jobs.repo, RED)
+    updated = succeeded(jobs.update(first))
+    assert "main fails by itself" in updated.reason
+    assert len(jobs.rounds) == 2
+    commit(jobs.repo, RENAMED)
+    assert is_refused_until_its_culprit_is_updated(jobs, updated)
+
+
+@pytest.mark.parametrize("workspace", ["", "named"])
+def test_a_branch_that_fails_as_a_whole_has_to_be_mended_first(jobs, workspace):
+    first = jobs.run("call a", workspace=workspace)
+    commit(jobs.repo, RED | RENAMED)
+    with pytest.raises(BadInput, match="Make main pass first"):
+        apply(jobs, first)
+    assert "Make main pass the check" in jobs.update(first).reason
+    assert len(jobs.rounds) == 1
+    commit(jobs.repo, {"old.call": None})
+    assert is_refused_until_its_culprit_is_updated(jobs, first)
+
+
+def test_carried_goals_do_not_land_unchecked_and_an_agent_can_mend_the_branch(jobs):
+    commit(jobs.repo, {"mine": b"x\n"})
+    first = jobs.run("call a", "write b")
+    git(jobs.repo, "reset", "--hard", "HEAD~")
+    commit(jobs.repo, RED | RENAMED)
+    blocked = jobs.update(first)
+    assert "Make main pass the check" in blocked.reason
+    assert (blocked.tally.changes, len(jobs.rounds)) == (0, 2)
+    files = apply(jobs, succeeded(jobs.update(jobs.run("call old"))))
+    assert [files[path] for path in ("a.call", "old.call", "b")] == ["sum\n", "sum\n", "b\n"]
+
+
+@pytest.mark.parametrize(
+    "fields", [{}, {"workspace": "named"}, {"workspace": "named", "gate": False}], ids=str
+)
+def test_the_check_is_the_one_that_the_branch_has_now(jobs, fields):
+    commit(jobs.repo, OLD_SCRIPT)
+    first = jobs.run("call a", "write b", check="sh all.sh", **fields)
+    commit(jobs.repo, NEW_SCRIPT | RENAMED)
+    assert is_refused_until_its_culprit_is_updated(jobs, first)
+
+
+def test_a_result_without_a_gate_is_repaired(jobs):
+    first = jobs.run("call a", "write b", gate=False)
+    commit(jobs.repo, RENAMED)
+    assert is_refused_until_its_culprit_is_updated(jobs, first)
+
+
+def test_a_check_that_was_added_without_a_commit_outdates_the_result(jobs):
+    first = jobs.run("call a", check="", given=GivenSettings())
+    commit(jobs.repo, RENAMED)
+    updated = jobs.update(first)
+    assert jobs.update(updated) is None
+    (jobs.repo / "convoy.toml").write_text(f"check = '{CHECK}'")
+    assert is_refused_until_its_culprit_is_updated(jobs, updated)
+
+
+@pytest.mark.parametrize("edits", [NEW_SCRIPT, {"all.sh": None, "convoy.toml": b""}], ids=["new", "none"])
+def test_a_message_does_not_ask_for_the_old_script(jobs, edits):
+    commit(jobs.repo, OLD_SCRIPT)
+    first = jobs.run("call a", check="sh all.sh", given=GivenSettings())
+    commit(jobs.repo, edits)
+    told = succeeded(jobs.tell(goal_ids(first)["call a"], "write b"))
+    assert jobs.update(told) is None
+    assert apply(jobs, told).keys() >= {"a.call", "b"}
+
+
+@pytest.mark.parametrize(
+    ("given", "check"),
+    [(GivenSettings(), "sh tests.sh"), (GivenSettings(names=("check",)), "false"), (None, "false")],
+)
+def test_a_retry_keeps_the_options_and_ignores_the_file_of_another_branch(jobs, given, check):
+    commit(jobs.repo, OLD_SCRIPT)
+    failed = jobs.run("write b", check="false", gate=False, given=given)
+    commit(jobs.repo, NEW_SCRIPT)
+    git(jobs.repo, "switch", failed.published.branch)
+    commit(jobs.repo, {"convoy.toml": b'check = "true"\n'})
+    assert jobs.wait(plan_retry(jobs.fleet, failed)).check == check

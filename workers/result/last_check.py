@@ -1,0 +1,86 @@
+"""The check of a whole result, with a gate or without: at a job's end, and after the user's commits."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.checks.blame import Blame, judge_head
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+from codeconvoy.workers.checks.runs.passes import Reuse
+from codeconvoy.workers.checks.time_limits import patience_within, pause_after
+from codeconvoy.workers.result.verdict import ResultRun, judge_result
+
+RunCheck = Callable[[float, Reuse], Awaitable[CommandOutcome]]
+"""Runs the whole check once, within some seconds."""
+
+
+class Control(NamedTuple):
+    """The user's branch without the result, and the other arguments of `judge_result`."""
+
+    run: RunCheck
+    deleted: Collection[str]
+    has_passed: bool
+
+
+ReadControl = Callable[[], Awaitable[Control]]
+
+
+async def run_last_check(
+    run: RunCheck, snapshot: int, seconds: float, read_control: ReadControl | None, *, is_flaky: bool = False
+) -> Checked:
+    """Run the check until it passes, its failure is certain, or `seconds` leave no time for another run."""
+    clock = asyncio.get_running_loop().time
+    began = clock()
+    ends = began + seconds
+    outcomes: list[CommandOutcome] = []
+    while True:
+        begun = clock()
+        last = await run(ends - begun, Reuse.NONE if outcomes else Reuse.SAME_TREE)
+        outcomes.append(last)
+        took = clock() - begun
+        waited = clock() - began
+        if last.has_passed or clock() + took >= ends:
+            return _as_checked(last, snapshot)
+        if last.may_be_outage and waited < patience_within(seconds):
+            await asyncio.sleep(min(pause_after(waited), (ends - clock()) / 2))
+        # A comparison repeats the run by itself, after the control run.
+        elif (read_control and not is_flaky) or judge_head(outcomes, is_flaky=is_flaky) is not None:
+            break
+    if read_control is None:
+        return _as_checked(last, snapshot)
+    return await _compare(run, await read_control(), last, snapshot, ends)
+
+
+async def _compare(
+    run: RunCheck, control: Control, last: CommandOutcome, snapshot: int, ends: float
+) -> Checked:
+    """Find out whether the result is to blame for a failed run, if that is possible until `ends`."""
+    clock = asyncio.get_running_loop().time
+    runs = [ResultRun(last, has_result=True)]
+    while isinstance(verdict := judge_result(runs, control.deleted, has_passed=control.has_passed), Blame):
+        if (left := ends - clock()) <= last.seconds:
+            return _as_checked(last, snapshot)
+        if verdict is Blame.RUN_WITH:
+            last = await run(left, Reuse.NONE)
+            runs.append(ResultRun(last, has_result=True))
+        else:
+            runs.append(ResultRun(await control.run(left, Reuse.NONE), has_result=False))
+    is_ref_red = verdict.control is not None and not verdict.control.has_passed
+    checked = _as_checked(last, snapshot)
+    return replace(checked, effect=verdict.effect, is_ref_red=is_ref_red, reason=verdict.cause)
+
+
+def _as_checked(outcome: CommandOutcome, snapshot: int) -> Checked:
+    return Checked(
+        snapshot=snapshot,
+        passed=outcome.has_passed,
+        executed=outcome.has_verdict,
+        exit_code=outcome.exit_code,
+        detail=outcome.output,
+        reason=outcome.cause,
+        is_remembered=outcome.provenance.is_remembered,
+        earlier_failure=outcome.earlier_failure,
+    )

@@ -1,0 +1,60 @@
+"""What the logs know of the checks that a result has passed. Pure."""
+
+from collections.abc import Iterable, Sequence
+
+from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.named_checks import ProjectCheck, check_commands, is_same_check
+from codeconvoy.schemas.tasks import ImportWork
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+
+
+def has_ever_passed(view: WorkspaceView) -> bool:
+    """Return whether a result has passed its check, in this workspace or before its goals were carried."""
+    if view.base.gate is None and view.base.check and view.published and view.published.checked_commit:
+        return True
+    return view.gate.green is not None or view.base.has_passed
+
+
+def inherits_pass(earlier: WorkspaceView, work: ImportWork) -> bool:
+    """Return whether the workspace into which a job carries goals counts as having passed.
+
+    New goals with another check may be meant to make that check pass, step by step.
+    """
+    return has_ever_passed(earlier) and (work.is_update or is_same_check(work.check, earlier.base.check))
+
+
+def awaits_verdict(view: WorkspaceView, changes: Sequence[Change], work: ImportWork) -> bool:
+    """Return whether a job has to check the kept work with the ref.
+
+    An update always does. Other jobs do if the work has passed, and only commits of the ref have come since.
+    """
+    if all(change.commit for change in changes):
+        return False
+    if work.is_update and work.check and not work.is_again:
+        return True
+    if view.gate.green is None:
+        later = changes[-1:] if view.base.has_passed else ()
+    else:
+        later = changes[view.gate.green :]
+    return bool(later) and all(change.commit and change.taken_from != view.base.branch for change in later)
+
+
+def passed_commits(view: WorkspaceView | None, jobs: Iterable[JobState], spec: JobSpec) -> set[str]:
+    """Return the commits that have passed with these settings: in a last check, or freshly in the gate."""
+    wanted = _conditions(spec.check, spec)
+    commits = {
+        job.published.checked_commit
+        for job in jobs
+        if job.published and job.spec and _conditions(job.spec.check, job.spec) == wanted
+    }
+    if view and view.published and view.base.gate and _conditions(view.base.check, view.base.gate) == wanted:
+        change = view.published.change
+        if view.gate.fresh == change and view.gate.is_green_at(change) and view.published.rewritten != change:
+            commits.add(view.published.commit)
+    return commits - {""}
+
+
+def _conditions(check: ProjectCheck, setup: JobSpec | GateSettings) -> object:
+    return check_commands(check), setup.prepare, setup.directory, setup.check_report, setup.services

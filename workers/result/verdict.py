@@ -1,0 +1,89 @@
+"""There is one verdict: a result is compared with the user's branch as the gate compares a change. Pure.
+
+`convoy apply` and the checks of an update both ask here. The branch alone is the control run.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
+from codeconvoy.schemas.results import Effect
+from codeconvoy.workers.checks.blame import Blame, Observation, assign_blame, is_worse, judge_head
+from codeconvoy.workers.checks.regressions import Regressions, regressions_of
+from codeconvoy.workers.checks.runs.causes import describe_failed
+from codeconvoy.workers.checks.runs.junit import ReportedTest
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+
+
+class ResultRun(NamedTuple):
+    """A run of the whole check on the user's branch."""
+
+    outcome: CommandOutcome
+    has_result: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """What a result does to the check of the user's branch."""
+
+    effect: Effect
+    cause: str = ""
+    """One line on what the result breaks, or else on what fails without it."""
+    control: CommandOutcome | None = None
+    """The latest run of the branch alone; None if the check passes with the result."""
+
+
+def judge_result(runs: Sequence[ResultRun], deleted: Collection[str], *, has_passed: bool) -> Verdict | Blame:
+    """Return the verdict, or the run that it still needs: `RUN_WITH` or `RUN_WITHOUT` the result.
+
+    Args:
+        runs: the runs so far, the oldest first.
+        deleted: the paths that the result deletes.
+        has_passed: the result has passed a check before.
+    """
+    own = [run.outcome for run in runs if run.has_result]
+    controls = [run.outcome for run in runs if not run.has_result]
+    if not own:
+        return Blame.RUN_WITH
+    if own[-1].has_passed:
+        return Verdict(Effect.NONE)
+    if not controls:
+        return Blame.RUN_WITHOUT
+    control = controls[-1]
+    has_report = bool(control.junit and control.junit.failed)
+
+    def regressions(outcome: CommandOutcome) -> Regressions:
+        return regressions_of(outcome, control, deleted, may_reveal=not has_passed)
+
+    def observe(run: ResultRun) -> Observation:
+        if not run.has_result:
+            return Observation.PASSES_WITHOUT
+        if is_worse(run.outcome, control, regressions(run.outcome), has_report=has_report):
+            return Observation.FAILS_WITH
+        return Observation.PASSES_WITH
+
+    is_suspected = observe(ResultRun(own[-1], has_result=True)) is Observation.FAILS_WITH
+    if is_suspected and control.failed_prerequisite is None:
+        if (blame := assign_blame([observe(run) for run in runs])) is not Blame.CHANGE:
+            return blame
+        return Verdict(Effect.WORSE, _name_broken(own[-1], control, regressions(own[-1])), control)
+    if judge_head(controls, is_flaky=False) is None:  # one flaky run of the branch excuses nothing
+        return Blame.RUN_WITHOUT
+    shows_something = control.passed_commands or (has_report and control.junit and control.junit.passed)
+    effect = Effect.NO_WORSE if shows_something else Effect.HIDDEN
+    return Verdict(effect, cause_of(control), control)
+
+
+def _name_broken(outcome: CommandOutcome, control: CommandOutcome, regressions: Regressions) -> str:
+    """Leave out what fails on the branch, too."""
+    commands = outcome.failed_commands - control.failed_commands
+    broken = regressions.failed or {str(ReportedTest.of_command(name)) for name in commands}
+    if broken and not control.has_passed:
+        return describe_failed(sorted(broken))
+    return cause_of(outcome)
+
+
+def cause_of(outcome: CommandOutcome) -> str:
+    cause = outcome.cause or last_lines(outcome.output, MAX_QUOTE_CHARS) or f"exit status {outcome.exit_code}"
+    return cause.strip().rstrip(".")

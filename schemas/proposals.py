@@ -84,6 +84,8 @@ class WorkspaceOpened(
     """None: the repository is at a URL, or the record is of an earlier version."""
     has_passed: bool = False
     """The result whose goals are carried here has passed the check, so nothing lands unchecked."""
+    follows_folders: bool = False
+    """A proposal is merged if it and a concurrent change may disagree on the name of a folder."""
 
 
 class WorkspaceAdopted(
@@ -256,6 +258,13 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The files of the check that the author has not edited again since the check first failed."""
     confirms_merges: bool = False
     """The author has to confirm a merge of its function or class by a rule that needs a check."""
+    merged_on: int = 0
+    """The snapshot with which the edits were last merged; 0 if they were not."""
+
+    @property
+    def last_seen(self) -> int:
+        """The last change that the edits take into account."""
+        return max(self.snapshot, self.merged_on)
 
     @property
     def start(self) -> int:

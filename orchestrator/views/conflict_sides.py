@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.conflicts import OpenConflict
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import NOT_QUEUED, ProposalRecord, Proposed
-from codeconvoy.workers.merge.three_way import Clash, MergedTree, merge_trees
+from codeconvoy.workers.merge.three_way import Clash, MergedTree
 from codeconvoy.workers.merge.validate import objections
 from codeconvoy.workers.source_code.charset import as_utf_8
 from codeconvoy.workers.tasks.merge_work.sides import MergeSides, read_sides
@@ -54,7 +54,7 @@ async def load_conflict(log: LogReader, fleet: Fleet, conflict: OpenConflict) ->
 
 def checked_merge(sides: MergeSides) -> MergedTree:
     """Return git's merge, in which a file that a merge task refuses clashes, too."""
-    merged = merge_trees(sides.base, sides.ours, sides.theirs, sides.contents)
+    merged = sides.merge()
     refused = {
         file.path: Clash(file.path, "; ".join(against), file.sides, merged.files[file.path].mode)
         for file in merged.merged

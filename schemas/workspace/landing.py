@@ -9,6 +9,7 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
 3. With strong consistency, a proposal is sent back if a file that its author had read has changed since.
 4. A proposal lands whole, as the next change, if every file that it edits holds what its author found there,
    or already what the author made of it. If its job has yet to accept it, it is held instead.
+   If one side may have renamed a folder to which the other adds a file, rule 5 applies: see `folders`.
 5. Otherwise it is merged by the first of its strategies, in a worker; its merged form is a proposal for the
    same round. The next strategy is tried if that fails, or comes too late five times in a row. If the next
    one is a rework, or none is left, the proposal is sent back. In a task's last round a rework is skipped.
@@ -48,6 +49,7 @@ from codeconvoy.schemas.proposals import (
 )
 from codeconvoy.schemas.results import Checked, Found, Published, Reviewed, Tested
 from codeconvoy.schemas.workspace import gate
+from codeconvoy.schemas.workspace.folders import in_disputed_folders, record_sizes
 from codeconvoy.schemas.workspace.holding import must_hold
 from codeconvoy.schemas.workspace.path_names import Names, add_name, count_name, folded, levels
 from codeconvoy.schemas.workspace.proposal_checks import check_proposal
@@ -315,7 +317,8 @@ def needs_merge(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
 
 
 def moved_files(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
-    return tuple(edit.path for edit in proposed.edits if not _fits(workspace, proposed, edit))
+    changed = tuple(edit.path for edit in proposed.edits if not _fits(workspace, proposed, edit))
+    return changed or in_disputed_folders(workspace, proposed)
 
 
 def _fits(workspace: Workspace, proposed: Proposed, edit: Edit) -> bool:
@@ -391,6 +394,7 @@ def _land(
     names = MapBuilder(workspace.names)
     files = MapBuilder(workspace.files)
     _update_names(names, changed, is_in_git=bool(proposed.commit))
+    record_sizes(names, workspace, (path for path, before, after in changed if not (before and after)))
     for path, before, after in changed:
         has_same_content = before is not None and after is not None and before.blob == after.blob
         previous = files.get(path) or NO_FILE
@@ -567,6 +571,8 @@ def strategies_of(workspace: Workspace, proposed: Proposed) -> tuple[Strategy, .
     the one that allows overwriting last, or never.
     """
     moved = [edit.strategies for edit in proposed.edits if not _fits(workspace, proposed, edit)]
+    if not moved and in_disputed_folders(workspace, proposed):  # only a merge shows whether they conflict
+        return tuple(dict.fromkeys((Strategy.THREE_WAY, *proposed.terms.strategies)))
     first = next(filter(None, moved), proposed.terms.strategies)
     of_each_file = [own or proposed.terms.strategies for own in moved]
     return max((first, *of_each_file), key=_tries_before_overwriting)
@@ -684,6 +690,7 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
         carries_from=opened.carries_from,
         identity=opened.identity,
         has_passed=opened.has_passed,
+        follows_folders=opened.follows_folders,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
     if base.missing:

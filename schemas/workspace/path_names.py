@@ -20,6 +20,12 @@ class Spelling(msgspec.Struct, frozen=True, array_like=True, gc=False):
     path: str
     files: int
     is_file: bool
+    sizes: tuple[tuple[int, int], ...] = ()
+    """The latest changes that added or deleted files below the path, each with the number of files before."""
+
+    @property
+    def files_below(self) -> int:
+        return 0 if self.is_file else self.files
 
 
 Names = MapBuilder[tuple[Spelling, ...]]
@@ -45,6 +51,12 @@ def levels(path: str) -> Iterator[str]:
         yield path[:at]
         at = path.find("/", at + 1)
     yield path
+
+
+def parents_of(path: str) -> list[str]:
+    """Return the folders that a path is in, the outermost first, without the root."""
+    parts = path.split("/")[:-1]
+    return ["/".join(parts[:end]) for end in range(1, len(parts) + 1)]
 
 
 def add_name(names: Names, path: str, *, is_in_git: bool = False) -> None:
@@ -88,5 +100,6 @@ def count_name(names: Names, path: str, more: int) -> None:
         by_path = {name.path: name for name in names.get(key) or ()}
         before = by_path.get(level)
         files = (before.files if before else 0) + more
-        by_path[level] = Spelling(level, files, level == path and files > 0)
+        sizes = before.sizes if before else ()
+        by_path[level] = Spelling(level, files, level == path and files > 0, sizes)
         names.put(key, tuple(by_path.values()))

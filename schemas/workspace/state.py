@@ -100,6 +100,8 @@ class Base(_State, frozen=True, kw_only=True):
     """None: the repository is at a URL, or the record is of an earlier version."""
     has_passed: bool = False
     """The result whose goals are carried here has passed the check, so nothing lands unchecked."""
+    follows_folders: bool = False
+    """A proposal is merged if it and a concurrent change may disagree on the name of a folder."""
 
 
 class QueueEntry(_State, frozen=True, kw_only=True):

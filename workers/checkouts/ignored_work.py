@@ -15,12 +15,12 @@ from collections.abc import Collection, Iterator, Mapping
 from itertools import combinations
 from typing import NamedTuple
 
+from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.working_tree import CheckoutFiles
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.ignored import IgnoreRules
-from codeconvoy.workers.snapshots.path_rules import parents_of
 
 MAX_FOLDER_ENTRIES = 500
 """An ignored folder with more entries was filled by a tool."""

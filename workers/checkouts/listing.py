@@ -15,12 +15,12 @@ from dataclasses import dataclass, field
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.paths import MAX_PATH_BYTES
+from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.sandbox.directory import Directory, read_at
 from codeconvoy.workers.snapshots.file_table import FileTable
 from codeconvoy.workers.snapshots.git_index import IndexChanges, read_index
 from codeconvoy.workers.snapshots.ignored import MAX_RULES_BYTES, IgnoreRules
-from codeconvoy.workers.snapshots.path_rules import parents_of
 
 MAX_FILES = 500_000
 """Limit on the files in one checkout, including ignored files that must be examined."""

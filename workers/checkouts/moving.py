@@ -45,6 +45,8 @@ class Moved:
     """The functions and classes that a rule has merged and the program has to read, by path."""
     refusals: Mapping[str, str] = field(default_factory=dict)
     """See `Move.refusals`."""
+    followed: Mapping[str, str] = field(default_factory=dict)
+    """See `Move.followed`."""
 
 
 class Newer(Protocol):
@@ -124,6 +126,7 @@ class Mover:
             all_conflicts,
             best.to_confirm,
             best.refusals,
+            best.followed,
         )
 
     def _apply(self, move: Move, listing: Listing, differences: Differences, *, clear: bool) -> bool:

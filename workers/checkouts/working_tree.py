@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.checkouts.listing import Listing, list_files
 from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.own_commits import OwnCommits
@@ -16,7 +17,6 @@ from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.sandbox.access_times import TICK_SECONDS, Reads, records_reads
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.git_index import IndexChanges
-from codeconvoy.workers.snapshots.path_rules import parents_of
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 

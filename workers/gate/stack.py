@@ -156,15 +156,18 @@ class Stack(Workspaces):
     async def view(self, workspace: str) -> WorkspaceView:
         return replace(self.head, changes=self.state.changes)
 
+    @override
+    async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
+        lacking = (key for key in needs.names if key not in workspace.names)
+        stacked = {key: self.state.names[key] for key in lacking if key in self.state.names}
+        known = msgspec.structs.replace(workspace, names=workspace.names.updated(stacked))
+        return await self.below.load(known, needs)
+
     # No merge needs the following to include the stacked proposals.
 
     @override
     async def versions(self, workspace: str, path: str) -> Sequence[SeenFile]:
         return await self.below.versions(workspace, path)
-
-    @override
-    async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
-        return await self.below.load(workspace, needs)
 
     @override
     async def moved_series(self, repository: str, ref: str) -> Sequence[str]:

@@ -36,6 +36,11 @@ class Lineage:
         return self.changes[number - self.since :]
 
     @property
+    def last(self) -> int:
+        """The number of the last change."""
+        return self.since + len(self.changes)
+
+    @property
     def rewritten(self) -> int:
         """The last change whose commit people may have replaced; 0: they never rewrote the branch."""
         if self.published:

@@ -47,6 +47,10 @@ def entry_at(repo: pygit2.Repository, commit: str, path: str) -> Entry | None:
     return _entry(item.id, item.filemode)
 
 
+def has_folder(tree: pygit2.Tree, path: str) -> bool:
+    return path in tree and isinstance(tree[path], pygit2.Tree)
+
+
 def hides_files(repo: pygit2.Repository, commit: str, path: str) -> bool:
     """Return whether a path is a directory of a commit that has files whose names are not UTF-8."""
     tree = repo[commit].peel(pygit2.Tree)

@@ -2,10 +2,12 @@
 
 libgit2 opens the index to look up attributes, and can read neither a sparse nor a split one. So each merge
 runs in a temporary repository that has the objects and the attributes of the real one, and no index.
+A new file in a folder that the other side has renamed is treated as `merge.directoryRenames` demands.
 """
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -13,7 +15,11 @@ import pygit2
 from pygit2 import Oid
 from pygit2.enums import MergeFavor, RepositoryOpenFlag
 
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.source import borrowed_objects, common_directory
+from codeconvoy.workers.git.trees import changed_files, entry_at, has_folder
+from codeconvoy.workers.merge.folder_renames import SideChanges, find_moves
 
 
 def merge_trees(
@@ -21,7 +27,9 @@ def merge_trees(
 ) -> pygit2.Index:
     """Return the files of a three-way merge, and any conflicts. Merged contents are added to `repo`."""
     with _without_index(repo) as scratch:
-        return scratch.merge_trees(base.id, ours.id, theirs.id)
+        merged = scratch.merge_trees(base.id, ours.id, theirs.id)
+        _follow_folders(repo, merged, base, ours, theirs)
+        return merged
 
 
 def merge_commits(
@@ -29,7 +37,67 @@ def merge_commits(
 ) -> pygit2.Index:
     """Return the files of a merge of two commits, and any conflicts."""
     with _without_index(repo) as scratch:
-        return scratch.merge_commits(Oid(hex=ours), Oid(hex=theirs), favor=favor)
+        merged = scratch.merge_commits(Oid(hex=ours), Oid(hex=theirs), favor=favor)
+        base = repo.merge_base(Oid(hex=ours), Oid(hex=theirs))
+        if base is not None and favor is MergeFavor.NORMAL:
+            trees = (repo[commit].peel(pygit2.Tree) for commit in (str(base), ours, theirs))
+            _follow_folders(repo, merged, *trees)
+        return merged
+
+
+def _follow_folders(
+    repo: pygit2.Repository, merged: pygit2.Index, base: pygit2.Tree, ours: pygit2.Tree, theirs: pygit2.Tree
+) -> None:
+    """Move the new files in renamed folders, or mark them as conflicts under their old paths."""
+    if not _has_disputed_folder(base, ours, theirs):
+        return
+    follows = _directory_renames(repo)
+    if follows is False:
+        return
+
+    def changes_of(side: pygit2.Tree) -> SideChanges:
+        files = changed_files(repo, str(base.id), str(side.id))
+        return SideChanges(
+            (Changed(path, *sides) for path, sides in files.items()), partial(has_folder, side)
+        )
+
+    moves = find_moves(changes_of(ours), changes_of(theirs), partial(read_blob, repo))
+    moves = moves.without_collisions(*(partial(entry_at, repo, str(side.id)) for side in (ours, theirs)))
+    conflicting = {side.path for sides in merged.conflicts or () for side in sides if side is not None}
+    for path in {*moves.targets, *moves.conflicts} - conflicting:
+        entry = merged[path]
+        target = moves.targets.get(path)
+        merged.remove(path)
+        if target is not None and target in merged:  # both sides have the file, as after a cherry-pick
+            continue
+        if target is not None and follows:
+            merged.add(pygit2.IndexEntry(target, entry.id, entry.mode))
+        elif path in ours:
+            merged.add_conflict(None, entry, None)
+        else:
+            merged.add_conflict(None, None, entry)
+
+
+def _has_disputed_folder(base: pygit2.Tree, ours: pygit2.Tree, theirs: pygit2.Tree) -> bool:
+    """Return whether one side has removed a folder that the other has changed."""
+    sides = [
+        {item.raw_name: item for item in side if isinstance(item, pygit2.Tree)} for side in (ours, theirs)
+    ]
+    for folder in base:
+        kept = [side[folder.raw_name] for side in sides if folder.raw_name in side]
+        if not isinstance(folder, pygit2.Tree) or not kept or any(side.id == folder.id for side in kept):
+            continue
+        if len(kept) == 1 or _has_disputed_folder(folder, *kept):
+            return True
+    return False
+
+
+def _directory_renames(repo: pygit2.Repository) -> bool | None:
+    """Return the user's `merge.directoryRenames`; None for `conflict`, which is git's default."""
+    try:
+        return repo.config.get_bool("merge.directoryRenames")
+    except (KeyError, pygit2.GitError):
+        return None
 
 
 @contextmanager

@@ -51,6 +51,16 @@ class MergedTree:
     rules: tuple[str, ...] = ()
     """The rules that `merge_by_structure` has used."""
 
+    def with_conflicts(self, reasons: Mapping[str, str]) -> "MergedTree":
+        """Return the merge with further files that clash, given with their reasons."""
+        others = (clash for clash in self.clashes if clash.path not in reasons)
+        return replace(
+            self,
+            files={path: entry for path, entry in self.files.items() if path not in reasons},
+            merged=tuple(file for file in self.merged if file.path not in reasons),
+            clashes=(*others, *(Clash(path, reason) for path, reason in reasons.items())),
+        )
+
 
 def merge_trees(base: Tree, ours: Tree, theirs: Tree, contents: Mapping[str, bytes]) -> MergedTree:
     """Merge what two sides made of one tree.

@@ -44,6 +44,7 @@ def rebase_draft(
     payload = replace(
         draft,
         snapshot=new.number,
+        merged_on=0,
         began=draft.start,
         edits=tuple(rebased),
         reads=tuple(sorted(used)),

@@ -5,8 +5,8 @@ from collections.abc import Callable, ItemsView, Iterable, Iterator, Mapping, Va
 from functools import cached_property
 
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.git.trees import Files
-from codeconvoy.workers.snapshots.path_rules import parents_of
 
 Changes = Mapping[str, Entry | None]
 """New entries by path. None deletes a path."""

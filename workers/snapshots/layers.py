@@ -12,6 +12,7 @@ from collections.abc import Container, Iterator
 from functools import cached_property
 from pathlib import Path
 
+from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.sandbox.launcher.places import CHECKOUT
@@ -19,7 +20,6 @@ from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.snapshots.file_table import FileTable
 from codeconvoy.workers.snapshots.file_times import write_files
 from codeconvoy.workers.snapshots.git_index import GitIndex
-from codeconvoy.workers.snapshots.path_rules import parents_of
 
 _KEPT = 2
 """The number of layers kept per base commit, so that checks before and after a large change each have one."""

@@ -21,12 +21,6 @@ def can_link(destination: bytes) -> bool:
     return 0 < len(destination) <= _MAX_LINK_BYTES and b"\0" not in destination
 
 
-def parents_of(path: str) -> list[str]:
-    """Return the folders that a path is in, the outermost first, without the root."""
-    parts = path.split("/")[:-1]
-    return ["/".join(parts[:end]) for end in range(1, len(parts) + 1)]
-
-
 def collide(path: str, other: str) -> bool:
     """Return whether one of two paths would have to be a directory."""
     return path.startswith(f"{other}/") or other.startswith(f"{path}/")

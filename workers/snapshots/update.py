@@ -1,13 +1,15 @@
 """Plans how a checkout gets from its snapshot to a newer one, with the program's edits on top."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
+from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.attributes import Attributes, names_above
+from codeconvoy.workers.merge.folder_renames import FolderMoves, SideChanges, find_moves
 from codeconvoy.workers.merge.markers import OTHERS, YOURS, aside_of, has_conflict, original_of
 from codeconvoy.workers.merge.standalone import mark_conflicts
 from codeconvoy.workers.merge.three_way import (
@@ -50,6 +52,8 @@ class Move:
     """See `MergedFile.to_confirm`; by path."""
     refusals: dict[str, str] = field(default_factory=dict)
     """The conflicts that git has merged into a broken file. Their markers don't show the reason."""
+    followed: Mapping[str, str] = field(default_factory=dict)
+    """The new path of each new file that has followed a renamed folder."""
 
 
 def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
@@ -90,10 +94,15 @@ def plan_move(
             return edited[blob]
         return (new if blob in new.contents else old).contents.read(blob)
 
+    moves = _follow_folders(old, new, moved, edits, read)
+    on_disk = mine
+    mine = moves.applied_to(mine)
+    others = moves.applied_to(others)
     tree = merge_trees(base, others, mine, {blob: read(blob) for blob in needed_contents(base, others, mine)})
+    tree = tree.with_conflicts(moves.conflicts)
     if tree.clashes:
         tree = merge_by_structure(_unite(tree, new), is_checked_later=all_rules)
-    move = Move(new, unlisted)
+    move = Move(new, unlisted, followed=moves.targets)
     wanted = dict(tree.files)
     for file in tree.merged:
         move.merged.append(file.path)
@@ -108,12 +117,27 @@ def plan_move(
         _resolve(clash, move, wanted, mine)
     _separate(move, wanted, mine)
     for path in paths | wanted.keys():
-        if wanted.get(path) != mine.get(path):
+        if wanted.get(path) != on_disk.get(path) or path in moves.targets:
             entry = wanted.get(path)
             move.files[path] = entry
             if entry is not None and entry.blob not in new.contents:  # the program's, under another name
                 new.contents.add(entry.blob, read(entry.blob))
     return move
+
+
+def _follow_folders(
+    old: SnapshotTree,
+    new: SnapshotTree,
+    changed: Iterable[str],
+    edits: Mapping[str, FileChange],
+    read: Callable[[str], bytes],
+) -> FolderMoves:
+    edited = old.files.changed({path: edit.after for path, edit in edits.items()})
+    others, mine = (
+        SideChanges((Changed(path, old.files.get(path), side.get(path)) for path in paths), side.has_folder)
+        for side, paths in ((new.files, changed), (edited, edits))
+    )
+    return find_moves(others, mine, read).without_collisions(new.files.get, edited.get)
 
 
 def _unite(merged: MergedTree, new: SnapshotTree) -> MergedTree:

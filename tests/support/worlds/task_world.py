@@ -62,7 +62,11 @@ class TaskWorld:
     ) -> None:
         self.log = MemoryWorkspaces()
         base = ProposalLog(files).records[0]
-        self.log.add(msgspec.structs.replace(base, payload=msgspec.structs.replace(base.payload, gate=gate)))
+        self.log.add(
+            msgspec.structs.replace(
+                base, payload=msgspec.structs.replace(base.payload, gate=gate, follows_folders=True)
+            )
+        )
         carried = tuple(Carried(path=path, content=text) for path, text in files.items())
         self.log.add(self.record(Proposed(snapshot=0, carried=carried, result=Worked()), "import"))
         self.merges: list[Task] = []

@@ -116,7 +116,7 @@ class EarlyCommits:
         if further or not _are_plain_files(differences):
             raise AgentError("its files can't be checked as one proposal")
         await asyncio.to_thread(protect, source, commit, access.cache)
-        return await access.proposed(source, head.name, commit, commit, edits, head.base.ref)
+        return access.proposed(source, lineage, commit, commit, edits, head.base.ref)
 
     async def _land(self, task: Task, head: WorkspaceView, merged: Proposed) -> Answer | None:
         await self._require_ready_jobs(head)  # the check may have taken minutes

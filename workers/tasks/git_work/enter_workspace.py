@@ -31,6 +31,7 @@ from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.result.merges import displacement_id
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
+from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import STILL_MERGING, WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -165,6 +166,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
             prepare=base.prepare,
             directory=base.directory,
             follows=base.follows,
+            follows_folders=base.follows_folders,
             gate=base.gate,
             carried_by=base.carried_by,
             owner=base.owner,
@@ -274,11 +276,16 @@ async def merge_displacing(access: WorkspaceAccess, view: WorkspaceView, source:
     differences, held = await access.incoming(source, lineage, source.commit)
     if differences is None:
         return ""
+    followed = await follow_folders(access.workspaces, source.repo, lineage, source.commit, differences)
+    if unplaced := sorted(followed.conflicts.keys() - followed.left_behind.keys()):  # no agent wrote them
+        return f"{unplaced[0]}: {followed.conflicts[unplaced[0]]}"
+    differences = followed.differences
     files = (await access.workspaces.snapshot(view.name, [*filter(is_normal, differences)])).files
     conflicting = await asyncio.to_thread(
         lambda: [file for file in files.values() if not _merges(source, file, *differences[file.path])]
     )
     displacing = {file.path: (file.entry, differences[file.path][1]) for file in conflicting}
+    displacing |= {path: (entry, None) for path, entry in followed.left_behind.items()}
     task_id = displacement_id(view.name, source.commit)
     # They come last: only the last record of a large commit has this task id.
     ordered = {path: sides for path, sides in differences.items() if path not in displacing} | displacing

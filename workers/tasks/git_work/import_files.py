@@ -162,6 +162,7 @@ async def _enter(
         branch=work.branch or f"convoy/{task.workspace}",
         check=work.check,
         missing=0,
+        follows_folders=True,
         prepare=work.prepare,
         directory=task.directory,
         gate=work.gate,

@@ -38,6 +38,7 @@ from codeconvoy.workers.git.trees import Files, is_utf8
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, SeenFile, Workspaces, WorkspaceView
+from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 PEOPLE = Terms(strategies=(Strategy.THREE_WAY, Strategy.HUMAN), goal="Take in a commit")
@@ -131,7 +132,12 @@ class WorkspaceAccess:
         if differences is None:
             return ""
         task_id = _take_in_id(lineage, tip)
-        return await self.propose_commit(source, lineage, task_id, differences, tip, origin, held=held)
+        followed = await follow_folders(self.workspaces, source.repo, lineage, tip, differences)
+        if followed.conflicts:
+            return ": ".join(min(followed.conflicts.items()))
+        return await self.propose_commit(
+            source, lineage, task_id, followed.differences, tip, origin, held=held, further=followed.edits
+        )
 
     async def incoming(self, source: Source, lineage: Lineage, tip: str) -> tuple[Differences | None, str]:
         """Return what a commit brings, or None if the workspace has it, and a commit that it does have."""
@@ -174,8 +180,9 @@ class WorkspaceAccess:
         origin: str,
         *,
         held: str = "",
+        further: Sequence[Edit] = (),
     ) -> str:
-        """Propose the differences that a commit brings. Gives the reason if they have not landed.
+        """Propose a commit's differences, and `further` edits. Gives the reason if they have not landed.
 
         If they need several records, all but the last name the commit `held` instead, if one is given.
         """
@@ -183,17 +190,17 @@ class WorkspaceAccess:
         if answer is not None:
             return _reason(answer)
         await asyncio.to_thread(protect, source, tip, self.cache)
-        *parts, last = parts_of(await self.edits(source, lineage, differences))
+        *parts, last = parts_of([*await self.edits(source, lineage, differences), *further])
         for part in parts:
             # A commit is taken in when its last part is. Conflicts are in the first one: if they can't be
             # merged, nothing has landed. Parts are named by their files: after a crash, other ones are left.
             part_id = ids.derived(task_id, *(edit.path for edit in part))
             part_origin = "" if held else origin
-            proposed = await self.proposed(source, lineage.workspace, held or tip, tip, part, part_origin)
+            proposed = self.proposed(source, lineage, held or tip, tip, part, part_origin)
             reason = await self._propose(lineage.workspace, part_id, proposed)
             if reason:
                 return reason
-        proposed = await self.proposed(source, lineage.workspace, tip, tip, last, origin)
+        proposed = self.proposed(source, lineage, tip, tip, last, origin)
         return await self._propose(lineage.workspace, task_id, proposed)
 
     async def _propose(self, workspace: str, task_id: str, proposed: Proposed) -> str:
@@ -206,12 +213,12 @@ class WorkspaceAccess:
         with await self.attributes(source, lineage.workspace, paths) as attributes:
             return await asyncio.to_thread(edits_of, source.repo, differences, snapshot.files, attributes)
 
-    async def proposed(
-        self, source: Source, workspace: str, commit: str, tip: str, edits: Sequence[Edit], origin: str
+    def proposed(
+        self, source: Source, lineage: Lineage, commit: str, tip: str, edits: Sequence[Edit], origin: str
     ) -> Proposed:
         author, subject = _author_and_subject(source.repo, tip)
         return Proposed(
-            snapshot=(await self.workspaces.entries(workspace, ())).number,
+            snapshot=lineage.last,
             edits=tuple(edits),
             commit=commit,
             terms=PEOPLE,

@@ -29,7 +29,6 @@ from codeconvoy.workers.merge.three_way import (
     MergedFile,
     MergedTree,
     merge_by_structure,
-    merge_trees,
     unite,
 )
 from codeconvoy.workers.merge.validate import objections
@@ -74,7 +73,7 @@ class MergeTasks(Executor):
         if work.merge.strategy is Strategy.LAST_WRITER_WINS:
             return msgspec.structs.replace(proposed, merge=work.merge)
         sides = await read_sides(self._files, task.workspace, proposed, task.after)
-        merged = await asyncio.to_thread(merge_trees, sides.base, sides.ours, sides.theirs, sides.contents)
+        merged = await asyncio.to_thread(sides.merge)
         usage = proposed.usage
         if merged.clashes:
             merged = await self._unite(task.workspace, merged)
@@ -92,7 +91,9 @@ class MergeTasks(Executor):
         edits = merged_edits(proposed, sides.now, merged, sides.contents)
         # A queued proposal is merged again, and still needs the check that its first merge needed.
         rules = tuple(sorted({*proposed.rules, *merged.rules}))
-        result = msgspec.structs.replace(proposed, edits=edits, merge=work.merge, usage=usage, rules=rules)
+        result = msgspec.structs.replace(
+            proposed, edits=edits, merge=work.merge, usage=usage, rules=rules, merged_on=sides.now.number
+        )
         if work.merge.strategy is Strategy.SEMANTIC or needs_check(merged.rules):
             result = msgspec.structs.replace(result, keeps_own_lines=False)
         if proposed.approval is None or not proposed.terms.is_gated or keeps_approval(result):

@@ -1,14 +1,20 @@
 """Reads the three trees of a merge: the snapshot, the newest one, and the proposal."""
 
+import asyncio
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.merge.folder_renames import FolderMoves, SideChanges, compared_files, find_moves
 from codeconvoy.workers.merge.object_store import Tree
-from codeconvoy.workers.merge.three_way import needed_contents
+from codeconvoy.workers.merge.three_way import MergedTree, merge_trees, needed_contents
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Snapshot
+from codeconvoy.workers.snapshots.folder_sizes import net_changes, read_folder_sizes
 
 MAX_RENAMES = 200
 """The most added or deleted files among which renames are detected by similarity."""
@@ -24,6 +30,11 @@ class MergeSides:
     now: Snapshot
     contents: Mapping[str, bytes]
     """The contents that the merge needs, by blob id."""
+    misplaced: Mapping[str, str] = field(default_factory=dict)
+    """The new files that can't follow their renamed folder, with the reason. The others have followed it."""
+
+    def merge(self) -> MergedTree:
+        return merge_trees(self.base, self.ours, self.theirs, self.contents).with_conflicts(self.misplaced)
 
 
 async def read_sides(files: FileReader, workspace: str, proposed: Proposed, after: int = 0) -> MergeSides:
@@ -37,17 +48,52 @@ async def read_sides(files: FileReader, workspace: str, proposed: Proposed, afte
         changes = await files.workspaces.changes(workspace, proposed.snapshot, now.number)
         added, deleted = possible_renames(paths, base, changes)
         now = await files.workspaces.snapshot(workspace, (*paths, *added), now.number)
+    moves = await _find_moves(files, workspace, proposed, now.number)
+    if further := {*moves.targets, *moves.targets.values(), *moves.conflicts} - now.files.keys():
+        # The moves hold for this snapshot only. The fold notices a later change of their folders.
+        seen = {path: await files.version(workspace, path, now.number) for path in sorted(further)}
+        now = Snapshot(now.number, {**now.files, **seen})
     base = base | deleted
     theirs = theirs | deleted
     ours = {path: file.entry for path, file in now.files.items() if file.entry is not None}
-    blobs = needed_contents(base, ours, theirs)
+    moves = moves.without_collisions(ours.get, theirs.get)
+    moved = {ours[path].blob for path in moves.targets if path in ours}
+    ours = moves.applied_to(ours)
+    theirs = moves.applied_to(theirs)
+    blobs = needed_contents(base, ours, theirs) | moved
     versions = [
         await _version(files, workspace, path, entry)
         for path, entry in deleted.items()
         if entry.blob in blobs
     ]
     contents = await _contents(files, workspace, proposed, (*versions, *now.files.values()), blobs)
-    return MergeSides(base, ours, theirs, now, contents)
+    return MergeSides(base, ours, theirs, now, contents, moves.conflicts)
+
+
+async def _find_moves(files: FileReader, workspace: str, proposed: Proposed, head: int) -> FolderMoves:
+    """Return where the new files of a proposal and of the changes up to `head` belong."""
+    edited = [Changed(edit.path, edit.base, edit.result) for edit in proposed.edits]
+    if all(file.before for file in edited):  # neither a new file nor a rename
+        return FolderMoves()
+    landed = net_changes(await files.workspaces.changes(workspace, proposed.last_seen, head)).values()
+    deleted = (file.path for file in (*edited, *landed) if file.after is None)
+    sizes = await read_folder_sizes(files.workspaces, workspace, deleted, head)
+    proposed_sizes = Counter(sizes)
+    proposed_sizes.subtract(_growth(landed))
+    proposed_sizes.update(_growth(edited))
+    ours = SideChanges(landed, lambda folder: sizes[folder] > 0)
+    theirs = SideChanges(edited, lambda folder: proposed_sizes[folder] > 0)
+    compared = [await _version(files, workspace, path, entry) for path, entry in compared_files(ours, theirs)]
+    blobs = {file.entry.blob for file in compared if file.entry}
+    contents = await _contents(files, workspace, proposed, compared, blobs)
+    return await asyncio.to_thread(find_moves, ours, theirs, contents.__getitem__)
+
+
+def _growth(files: Collection[Changed]) -> Counter[str]:
+    """Return the number of files that each folder gains."""
+    growth = Counter(folder for file in files if file.after for folder in parents_of(file.path))
+    growth.subtract(folder for file in files if file.before for folder in parents_of(file.path))
+    return growth
 
 
 async def _contents(
@@ -84,15 +130,9 @@ def possible_renames(
     git has to see both: else it takes a file for the new name of one that is merely similar. Only files that
     were moved as they are can be left out, as git would pair them first.
     """
-    before = dict[str, Entry | None]()
-    after = dict[str, Entry | None]()
-    for change in changes:
-        for path, old, new in change.files:
-            if path not in paths:
-                before.setdefault(path, old)
-                after[path] = new
-    added = {path: new for path, new in after.items() if new is not None and before[path] is None}
-    deleted = {path: old for path, old in before.items() if old is not None and after[path] is None}
+    others = [file for file in net_changes(changes).values() if file.path not in paths]
+    added = {path: new for path, old, new in others if new is not None and old is None}
+    deleted = {path: old for path, old, new in others if old is not None and new is None}
     own = {entry.blob for entry in base.values()}
     moved = {entry.blob for entry in added.values()} & {entry.blob for entry in deleted.values()} - own
     added = {path: entry for path, entry in added.items() if entry.blob not in moved}

@@ -163,11 +163,17 @@ class Stack(Workspaces):
         known = msgspec.structs.replace(workspace, names=workspace.names.updated(stacked))
         return await self.below.load(known, needs)
 
-    # No merge needs the following to include the stacked proposals.
-
     @override
     async def versions(self, workspace: str, path: str) -> Sequence[SeenFile]:
-        return await self.below.versions(workspace, path)
+        stacked = (
+            SeenFile(path, file.after, change.number)
+            for change in self.landed
+            for file in change.files
+            if file.path == path
+        )
+        return [*await self.below.versions(workspace, path), *stacked]
+
+    # No merge needs the following to include the stacked proposals.
 
     @override
     async def moved_series(self, repository: str, ref: str) -> Sequence[str]:

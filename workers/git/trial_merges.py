@@ -72,10 +72,9 @@ def _follow_folders(
             continue
         if target is not None and follows:
             merged.add(pygit2.IndexEntry(target, entry.id, entry.mode))
-        elif path in ours:
-            merged.add_conflict(None, entry, None)
         else:
-            merged.add_conflict(None, None, entry)
+            stages = (entry, None) if path in ours else (None, entry)
+            merged.add_conflict(None, *stages)  # type: ignore[arg-type]  # pygit2 takes None for any stage
 
 
 def _has_disputed_folder(base: pygit2.Tree, ours: pygit2.Tree, theirs: pygit2.Tree) -> bool:

@@ -11,6 +11,7 @@ from codeconvoy.workers.coding.rounds.agent_setup import Tools
 from codeconvoy.workers.coding.rounds.others_work import change_title
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
 from codeconvoy.workers.runtime.projection.protocol import Change
 
@@ -78,9 +79,10 @@ class CheckoutUpdates:
             self._searched.setdefault(path, snapshot)
         self._arrived += arrived
         changed = changed_since(known, arrived)
-        if changed:
-            return messages.moved_message(changed)
-        return ""
+        return paragraphs(
+            messages.moved_message(changed) if changed else "",
+            messages.followed_message(moved.followed) if moved.followed else "",
+        )
 
     def _edits_outdated(self, collected: Collected) -> str:
         """Return a message if the agent edits a file whose older version a search may have shown it."""

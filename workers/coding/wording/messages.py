@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
-from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.excerpts import first_names, last_lines
 from codeconvoy.schemas.gate_records import OVERDUE_ADVICE
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
@@ -178,6 +178,14 @@ def moved_message(changes: OtherChanges) -> str:
     return (
         "Read the files below again before you rely on them, and finish your task. Others have changed them, "
         f"and your copy now has both their work and yours. {_BOTH_SIDES}\n{list_changes(changes)}"
+    )
+
+
+def followed_message(targets: Mapping[str, str]) -> str:
+    """Tell a running agent of new files that have followed a renamed folder."""
+    moves = first_names([f"{path!a} is now {target!a}" for path, target in sorted(targets.items())], 10)
+    return (
+        f"Use the new paths from now on. A folder was renamed, and its new files have moved with it: {moves}"
     )
 
 

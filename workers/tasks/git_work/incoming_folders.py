@@ -38,12 +38,13 @@ async def follow_folders(
     workspaces: Workspaces, repo: pygit2.Repository, lineage: Lineage, tip: str, differences: Differences
 ) -> FollowedCommit:
     """Compare the commit `tip` with the changes of a lineage. The fold compares it with later ones."""
-    if all(old for old, _ in differences.values()):  # neither a new file nor a rename
-        return FollowedCommit(differences, (), {}, {})
     name = lineage.workspace
-    ours = await _workspace_side(workspaces, repo, lineage, tip, differences)
     committed = (Changed(path, *sides) for path, sides in differences.items())
     theirs = await asyncio.to_thread(SideChanges, committed, partial(has_folder, repo[tip].peel(pygit2.Tree)))
+    sizes = await read_folder_sizes(workspaces, name, theirs.added, lineage.last)
+    if not theirs.removed_folders and all(sizes.values()):  # most commits need no look at the history
+        return FollowedCommit(differences, (), {}, {})
+    ours = await _workspace_side(workspaces, repo, lineage, tip, differences)
     compared = await asyncio.to_thread(list, compared_files(ours, theirs))
     wanted = {*theirs.left_behind(ours), *(path for path, _ in compared if path in ours.added)}
     versions = [await _version(workspaces, lineage, path) for path in sorted(wanted)]

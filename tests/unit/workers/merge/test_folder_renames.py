@@ -96,10 +96,8 @@ def test_merges_agree_with_git(tmp_path, case, order):
     gated.drain()
     assert landed(gated) == expected
     if expected is not None:
-        assert [change.stamp.size for change in gated.loop.run_until_complete(gated.log.changes("w"))] == [
-            2,
-            2,
-        ]
+        changes = gated.loop.run_until_complete(gated.log.changes("w"))
+        assert [change.stamp.size for change in changes] == [2, 2], "both were checked in one stack"
 
 
 def test_a_job_without_merges_follows_too():

@@ -21,6 +21,7 @@ from tests.support.processes.handed_work import (
     script_fleet,
     use_environment,
 )
+from tests.support.samples.git_repos import commit, tree_of
 from tests.support.waits import WAIT_SECONDS
 
 
@@ -117,6 +118,22 @@ def test_a_retry_keeps_to_the_budget_of_the_project_and_to_its_repository(fleet,
     assert retried != job
     assert fleet.job(retried).rule_texts == ("Be brief", "Go on")
     assert fleet.job(retried).spec.budget.usd == 5
+
+
+def test_an_update_keeps_to_the_budget_of_the_project_and_to_its_repository(fleet, repo, tmp_path):
+    job = Client(repo).start("RUN echo new > new.txt", budget=100)
+
+    async def scenario(tools):
+        await tools.wait_for(job)
+        assert (await tools("update", job=job))["job"] == job
+        commit(repo, {"mine.txt": b"mine\n"})
+        return (await tools.wait_for((await tools("update", job=job))["job"]))["job"]
+
+    updated = fleet.job(with_tools(make_server(repo), scenario))
+    assert {"new.txt", "mine.txt"} <= tree_of(repo, updated.published.branch).keys()
+    assert updated.spec.budget.usd == 5
+    other = make_server(project(tmp_path / "other"))
+    assert "another repository" in with_tools(other, lambda tools: tools.refusal("update", job=job))
 
 
 def test_only_a_person_gets_a_campaign_past_its_pilot(repo, tmp_path):
@@ -228,4 +245,4 @@ def test_the_server_has_no_tools_in_a_sandbox(fleet, repo):
     inside = ["-m", "codeconvoy.orchestrator", "shell", shlex.join(server)]
     assert asyncio.run(tools_of(command=sys.executable, args=inside, env=environment)) == set()
     offered = {tool.name for tool in asyncio.run(make_server(repo).list_tools())}
-    assert offered == {"start", "wait", "status", "diff", "tell", "cancel", "retry", "why"}
+    assert offered == {"start", "wait", "status", "diff", "tell", "cancel", "retry", "update", "why"}

@@ -152,6 +152,7 @@ EVERYDAY: Mapping[str, str] = {
     "cancel": "Stop a job, or one of its agents",
     "retry": "Continue what has failed or was stopped",
     "diff": "Show the result of a job",
+    "update": "Bring the result up to date with your branch",
     "apply": "Bring the result into your branch",
     "undo": "Drop a goal, or take back a whole job",
     "why": "Show who wrote a line, and why",

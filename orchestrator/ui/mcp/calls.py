@@ -111,6 +111,9 @@ class ToolCalls:
             await self._change(lambda: self._client.retry(wanted, rules=rules), "retry", wanted, rule)
         )
 
+    async def update(self, job: str) -> object:
+        return self._results.continued(await self._change(lambda: self._client.update(job), "update", job))
+
     async def cancel(self, wanted: str, reason: str) -> object:
         return self._results.job(
             await self._change(lambda: self._client.cancel(wanted, reason), "cancel", wanted)

@@ -148,6 +148,15 @@ class Delegate(AsyncClient):
             return await super().retry(task_or_job, budget=budget, rules=rules)
 
     @override
+    async def update(self, job: str | None = None, *, budget: float | None = None) -> str:
+        if not job:  # the fleet's latest job may be of another repository
+            raise BadInput("job", "it is missing", "Give a job of the result, which status lists")
+        await self.wait_for_launch(job, LAUNCH_SECONDS)
+        async with self._continuing, self._control.visit() as visit:
+            await self._find_own(visit, job)
+            return await super().update(job, budget=budget)
+
+    @override
     async def cancel(self, task_or_job: str, reason: str = "") -> JobReport:
         await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
         async with self._control.visit() as visit:

@@ -127,6 +127,14 @@ def _add_changing_tools(server: MCPServer[None], call: _Call) -> None:
         return await call(lambda calls: calls.retry(id, rule))
 
     @tool
+    async def update(job: _Job) -> str:
+        """Bring a job's result up to date with the user's branch. Returns the job to wait for.
+
+        Agents run only for goals that conflict or fail the check, within what is left of the budget.
+        """
+        return await call(lambda calls: calls.update(job))
+
+    @tool
     async def cancel(id: _JobOrTask, reason: str = "") -> str:
         """Cancel a job, or stop one task. What is ready stays in the result, and drafts are kept."""
         return await call(lambda calls: calls.cancel(id, reason))

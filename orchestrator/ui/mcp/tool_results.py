@@ -321,7 +321,7 @@ def _next_steps(report: JobReport, goals: Sequence[GoalView]) -> Iterator[str]:
     elif ResultState.APPLIED in states and not any(state.is_pending for state in states):
         yield "The user has applied the result, so nothing is left to do."
     elif ResultState.CONFLICTS in states:
-        yield f"It conflicts with the user's branch. They can have it adapted: `convoy update {short}`."
+        yield "It conflicts with the user's branch. To have it adapted, call update."
     elif report.has_succeeded or (ResultState.DROPPED in states and states <= _SETTLED):
         yield "Read the diff. Report any warnings, and its notes, which name what is left undone."
         yield f"If the user wants it merged: `convoy apply {short}`."

@@ -1,7 +1,7 @@
 """Reads the drafts of tasks: the edits that a coding agent has left in its checkout."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration
@@ -46,6 +46,8 @@ class Patch:
     diff: bytes
     missing: Mapping[str, str]
     """Files that could not be kept, with the reason."""
+    is_current: bool = True
+    """False if a running agent was asked for its edits in vain, so that these are older."""
 
 
 async def patch_of(fleet: Fleet, state: TaskState) -> Patch:
@@ -60,6 +62,29 @@ async def patch_of(fleet: Fleet, state: TaskState) -> Patch:
     return await _draft_patch(fleet, task, *await read_draft(fleet, state))
 
 
+async def current_patch_of(fleet: Fleet, state: TaskState) -> Patch:
+    """Return `patch_of` a task, after the worker of a running agent was asked for a new draft.
+
+    Raises:
+        BadInput: the task has no draft, and no agent is running.
+    """
+    task = state.task
+    activities = RedisActivities(fleet.redis, fleet.redis_prefix)
+    if task.review is not None or not state.status.is_open or not await activities.read([task.task_id]):
+        return await patch_of(fleet, state)
+    is_current = await _refresh_draft(activities, state)
+    if await latest_draft(fleet.records(), task) is None:
+        return Patch(b"", {}, is_current)
+    return replace(await patch_of(fleet, state), is_current=is_current)
+
+
+async def _refresh_draft(activities: RedisActivities, state: TaskState) -> bool:
+    """Have a running agent's draft stored. Return whether the log has all edits of the task."""
+    task_id = state.task.task_id
+    is_refreshed = state.status.is_open and await activities.request_draft(task_id, REFRESH_SECONDS)
+    return is_refreshed or not await activities.read([task_id])  # an agent that ends stores it
+
+
 async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Change]) -> DraftDiff | None:
     """Return the edits of a task that are not among the `landed` changes; None if it is known to have none.
 
@@ -69,8 +94,7 @@ async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Chang
     activities = RedisActivities(fleet.redis, fleet.redis_prefix)
     if not state.status.is_open:
         await activities.wait_until_ended([task.task_id], STOP_SECONDS)
-    is_refreshed = state.status.is_open and await activities.request_draft(task.task_id, REFRESH_SECONDS)
-    is_current = is_refreshed or not await activities.read([task.task_id])  # an agent that ends stores it
+    is_current = await _refresh_draft(activities, state)
     stored = await latest_draft(fleet.records(), task)
     patch = Patch(b"", {})
     if stored is not None and isinstance(draft := (record := stored.proposal).payload, Proposed):

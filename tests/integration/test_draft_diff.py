@@ -48,6 +48,12 @@ def test_a_draft_is_refreshed_or_dated(redis_server, tmp_path, monkeypatch, work
             await activities.write(task.task_id, Activity())
             worker = asyncio.create_task(work(activities))
             try:
+                patch = await drafts.current_patch_of(fleet, TaskState(task=task, unit="u"))
+                assert patch.diff.endswith(b"+new\n" if worker_answers else b"+old\n")
+                assert patch.is_current == worker_answers
+                worker.cancel()
+                del texts[1:]
+                worker = asyncio.create_task(work(activities))
                 return await drafts.read_draft_diff(fleet, TaskState(task=task, unit="u"), [])
             finally:
                 worker.cancel()

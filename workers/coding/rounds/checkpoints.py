@@ -25,7 +25,15 @@ logger = logging.getLogger(__name__)
 class Checkpoints:
     """The checkpoints of one round on one worker. The first is a whole draft, and deltas follow it."""
 
-    def __init__(self, task: Task, write: Callable[[Sequence[StoredResult]], Awaitable[None]]) -> None:
+    def __init__(
+        self,
+        task: Task,
+        write: Callable[[Sequence[StoredResult]], Awaitable[None]],
+        *,
+        is_periodic: bool = True,
+    ) -> None:
+        """Without `is_periodic`, a checkpoint is stored only if a user waits for it."""
+        self._is_periodic = is_periodic
         self._task_id = task.task_id
         self._write = write
         self._seconds = min(CHECKPOINT_SECONDS, task.deadline_seconds / CHECKPOINT_SHARE)
@@ -41,7 +49,8 @@ class Checkpoints:
         self, collect: Callable[[], Awaitable[StoredResult]], is_requested: bool = False
     ) -> bool:
         """Store a checkpoint if it is time, or a user waits for it. Return whether the log is up to date."""
-        if time.monotonic() < self._due and not is_requested:
+        is_due = self._is_periodic and time.monotonic() >= self._due
+        if not (is_due or is_requested):
             return False
         try:
             return await self.store(await collect())

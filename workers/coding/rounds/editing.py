@@ -160,8 +160,9 @@ class EditRound:
 
     async def complete_and_store(self, draft: StoredResult | None, ends: float) -> Proposed:
         """Complete the round and store its draft. `ends` is the task's deadline on the loop's clock."""
-        if self._stores_failure and not self.run.program.starts_over:
-            checkpoints = Checkpoints(self.task, self.tools.writer.store_parts)
+        if self._stores_failure:
+            is_continued = not self.run.program.starts_over
+            checkpoints = Checkpoints(self.task, self.tools.writer.store_parts, is_periodic=is_continued)
             self.run.reporter.checkpoint = partial(checkpoints.store_if_due, self.collect_draft)
         async with storing_draft(self._store_draft, self.task.task_id, ends):
             try:

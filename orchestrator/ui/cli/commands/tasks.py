@@ -189,13 +189,17 @@ def _print_entry(entry: dict[str, Any], output: Output) -> None:
 
 
 def _show_diff(task: str | None, output: Output) -> None:
-    from codeconvoy.orchestrator.views.drafts import Patch, patch_of  # `convoy tasks` needs no libgit2
+    from codeconvoy.orchestrator.views.drafts import Patch, current_patch_of  # it loads libgit2
 
     async def work(fleet: Fleet) -> tuple[TaskState, Patch]:
         _, state = await find_task(fleet.jobs(), task)
-        return state, await patch_of(fleet, state)
+        return state, await current_patch_of(fleet, state)
 
     state, patch = with_fleet(work)
+    if not patch.is_current:
+        stderr().print(plain("Note: the agent is running, and its latest edits can't be read now. Try again"))
+    elif state.status.is_open and not (patch.diff or patch.missing):
+        stderr().print(plain("Note: the agent has no edits yet"))
     if output is Output.JSON:
         print_json({"task_id": state.task.task_id, **text_json("diff", patch.diff), "missing": patch.missing})
     else:

@@ -10,7 +10,6 @@ from codeconvoy.orchestrator.ui.cli.command_table import EVERYDAY
 
 _SHORT_HELP = """\
 Usage: convoy COMMAND [OPTIONS]
-
 Run many coding agents on one git repository, and get one branch: the result.
 
 {commands}

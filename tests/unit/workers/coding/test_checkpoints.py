@@ -62,6 +62,18 @@ def store(checkpoints, *drafts):
         asyncio.run(checkpoints.store(draft))
 
 
+def test_an_agent_that_starts_over_gets_a_checkpoint_only_on_request():
+    log = ResultsLog()
+    checkpoints = Checkpoints(replace(contexts.edit().task, deadline_seconds=0), log.write, is_periodic=False)
+
+    async def collect():
+        return draft_of(b"", a=b"1")
+
+    assert not asyncio.run(checkpoints.store_if_due(collect))
+    assert asyncio.run(checkpoints.store_if_due(collect, True))
+    assert log.draft() == draft_of(b"", a=b"1")
+
+
 def test_a_checkpoint_is_stored_early_on_request_and_a_failure_is_not_confirmed():
     log = ResultsLog()
     draft = draft_of(b"talk", a=b"1")

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.runtime.projection.protocol import Change
-from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
+from codeconvoy.workers.runtime.projection.undoes import is_undo, reverted_paths, takes_back
 
 UNDONE = "undone"
 PARTLY_UNDONE = "partly undone"
@@ -57,7 +57,7 @@ def undone_files(job: JobState, changes: Sequence[Change]) -> UndoneFiles | None
     changed = _changed_paths(own)
     left = set[str]()
     tasks = {}
-    reverted = [(undo, {file.path for file in undo.files}) for undo in undoes]
+    reverted = [(undo, reverted_paths(undo, changes)) for undo in undoes]
     for task_id, landed in by_task.items():
         written = _changed_paths(landed) & changed
         last = {file.path: change for change in landed for file in change.files}
@@ -69,7 +69,7 @@ def undone_files(job: JobState, changes: Sequence[Change]) -> UndoneFiles | None
         left |= kept
         if kept != written:
             tasks[task_id] = PARTLY_UNDONE if kept else UNDONE
-    paths = sorted({path for _, paths in reverted for path in paths})
+    paths = sorted({file.path for undo in undoes for file in undo.files})
     return UndoneFiles(undoes[-1], paths, sorted(left), tasks)
 
 

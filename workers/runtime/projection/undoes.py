@@ -1,6 +1,8 @@
 """Relates the changes of `convoy undo` to those that they take back."""
 
+from collections import defaultdict
 from collections.abc import Sequence
+from posixpath import basename, commonprefix
 
 from codeconvoy.workers.runtime.projection.protocol import Change
 
@@ -19,11 +21,34 @@ def takes_back(undo: Change, earlier: Change) -> bool:
     return earlier.job_id == undo.reverts
 
 
+def moves_of(change: Change) -> dict[str, str]:
+    """Return the new path of each file that a change has moved to another folder without editing it."""
+    added = defaultdict[tuple[str, str], list[str]](list)
+    for path, before, after in change.files:
+        if after and not before:
+            added[after.blob, basename(path)].append(path)
+    moves = {}
+    for path, before, after in change.files:
+        if before and not after and (equal := added[before.blob, basename(path)]):
+            _, moves[path] = max((len(commonprefix([path[::-1], new[::-1]])), new) for new in equal)
+            equal.remove(moves[path])
+    return moves
+
+
+def reverted_paths(revert: Change, changes: Sequence[Change]) -> set[str]:
+    """Return the files of a revert, also under the paths that they had before they were moved."""
+    paths = {file.path for file in revert.files}
+    for change in reversed(changes):
+        if change.number < revert.number and any(file.path in paths for file in change.files):
+            paths |= {old for old, new in moves_of(change).items() if new in paths}
+    return paths
+
+
 def undone_by_path(changes: Sequence[Change]) -> dict[str, set[int]]:
     """Return the numbers of the changes that `convoy undo` has taken back, for each file."""
     undone: dict[str, set[int]] = {}
     for undo in filter(is_undo, changes):
         numbers = {change.number for change in changes if takes_back(undo, change)}
-        for file in undo.files:
-            undone.setdefault(file.path, set()).update(numbers)
+        for path in reverted_paths(undo, changes):
+            undone.setdefault(path, set()).update(numbers)
     return undone

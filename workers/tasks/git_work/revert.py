@@ -4,7 +4,7 @@ If later edits of others can't be separated from the job's, the file is left as 
 """
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 import msgspec
@@ -23,7 +23,7 @@ from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
-from codeconvoy.workers.runtime.projection.undoes import undone_by_path
+from codeconvoy.workers.runtime.projection.undoes import moves_of, undone_by_path
 from codeconvoy.workers.tasks.git_work.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
 _NAMED = 5
@@ -99,13 +99,21 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     ]
     tasks = tuple(dict.fromkeys(change.task_id for change in own)) if work.rescues else work.tasks
     changed = dict.fromkeys(path for change in own for path, _, _ in change.files)
-    paths = [path for path in changed if not work.paths or path in work.paths]
+    moves = _later_moves(changes, own)
+    histories: dict[str, Sequence[SeenFile]] = {}
+    for path in changed:
+        if not work.paths or path in work.paths:
+            history = await _history(access, task.workspace, path, moves)
+            histories.setdefault(history[-1].path, history)
+    paths = list(histories)
     now = await access.workspaces.snapshot(task.workspace, paths, max(task.after, view.changes))
     edits: list[Edit] = []
     stayed: list[str] = []
     undone = undone_by_path(changes)
     for path in paths:
-        versions = await access.workspaces.versions(task.workspace, path)
+        # The file may have changed between the reading of its history and the snapshot.
+        latest = await access.workspaces.versions(task.workspace, path)
+        versions = [*histories[path], *(one for one in latest if one.change > histories[path][-1].change)]
         known = await read_contents(access.workspaces, task.workspace, versions, view.base, access.cache)
         file = now.files[path]
         steps = own_steps(known, {change.number for change in own}, undone.get(path, ()))
@@ -132,6 +140,35 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     for part in parts:
         await _land(access, task, msgspec.structs.replace(whole, edits=tuple(part)))
     return msgspec.structs.replace(whole, edits=tuple(last))
+
+
+def _later_moves(changes: Sequence[Change], own: Sequence[Change]) -> dict[int, Mapping[str, str]]:
+    """Return the moves of the files of `own` changes that others have made since, by change."""
+    numbers = {change.number for change in own}
+    paths: set[str] = set()
+    moves: dict[int, Mapping[str, str]] = {}
+    for change in changes:
+        if change.number in numbers:
+            paths.update(file.path for file in change.files)
+        elif moved := {
+            old: new for old, new in moves_of(change).items() if old in paths and not change.reverts
+        }:
+            moves[change.number] = moved
+            paths.update(moved.values())
+    return moves
+
+
+async def _history(
+    access: WorkspaceAccess, workspace: str, path: str, moves: Mapping[int, Mapping[str, str]]
+) -> Sequence[SeenFile]:
+    """Return the versions of a file, and after each move those of its new path."""
+    versions = await access.workspaces.versions(workspace, path)
+    for number, moved in moves.items():
+        if path in moved and versions[-1].change == number:  # else another file has taken the old path
+            path = moved[path]
+            later = await access.workspaces.versions(workspace, path)
+            versions = [*versions[:-1], *(version for version in later if version.change >= number)]
+    return versions
 
 
 async def _land(access: WorkspaceAccess, task: Task, part: Proposed) -> None:

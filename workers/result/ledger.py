@@ -9,7 +9,7 @@ from codeconvoy.schemas.applied import AppliedChanges
 from codeconvoy.workers.result.merges import Merges
 from codeconvoy.workers.result.observing import GitObservation
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.runtime.projection.undoes import is_undo
+from codeconvoy.workers.runtime.projection.undoes import is_undo, moves_of, reverted_paths
 
 
 class ChangeState(Enum):
@@ -62,9 +62,12 @@ class ResultLedger:
         if change.commit:
             return self.merges.added.get(change.number, frozenset())
         if change.reverts:
-            applied = filter(self.is_applied, self._targets[change.number])
-            return _paths_of(change) & _paths_of(*applied)
-        return _paths_of(change) - _paths_of(*self.reverts_of(change))
+            applied = _paths_of(*filter(self.is_applied, self._targets[change.number]))
+            for other in self.changes if applied else ():
+                if other.number < change.number:
+                    applied |= {new for old, new in moves_of(other).items() if old in applied}
+            return _paths_of(change) & applied
+        return _paths_of(change).difference(*(self._reverted[one.number] for one in self.reverts_of(change)))
 
     def reverts_of(self, change: Change) -> Sequence[Change]:
         """Return the changes that take one back: for the user, or for reviewers who have rejected it."""
@@ -108,7 +111,7 @@ class ResultLedger:
             change.number
             for undo in undoes
             for change in self._targets[undo.number]
-            if not self.is_applied(change) and _paths_of(change) & _paths_of(undo)
+            if not self.is_applied(change) and _paths_of(change) & self._reverted[undo.number]
         )
 
     @cached_property
@@ -122,6 +125,11 @@ class ResultLedger:
     @cached_property
     def _targets(self) -> Mapping[int, Sequence[Change]]:
         return {change.number: self._find_targets(change) for change in self.changes if change.reverts}
+
+    @cached_property
+    def _reverted(self) -> Mapping[int, set[str]]:
+        """The files of each revert, also under their former paths."""
+        return {one.number: reverted_paths(one, self.changes) for one in self.changes if one.reverts}
 
     def _find_targets(self, revert: Change) -> list[Change]:
         if revert.reverted_tasks:

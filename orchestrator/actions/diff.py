@@ -25,7 +25,6 @@ from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.result.goals import latest_tasks
 
 
@@ -125,9 +124,7 @@ async def _open_authors(fleet: Fleet, jobs: Sequence[JobState]) -> list[TaskStat
     ]
     if not authors:
         return []
-    running = await RedisActivities(fleet.redis, fleet.redis_prefix).read(
-        [state.task.task_id for state in authors]
-    )
+    running = await fleet.activities().read([state.task.task_id for state in authors])
     return [state for state in authors if state.task.task_id in running or not state.task.path]
 
 

@@ -30,7 +30,6 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.checkouts.checkouts import file_change, has_landed
 from codeconvoy.workers.coding.programs.conversations import conversation_for_user
-from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import FETCH, Local, locate
 from codeconvoy.workers.git.trees import changed_files
@@ -159,7 +158,7 @@ async def _read_draft(fleet: Fleet, state: TaskState) -> tuple[StoredResult, Pro
     """
     task = state.task
     workspaces = fleet.workspaces()
-    activities = RedisActivities(fleet.redis, fleet.redis_prefix)
+    activities = fleet.activities()
     await activities.wait_until_ended([task.task_id], STOP_SECONDS)
     if await activities.read([task.task_id]):
         raise Unavailable("agent", f"it has not stopped within {STOP_SECONDS:.0f} s", "Try again in a moment")

@@ -202,6 +202,11 @@ def roles_of(settings: Settings) -> Mapping[str, Role]:
     return {name: with_accounts(role, settings, os.environ) for name, role in roles.items()}
 
 
+def codec_of(settings: Settings, topics: Topics, roles: Mapping[str, Role]) -> Codec:
+    registry = ConfluentRegistry.connect(settings.schema_registry) if settings.schema_registry else None
+    return Codec.create(registry, topics, (*roles, *SERVICE_ROLES))
+
+
 async def check_partitions(bus: Bus, topics: Topics) -> None:
     """Check that the logs have the partition count of the settings. With another count, a file or a job would
     be looked for in the wrong partition. Topics that do not exist yet are ignored.
@@ -231,8 +236,7 @@ async def connect(
     connection = find_connection(settings)
     topics = Topics(connection.prefix, connection.partitions)
     roles = roles_of(settings)
-    registry = ConfluentRegistry.connect(settings.schema_registry) if settings.schema_registry else None
-    codec = Codec.create(registry, topics, (*roles, *SERVICE_ROLES))
+    codec = codec_of(settings, topics, roles)
     answer_seconds = PATIENCE_SECONDS if process == CLIENT else START_SECONDS
     client = kafka_settings(settings, connection.kafka)
     if process == CLIENT:  # a process of the fleet repeats a write that timed out; a command has one attempt

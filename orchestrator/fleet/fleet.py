@@ -18,6 +18,7 @@ from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.job_facts import Heartbeat
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.llm.prompt_store import KEEP, Keep, RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
@@ -29,7 +30,7 @@ from codeconvoy.workers.runtime.engine.archive import ArchivingFold
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.runtime.projection.archive_reader import ArchiveReader
 from codeconvoy.workers.runtime.projection.change_feed import ChangeFeed, ChangeWaiters
-from codeconvoy.workers.runtime.projection.contents import Contents, RedisBlobs
+from codeconvoy.workers.runtime.projection.contents import BlobCache, Contents, RedisBlobs
 from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import (
@@ -43,7 +44,7 @@ from codeconvoy.workers.runtime.projection.record_reader import RecordReader
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds, StoredFields
 from codeconvoy.workers.runtime.projection.task_records import TaskRecords
 from codeconvoy.workers.runtime.projection.workspaces import StoredWorkspaces
-from codeconvoy.workers.runtime.store.partition_state import RedisStore
+from codeconvoy.workers.runtime.store.partition_state import RedisStore, StateStore
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 if TYPE_CHECKING:
@@ -108,12 +109,18 @@ class Fleet:
             archive = ArchiveReader(fold, self.bus) if isinstance(fold, ArchivingFold) else None
             request_restore = self._request_job if name == JOBS else None
             self._projections[name] = StoredFields(
-                self.store(name),
+                self._projected(name),
                 used_partitions=partial(self._used_partitions, fold.topic),
                 archive=archive,
                 request_restore=request_restore,
             )
         return self._projections[name]
+
+    def _projected(self, name: str) -> StateStore:
+        return self.store(name)
+
+    def _blobs(self) -> BlobCache:
+        return RedisBlobs(self.redis, self.redis_prefix)
 
     async def _request_job(self, job_id: str) -> None:
         """Write a fact that changes nothing. `convoy acl` lets workers write `jobs`, but not read it."""
@@ -139,7 +146,7 @@ class Fleet:
     def workspaces(self, reader: Reader | None = None) -> StoredWorkspaces:
         """Return the reader of workspaces. A given `reader` is the caller's to close."""
         log = RecordReader(reader or self._shared_reader(), self.codec, self.topics)
-        contents = Contents(log, RedisBlobs(self.redis, self.redis_prefix))
+        contents = Contents(log, self._blobs())
         return StoredWorkspaces(self.projection(WORKSPACES), contents, self.topics.partitions)
 
     def records(self, reader: Reader | None = None) -> TaskRecords:
@@ -184,6 +191,10 @@ class Fleet:
 
     def jobs(self) -> StoredJobs:
         return StoredJobs(self.projection(JOBS), self.topics.partitions)
+
+    def activities(self) -> RedisActivities:
+        """Return the reader of what running agents do."""
+        return RedisActivities(self.redis, self.redis_prefix)
 
     def prompts(self) -> RedisPrompts:
         """Return the store of the conversations with models."""

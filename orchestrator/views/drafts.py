@@ -13,7 +13,6 @@ from codeconvoy.schemas.proposals import GIT_HEAD, IGNORED, LeftOut, Proposed
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.size_limits import excess_of
-from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.merge.object_store import object_store
@@ -91,7 +90,7 @@ async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Chang
     The worker of a running agent is asked for a new draft first.
     """
     task = state.task
-    activities = RedisActivities(fleet.redis, fleet.redis_prefix)
+    activities = fleet.activities()
     if not state.status.is_open:
         await activities.wait_until_ended([task.task_id], STOP_SECONDS)
     is_current = await _refresh_draft(activities, state)
@@ -158,7 +157,7 @@ async def read_draft(fleet: Fleet, state: TaskState) -> tuple[Proposed, Sequence
     task = state.task
     if state.status in (TaskStatus.FAILED, TaskStatus.CANCELLED):
         # Such a task ends before its agent has stopped, and has stored its draft.
-        activities = RedisActivities(fleet.redis, fleet.redis_prefix)
+        activities = fleet.activities()
         await activities.wait_until_ended([task.task_id])
     stored = await latest_draft(fleet.records(), task)
     draft = stored.proposal.payload if stored is not None else None

@@ -35,7 +35,6 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.results import Overlap, Published, PullRequestLink, Worked
-from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
@@ -270,7 +269,7 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
     gate = with_usual_time(workspace.gate, job) if workspace is not None and job.has_gate else None
     branch = workspace.base.branch if workspace is not None else ""
     observed = Observations(
-        activities=await RedisActivities(fleet.redis, fleet.redis_prefix).read(of_agents),
+        activities=await fleet.activities().read(of_agents),
         gate=gate,
         branch=branch,
         now=fleet.now(),

@@ -237,7 +237,7 @@ def test_a_worker_that_may_not_read_the_log_gets_an_old_job_from_the_projector(
 
 
 def test_the_list_of_jobs_is_filtered_by_owner_and_labels(fleet, old, runner, monkeypatch, capsys):
-    monkeypatch.setattr(jobs_command, "with_fleet", lambda work: runner.run(work(fleet.connect())))
+    monkeypatch.setattr(jobs_command, "read_fleet", lambda work: runner.run(work(fleet.connect())))
 
     def listed(**filters):
         jobs_command.jobs(Output.JSON, **filters)

@@ -21,12 +21,15 @@ logger = logging.getLogger(__name__)
 UP_LOCK = "up.lock"
 """Locked while a fleet runs here. Holds the id of its process."""
 HISTORY = ("kafka", "redis")
+COPY = "kafka/projection.zip"
+"""What a stopped fleet leaves for commands that only read. It is erased with the history."""
+UNFINISHED_COPY = "kafka/projection.unfinished"
 LOGS = "logs"
 _IGNORE_ALL = b"*\n"
 _EXCLUDED = f"/{DATA_NAME}/".encode()
 _SERVICE_FILE = re.compile(
     r"logs|(server|log4j2)\.properties|java\.options|.+\.(jsa|rdb)|dump\.unreadable"
-    r"|(kafka|redis)\.(pid|log|log\.1)"
+    r"|(kafka|redis)\.(pid|log|log\.1)|projection\.(zip|unfinished)"
 )
 """The names of the files that a local Kafka and Redis write into their folders."""
 
@@ -124,6 +127,12 @@ def locked_data(data: Path) -> Iterator[None]:
             file.truncate(0)
             file.write(b"%d\n" % os.getpid())
         yield
+
+
+def remove_copy(data: Path) -> None:
+    with _writing(data):
+        for name in (COPY, UNFINISHED_COPY):
+            (data / name).unlink(missing_ok=True)
 
 
 def is_up(data: Path) -> bool:

@@ -30,6 +30,7 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     merge_fingerprints,
     without_other_roles,
 )
+from codeconvoy.orchestrator.hosting.local.left_copy import CopyWriter
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
     bring_up,
     child_environment,
@@ -115,6 +116,7 @@ class LocalFleet:
         """The offsets of the projection of jobs at which no job was open."""
         self._fleet: Fleet | None = None
         """The clients of this process, once the topics exist."""
+        self._copy: CopyWriter | None = None
 
     def stop(self) -> None:
         """Begin to drain the processes. A second call kills them."""
@@ -139,9 +141,13 @@ class LocalFleet:
                 async with self._listening(), connect(settings, os.environ) as fleet:
                     await create_topics(fleet)  # meanwhile, the processes load their modules
                     self._fleet = fleet
+                    if self._has_own_logs:
+                        self._copy = CopyWriter(self._settings, fleet)
                     yield fleet
                     self.stopping.set()
                     await asyncio.gather(supervising, *self._detached_jobs)
+                    if self._copy is not None and not self._skip_grace.is_set():
+                        await self._copy.write()
             except BaseException:
                 self._skip_grace.set()
                 raise
@@ -297,6 +303,12 @@ class LocalFleet:
             return False
         return not children or await is_projected(self._fleet)
 
+    @property
+    def _has_own_logs(self) -> bool:
+        """Whether the broker is this fleet's alone, and keeps its logs in the fleet's directory."""
+        is_other = self._settings.kafka or self._connection.embedded
+        return not is_other and service_paths(self._settings).has_local_logs
+
     def _allowed_linger(self, request: FleetRequest) -> float:
         if self._connection.embedded:
             # The next command should try for a real broker. But only this one has a detached job's result.
@@ -304,8 +316,7 @@ class LocalFleet:
                 return request.linger_seconds
             return 0
         # Idle workers on a broker that others use, too, would take their tasks.
-        is_ours_alone = not self._settings.kafka and service_paths(self._settings).has_local_logs
-        if is_ours_alone:
+        if self._has_own_logs:
             return request.linger_seconds
         return 0
 
@@ -340,6 +351,8 @@ class LocalFleet:
                 return
             is_broken = any(child.state is State.CRASH_LOOP for child in self.supervisor.children)
             if is_broken or time.monotonic() >= self._lingers_until:
+                if self._copy is not None and "projector" in self._children:
+                    await self._copy.let_projector_catch_up()
                 self.stopping.set()
             elif self._workers and await self._may_have_open_job():
                 await self._stop_processes(self._workers)

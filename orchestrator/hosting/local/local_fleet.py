@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.fleet.connection import (
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.data_directory import locked_data
+from codeconvoy.orchestrator.hosting.local.data_directory import locked_data, remove_copy
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalRedis, end_services_left_over
 from codeconvoy.orchestrator.hosting.local.outages import KAFKA, REDIS
 from codeconvoy.orchestrator.hosting.local.service_choice import (
@@ -114,6 +114,7 @@ def bring_up(
     Raises:
         Unavailable: one does not answer, did not start, or there is none.
     """
+    remove_copy(settings.data)
     paths = service_paths(settings)
     client = kafka_settings(settings, settings.kafka)
     chosen = choose_broker(settings.kafka, paths, force, client)

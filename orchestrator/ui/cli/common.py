@@ -10,7 +10,7 @@ import sys
 import textwrap
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
@@ -24,9 +24,11 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.projection_copy import NotCopied
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.hosting.local.left_copy import open_left_copy
 from codeconvoy.orchestrator.hosting.local.outages import printing_outages
 from codeconvoy.orchestrator.hosting.local.reservations import reserve_stored
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted
@@ -219,6 +221,23 @@ def with_fleet(
     except RedisError as error:
         raise redis_unavailable(error) from error
     return results[0]
+
+
+def read_fleet(read: Callable[[Fleet], Awaitable[T]], *, may_linger: bool = True) -> T:
+    """Do what `with_fleet` does, but start nothing if the copy that a stopped fleet has left is enough.
+
+    Otherwise `read` runs a second time, so it must print nothing before its last read.
+    """
+    results: list[T] = []
+
+    async def run() -> None:
+        with suppress(NotCopied), open_left_copy(load_settings()) as fleet:
+            results.append(await read(fleet))
+
+    asyncio.run(run())
+    if results:
+        return results[0]
+    return with_fleet(read, may_linger=may_linger)
 
 
 @contextmanager

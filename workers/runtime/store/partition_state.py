@@ -399,10 +399,10 @@ def _check_written(owner: str, write: Write, answer: Sequence[bytes]) -> None:
 
 
 class MemoryStore(StateStore):
-    """States in memory, which outlive the processes of a simulation and can be lost on purpose."""
+    """States in memory: those of a stopped fleet, or of a simulation, which can lose them on purpose."""
 
-    def __init__(self) -> None:
-        self._hashes: dict[int, dict[str, bytes]] = {}
+    def __init__(self, hashes: Mapping[int, dict[str, bytes]] | None = None) -> None:
+        self._hashes = dict(hashes or {})
 
     def lose(self) -> None:
         """Forget everything, as a Redis without a disk does when it is killed."""

@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_json,
     print_note,
     print_table,
+    read_fleet,
     stderr,
     stdout,
     terminal_control,
@@ -115,7 +116,7 @@ def jobs(
         if len(shown) < len(matching):
             print_note(f"These are {len(shown):,} of {len(matching):,} jobs. `-o json` lists all")
 
-    with_fleet(work)
+    read_fleet(work)
 
 
 async def _open_and_latest(fleet: Fleet, job_ids: list[str]) -> list[str]:

@@ -28,6 +28,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_content,
     print_json,
     print_note,
+    read_fleet,
     stdout,
     stored_fleet,
     text_json,
@@ -49,7 +50,7 @@ def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> No
     ```
     """
     is_for_reader = output is Output.TEXT and sys.stdout.isatty()
-    diff = with_fleet(lambda fleet: read_diff(fleet, job, Path.cwd(), with_binary=not is_for_reader))
+    diff = read_fleet(lambda fleet: read_diff(fleet, job, Path.cwd(), with_binary=not is_for_reader))
     if output is Output.JSON:
         print_json(_diff_json(diff))
         return

@@ -33,6 +33,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     has_live_view,
     print_json,
     print_note,
+    read_fleet,
     stdout,
     with_fleet,
 )
@@ -94,7 +95,7 @@ def status(
     link = announced_link(settings.data)
     read = partial(_read_results, has_workers=kind != "stopped" and left is None)
     if output is Output.JSON:
-        views, inboxes = with_fleet(read, may_linger=False) if has_jobs else ((), ())
+        views, inboxes = read_fleet(read, may_linger=False) if has_jobs else ((), ())
         current = next((inbox for inbox in inboxes if inbox.is_current), None)
         print_json(
             {
@@ -111,7 +112,7 @@ def status(
         )
         return
     try:
-        _print_results(with_fleet(read, may_linger=False)[1] if has_jobs else ())
+        _print_results(read_fleet(read, may_linger=False)[1] if has_jobs else ())
     except ConvoyError:  # an unhealthy fleet can't list its jobs
         if process is not None:
             _print_row("logs", str(settings.data / LOGS))

@@ -1,0 +1,135 @@
+"""A copy of the projection and of the latest records, in one zip file, whose parts are read on demand.
+
+stamp                   what the copy was made from
+fields/NAME             a projection's fields, by partition
+logs/TOPIC/PARTITION    a `LogTail`: the projection only points to contents, drafts and archived states
+"""
+
+from collections import deque
+from collections.abc import Mapping
+from typing import IO, TypeVar
+from zipfile import BadZipFile, ZipFile
+
+import msgspec
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.schemas import decoding
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.runtime.bus.forgotten import MarkedKeys
+from codeconvoy.workers.runtime.bus.protocol import Reader, Record, TopicPartition
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
+from codeconvoy.workers.runtime.store.partition_state import MemoryStore, load_live_marks
+
+TAIL_RECORDS = 5_000
+TAIL_BYTES = 8 * 2**20
+"""The limits for each partition, which keep the stop of a fleet with a long history short."""
+_STAMP = "stamp"
+
+T = TypeVar("T")
+
+
+class NotCopied(Exception):
+    """Only a running fleet has the answer. It is no `Unavailable`, after which views show what they have."""
+
+
+class LogTail(msgspec.Struct, frozen=True):
+    """The records of a partition from `start` to its end, without the forgotten ones."""
+
+    start: int
+    end: int
+    records: list[Record]
+
+
+class ProjectionCopy:
+    """Reads a copy. Every call raises NotCopied if its part is missing or damaged."""
+
+    def __init__(self, archive: ZipFile) -> None:
+        self._archive = archive
+        self._tails: dict[TopicPartition, LogTail] = {}
+
+    def stamp(self) -> str:
+        return self._read(_STAMP, str)
+
+    def store(self, name: str) -> MemoryStore:
+        return MemoryStore(self._read(_fields_part(name), dict[int, dict[str, bytes]]))
+
+    def tail(self, at: TopicPartition) -> LogTail:
+        if at not in self._tails:
+            self._tails[at] = self._read(_tail_part(at), LogTail)
+        return self._tails[at]
+
+    def _read(self, part: str, kind: type[T]) -> T:
+        try:
+            return decoding.from_msgpack(self._archive.read(part), type=kind)
+        except (KeyError, OSError, EOFError, BadZipFile, msgspec.DecodeError) as error:
+            raise NotCopied(f"{part} can't be read: {error}") from error
+
+
+def projected_topics(topics: Topics) -> Mapping[str, str]:
+    """Return the topic of each projection."""
+    return {JOBS: topics.jobs, WORKSPACES: topics.proposals, RESULTS: topics.results}
+
+
+async def projected_ends(fleet: Fleet, reader: Reader) -> Mapping[TopicPartition, int] | None:
+    """Return the ends of the logs if the projector has read all their records, else None."""
+    offsets = {}
+    for name, topic in projected_topics(fleet.topics).items():
+        for number, mark in (await load_live_marks(fleet.store(name), fleet.topics.partitions)).items():
+            if mark.fields[0] is None:
+                return None
+            offsets[TopicPartition(topic, number)] = mark.offset
+    if offsets == await reader.ends(list(offsets)):
+        return offsets
+    return None
+
+
+async def write_copy(fleet: Fleet, file: IO[bytes], stamp: str) -> None:
+    """Write the copy of a fleet whose processes have ended.
+
+    Raises:
+        NotCopied: the projection is not that of the whole logs.
+        Unavailable: the broker or Redis can't be reached.
+    """
+    reader = fleet.bus.reader()
+    if (ends := await projected_ends(fleet, reader)) is None:
+        raise NotCopied("the projector has not read all records")
+    log = LogReader(reader, fleet.codec, fleet.topics)
+    forgotten = (await log.marks()).muted
+    encode = msgspec.msgpack.encode
+    with ZipFile(file, "w") as archive:
+        archive.writestr(_STAMP, encode(stamp))
+        for name in projected_topics(fleet.topics):
+            store = fleet.store(name)
+            fields = {number: await store.fields(number) for number in range(fleet.topics.partitions)}
+            archive.writestr(_fields_part(name), encode(fields))
+        for at, end in ends.items():
+            archive.writestr(_tail_part(at), encode(await _read_tail(log, at, end, forgotten)))
+    if ends != await projected_ends(fleet, reader):  # Redis may have been lost
+        raise NotCopied("the projection or the logs have changed meanwhile")
+
+
+async def _read_tail(log: LogReader, at: TopicPartition, end: int, forgotten: MarkedKeys) -> LogTail:
+    if not end:
+        return LogTail(0, 0, [])
+    start = max(0, end - TAIL_RECORDS)
+    records = deque[Record]()
+    size = 0
+    async for record in log.records(at, start, end):
+        if not forgotten.covers(record):
+            records.append(msgspec.structs.replace(record, headers=dict(record.headers)))
+            size += len(record.value)
+        while size > TAIL_BYTES:
+            dropped = records.popleft()
+            size -= len(dropped.value)
+            start = dropped.offset + 1
+    return LogTail(start, end, list(records))
+
+
+def _fields_part(name: str) -> str:
+    return f"fields/{name}"
+
+
+def _tail_part(at: TopicPartition) -> str:
+    return f"logs/{at.topic}/{at.partition}"

@@ -1,0 +1,104 @@
+"""When a local fleet leaves a `ProjectionCopy`, and when a command may read that instead of starting a fleet.
+
+Every fleet removes the copy before it starts, and writes one after a clean stop. Its stamp names the code,
+the settings and the sizes of the broker's files, so any later record voids it, whoever has written that.
+"""
+
+import asyncio
+import logging
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from zipfile import BadZipFile, ZipFile
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.projection_copy import (
+    NotCopied,
+    ProjectionCopy,
+    projected_ends,
+    projected_topics,
+    write_copy,
+)
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.fleet.stopped_fleet import stopped_fleet
+from codeconvoy.orchestrator.hosting.local.data_directory import COPY, UNFINISHED_COPY, is_up
+from codeconvoy.orchestrator.hosting.local.fingerprints import fleet_identity
+from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.backoff import poll
+from codeconvoy.workers.runtime.projection.stored_fields import PAUSES
+
+CATCH_UP_SECONDS = 3.0
+WRITE_SECONDS = 20.0
+
+logger = logging.getLogger(__name__)
+
+
+@contextmanager
+def open_left_copy(settings: Settings) -> Iterator[Fleet]:
+    """Yield the stopped local fleet, for reading.
+
+    Raises:
+        NotCopied: it has left no copy, or that may be outdated.
+    """
+    if settings.kafka or is_up(settings.data):
+        raise NotCopied("a fleet is running")
+    try:
+        archive = ZipFile(settings.data / COPY)
+    except (OSError, BadZipFile) as error:
+        raise NotCopied(str(error)) from error
+    with archive:
+        copy = ProjectionCopy(archive)
+        topics = Topics(settings.prefix, settings.partitions)
+        if copy.stamp() != _stamp(fleet_identity(settings), settings.data, topics):
+            raise NotCopied("the logs, the settings or the code have changed")
+        yield stopped_fleet(copy, settings, os.environ)
+
+
+class CopyWriter:
+    """Leaves the copy of a fleet on a local broker. Create it as soon as the topics exist."""
+
+    def __init__(self, settings: Settings, fleet: Fleet) -> None:
+        self._data = settings.data
+        self._fleet = fleet
+        self._reader = fleet.bus.reader()
+        self._identity = fleet_identity(settings)  # the code may be upgraded while the fleet runs
+        self._marks = _segments(self._data, [fleet.topics.dead_letters])
+
+    async def let_projector_catch_up(self) -> None:
+        """Wait briefly until the projector has read what the last command has written."""
+        with suppress(ConvoyError, TimeoutError):
+            async with asyncio.timeout(CATCH_UP_SECONDS):
+                await poll(lambda: projected_ends(self._fleet, self._reader), PAUSES, CATCH_UP_SECONDS)
+
+    async def write(self) -> None:
+        """Write the copy, if possible. Without one, the next command only takes longer."""
+        topics = self._fleet.topics
+        stamp = _stamp(self._identity, self._data, topics)  # first, so that a record during the copy voids it
+        if self._marks != _segments(self._data, [topics.dead_letters]):
+            return  # an interrupted `convoy forget` leaves states in Redis that only the next fold drops
+        unfinished = self._data / UNFINISHED_COPY
+        try:
+            with unfinished.open("wb") as file:
+                async with asyncio.timeout(WRITE_SECONDS):
+                    await write_copy(self._fleet, file, stamp)
+            unfinished.replace(self._data / COPY)
+        except (NotCopied, ConvoyError, OSError, UnicodeError) as error:  # a foreign key may not be UTF-8
+            logger.info("no copy of the projection was left: %r", error)
+            with suppress(OSError):
+                unfinished.unlink()
+
+
+def _stamp(identity: str, data: Path, topics: Topics) -> str:
+    return ascii((identity, _segments(data, [*projected_topics(topics).values(), topics.dead_letters])))
+
+
+def _segments(data: Path, topics: Iterable[str]) -> list[tuple[str, str, int]]:
+    """Return the folder, name and size of each file in which the broker keeps records of these topics."""
+    segments = []
+    for topic in topics:
+        for path in data.glob(f"kafka/logs/{topic}-*/*.log"):
+            with suppress(FileNotFoundError):  # its retention has ended
+                segments.append((path.parent.name, path.name, path.stat().st_size))
+    return sorted(segments)

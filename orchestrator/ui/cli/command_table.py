@@ -81,7 +81,7 @@ COMMANDS: Mapping[str, Command | Group] = {
     "jobs": Command("jobs", "jobs", HelpSection.JOBS),
     "cancel": Command("jobs", "cancel_job", HelpSection.JOBS),
     "status": Command("status", "status", HelpSection.START),
-    "down": Command("status", "down", HelpSection.START),
+    "down": Command("down", "down", HelpSection.START),
     "board": Command("board", "board", HelpSection.START),
     "mcp": Command("mcp", "mcp", HelpSection.START),
     "plan": Command("plan", "plan", HelpSection.START),

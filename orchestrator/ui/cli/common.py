@@ -202,11 +202,11 @@ def with_fleet(
         ConvoyError: whatever the work raises, BadInput if the topics' partition count differs from
             the settings, and Unavailable if Redis failed meanwhile.
     """
-
+    settings = load_settings()
     results: list[T] = []  # asyncio.run would make a text of what it returns, twice: a second for 16 MB
 
     async def run() -> None:
-        async with connect(load_settings(), os.environ) as fleet:
+        async with connect(settings, os.environ) as fleet:
             if not prepares:
                 await _check_partitions(fleet)
             with noting_archive_reads(fleet):
@@ -215,7 +215,7 @@ def with_fleet(
     try:
         with (
             nullcontext() if prepares else stored_fleet(writes=writes, may_linger=may_linger),
-            printing_outages(load_settings(), print_note),
+            printing_outages(settings, print_note),
         ):
             asyncio.run(run())
     except RedisError as error:

@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 from redis.asyncio import Redis
@@ -12,8 +12,10 @@ from redis.exceptions import RedisError
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.coding.wording.first_message import Briefing
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+
+if TYPE_CHECKING:  # every command loads this module, and the wording loads all ecosystems
+    from codeconvoy.workers.coding.wording.first_message import Briefing
 
 KEEP_SECONDS = 60
 POLL_SECONDS = 0.2
@@ -136,14 +138,14 @@ class RedisActivities:
     def _request_key(self, task_id: str) -> str:
         return f"{self._prefix}:draft-request:{task_id}"
 
-    async def first_briefing(self, task: Task, briefing: Briefing) -> Briefing:
+    async def first_briefing(self, task: Task, briefing: "Briefing") -> "Briefing":
         """Return the briefing with which a round was first started, so that its recorded replies match."""
         # It holds users' text, so its key has the form that `convoy forget` erases.
         key = f"{{{self._prefix}:briefing:{task.task_id}}}:{task.round}"
         encoded = msgspec.json.encode(briefing)
         with suppress(RedisError, OSError):
             if not await self._redis.set(key, encoded, nx=True, ex=KEEP_BEGUN_SECONDS):
-                return decoding.from_json(await self._redis.get(key) or encoded, type=Briefing)
+                return decoding.from_json(await self._redis.get(key) or encoded, type=type(briefing))
         return briefing
 
     async def join_workspace(self, task: Task) -> set[str]:

@@ -1,29 +1,22 @@
-"""`convoy status | down`: shows the result of the user's branch and the fleet, and stops the fleet."""
+"""`convoy status`: shows the result of the user's branch, and the fleet."""
 
-import asyncio
 import sys
-import time
-from collections.abc import Collection, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated
 
-import psutil
 import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import duration, plain
 from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, fleet_process, is_up
-from codeconvoy.orchestrator.hosting.local.job_fleet import jobs_of_roles
 from codeconvoy.orchestrator.hosting.local.reservations import (
-    STOP_SECONDS,
     has_fleet,
     has_history,
     is_on_demand,
-    join,
     linger_left,
 )
 from codeconvoy.orchestrator.ui.board.listening import announced_link
@@ -35,22 +28,17 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_note,
     read_fleet,
     stdout,
-    with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
-from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
-from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
 from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row, printable
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lines
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.inbox import BranchInbox, inbox_json, main_inbox, read_inboxes
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.user_branch import jobs_in_view
-from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.errors import BadInput, ConvoyError
 
 ENDED_SHOWN = 5
-_POLL_SECONDS = 0.1
 _KINDS = {
     "on_demand": "on demand{process}; it stops after its last job",
     "standing": "standing{process}; `convoy down` stops it",
@@ -160,46 +148,6 @@ def _print_results(inboxes: Sequence[BranchInbox]) -> None:
         console.print(line)
 
 
-def down() -> None:
-    """Stop the fleet of this directory, as Ctrl-C would.
-
-    A fleet on demand first cancels its jobs, which publish what is ready. The jobs of `convoy up` stay
-    open. In both cases, `convoy retry` continues them.
-
-    ```sh
-    convoy down
-    ```
-    """
-    settings = load_settings()
-    lines: Sequence[str] = ()
-    # Without a reservation, the fleet might begin to stop by itself, and the signal would cut that short.
-    with join(settings, print_note) as grant:
-        if not is_up(settings.data):
-            print_note(f"No fleet is running in {settings.data}")
-            return
-        if (process := fleet_process(settings.data)) is None:
-            reason = f"the one in {settings.data} runs as another user, or in another container"
-            raise Unavailable("fleet", reason, "Run `convoy down` there")
-        try:
-            if grant is not None:
-                lines = with_fleet(partial(_cancel_jobs, roles=grant.running), prepares=True)
-            elif not (settings.kafka or settings.redis):  # else they may name another fleet
-                lines = open_job_lines(with_fleet(_read_open_jobs, prepares=True))
-        except ConvoyError as error:
-            print_note(f"Warning: jobs may stay open, and `convoy status` lists them: {error}")
-        print_note("Stopping the fleet…")
-        with suppress(psutil.NoSuchProcess):
-            process.terminate()
-    for line in lines:
-        print_note(line)
-    _wait_for_end(settings, process)
-    print_note("The fleet has stopped.")
-
-
-async def _read_open_jobs(fleet: Fleet) -> Sequence[JobState]:
-    return await fleet.jobs().recent(ended=0)
-
-
 async def _read_results(
     fleet: Fleet, *, has_workers: bool
 ) -> tuple[Sequence[JobView], Sequence[BranchInbox]]:
@@ -210,30 +158,6 @@ async def _read_results(
         replace(inbox, has_workers=has_workers) for inbox in await read_inboxes(fleet, jobs, Path.cwd())
     ]
     return await read_job_views(fleet, shown), inboxes
-
-
-async def _cancel_jobs(fleet: Fleet, roles: Collection[str]) -> list[str]:
-    """Cancel the jobs that workers of these roles work on. Return how each can be continued."""
-    ids = [job.job_id for job in jobs_of_roles(await _read_open_jobs(fleet), roles)]
-    if ids:
-        print_note("Stopping the agents, and publishing what is ready…")
-    ends = await asyncio.gather(*(cancel_and_wait(fleet, job_id) for job_id in ids))
-    notices = []
-    for job_id, has_ended in zip(ids, ends, strict=True):
-        notice = Interrupted.IS_KEPT if has_ended else Interrupted.UNFINISHED
-        notices.append(notice.format(job=job_id))
-    return notices
-
-
-def _wait_for_end(settings: Settings, process: psutil.Process) -> None:
-    deadline = time.monotonic() + STOP_SECONDS
-    while is_up(settings.data) or is_on_demand(settings):
-        if not process.is_running():  # another fleet has started already
-            return
-        if time.monotonic() > deadline:
-            reason = f"it is still stopping after {STOP_SECONDS:.0f} s"
-            raise Unavailable("fleet", reason, f"Run `convoy down` again, or see {settings.data / LOGS}")
-        time.sleep(_POLL_SECONDS)
 
 
 def _kind_of(settings: Settings) -> str:

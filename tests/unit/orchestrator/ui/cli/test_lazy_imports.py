@@ -13,6 +13,7 @@ AGENTS = "codeconvoy.workers.roles.factory"
     ("command", "unused"),
     [
         ("jobs", {AGENTS, "pygit2", "httpx2", "yaml"}),
+        ("status", {AGENTS, "httpx2", "yaml", "codeconvoy.workers.agents.contract"}),
         ("tasks", {AGENTS, "pygit2", "httpx2"}),
         ("why", {AGENTS, "httpx2"}),
         ("up", {AGENTS, "pygit2", "httpx2", "prometheus_client"}),

@@ -96,7 +96,7 @@ async def write_copy(fleet: Fleet, file: IO[bytes], stamp: str) -> None:
     if (ends := await projected_ends(fleet, reader)) is None:
         raise NotCopied("the projector has not read all records")
     log = LogReader(reader, fleet.codec, fleet.topics)
-    forgotten = (await log.marks()).muted
+    forgotten = (await log.marks()).hidden
     encode = msgspec.msgpack.encode
     with ZipFile(file, "w") as archive:
         archive.writestr(_STAMP, encode(stamp))

@@ -59,6 +59,7 @@ ALL: Mapping[str, Measure] = {
     "gate-campaign": gate.measure_campaign,
     "bytecode": bytecode.measure,
     "second-job": waiting.measure_second_job,
+    "looking": waiting.measure_looking,
     "no-fleet": waiting.measure_no_fleet,
     **{name: partial(small_day.measure, name) for name in PROJECTS},
     "start": overhead.measure_start,

@@ -5,6 +5,7 @@ branches one after the other, and runs the check after each merge. The fleet doe
 don't sleep, and then the job that counts.
 """
 
+import json
 import os
 import subprocess
 import time
@@ -27,6 +28,8 @@ CHECK_SECONDS = 5
 ROUNDS = 3
 EXTRA_SECONDS = 2.0
 COMMAND_AIM = 1.0
+LOOKING_AIM = 4.0
+"""The time of a command that only looks, in units of `convoy --help`."""
 ROLES = """
 [roles.script]
 kind = "edit"
@@ -90,6 +93,29 @@ def measure_no_fleet(testbed: BenchTestbed) -> Iterator[Figure]:
         baseline = ("other version", waits[number + 2], 0.5) if testbed.against else ()
         how = f"check `{project.check}`"
         yield Figure(f"no fleet, {name}: first agent", waits[number], "s", *baseline, at_most=True, how=how)
+
+
+def measure_looking(testbed: BenchTestbed) -> Iterator[Figure]:
+    """Measure `status`, `jobs` and `diff` after a job: on its lingering fleet, and after that has stopped."""
+    project, repo = _generated(testbed, testbed.directory / "shop")
+    user = User(testbed.directory / "user", ROLES)
+
+    def seconds_of(command: str) -> float:
+        user.run_at_terminal(repo, command)  # the first run may compile modules
+        return median(_time(user, repo, (command,)) for _ in range(testbed.count(ROUNDS)))
+
+    def figures(fleet: str) -> Iterator[Figure]:
+        baseline = ("convoy --help", seconds_of("--help"), LOOKING_AIM)
+        for command in ("status", "jobs", "diff"):
+            yield Figure(f"convoy {command}, {fleet}", seconds_of(command), "s", *baseline, at_most=True)
+
+    with user.lingering(repo):
+        _job(repo, project, "first", 0, partial(_with_convoy, user))
+        yield from figures("lingering fleet")
+        user.run(repo, "down")
+        yield from figures("stopped fleet")
+        if json.loads(user.run(repo, "status", "-o", "json"))["fleet"] != "stopped":
+            raise Wrong("a command that only looks has started a fleet")
 
 
 def _generated(testbed: BenchTestbed, path: Path) -> tuple[Project, Path]:

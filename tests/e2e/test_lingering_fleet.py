@@ -175,6 +175,26 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     assert user.fleet() is None
 
 
+def test_looking_starts_no_fleet_and_shows_what_a_fleet_would(user):
+    def look():
+        status, *others = (json.loads(user.script(name, "-o", "json")) for name in ("status", "jobs", "diff"))
+        return status["result"], status["jobs"], *others
+
+    user.run_goal("echo coupons > one.txt")
+    with_fleet = look()
+    user.script("down")
+    log = user.data / "logs" / "own-fleet.log"
+    log.unlink()
+    assert look() == with_fleet
+    [job] = with_fleet[1]
+    git(user.repository, "merge", job["branch"])
+    assert "applied" in user.script("status")
+    assert not log.exists()
+
+    user.script("forget", job["workspace"], "--yes")
+    assert not list(user.data.glob("kafka/projection.*"))
+
+
 def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
     up = user.type("up", "--no-view", "--roles", "script", STAGE="red", ONLY_THERE="1")
     user.sees("The fleet is up")

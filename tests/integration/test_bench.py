@@ -12,7 +12,16 @@ from tests.bench.real_projects import PROJECTS
 from tests.support.waits import WAIT_SECONDS
 
 _NEEDS = {"board": pytest.mark.browser, "bytecode": pytest.mark.uv}
-_LEFT_OUT = {*PROJECTS, "gate-one", "gate-sound", "gate-no-report", "gate-campaign", "no-fleet", "standing"}
+_LEFT_OUT = {
+    *PROJECTS,
+    "gate-one",
+    "gate-sound",
+    "gate-no-report",
+    "gate-campaign",
+    "looking",
+    "no-fleet",
+    "standing",
+}
 """The real projects need their registries. Each of the others shares its module with one that runs."""
 NAMES = [pytest.param(name, marks=_NEEDS.get(name, ())) for name in ALL if name not in _LEFT_OUT]
 

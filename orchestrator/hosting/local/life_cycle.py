@@ -353,7 +353,8 @@ class LocalFleet:
             if is_broken or time.monotonic() >= self._lingers_until:
                 if self._copy is not None and "projector" in self._children:
                     await self._copy.let_projector_catch_up()
-                self.stopping.set()
+                if self._is_idle:  # a command may have come meanwhile
+                    self.stopping.set()
             elif self._workers and await self._may_have_open_job():
                 await self._stop_processes(self._workers)
 

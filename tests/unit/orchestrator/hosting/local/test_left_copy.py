@@ -1,0 +1,126 @@
+"""What commands read of a stopped fleet, and when they start one instead."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.diff import read_diff
+from codeconvoy.orchestrator.fleet import projection_copy
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.hosting.local import fingerprints
+from codeconvoy.orchestrator.hosting.local.data_directory import COPY, locked_data
+from codeconvoy.orchestrator.hosting.local.left_copy import CopyWriter
+from codeconvoy.orchestrator.ui.cli import common
+from codeconvoy.orchestrator.views.drafts import read_draft_diff
+from codeconvoy.orchestrator.views.inbox import inbox_json, read_inbox
+from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.workers.runtime.bus.forgotten import ForgetMark
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.goal_jobs import goal_jobs
+
+STARTED = "a fleet was started"
+CONTENT = "made-up-canary\n"
+
+
+class Stopped:
+    """A fleet whose processes have ended after one job."""
+
+    def __init__(self, root):
+        self.repo = repository(root / "shop", {"a.txt": b"1\n"})
+        with goal_jobs(self.repo, lambda *_: {"a.txt": CONTENT}, "") as jobs:
+            self.job = jobs.run("Add coupons")
+            self.seen = jobs.wait(self.look(jobs.fleet))
+        self.fleet = jobs.memory.connect()
+        self.topics = self.fleet.topics
+        self.data = load_settings().data
+        self.grow(self.topics.proposals)
+        self.writer = CopyWriter(load_settings(), self.fleet)
+
+    async def look(self, fleet):
+        inbox = await read_inbox(fleet, self.repo)
+        return inbox_json(inbox), (await read_diff(fleet, None, self.repo)).patch
+
+    def leave_copy(self):
+        asyncio.run(self.writer.write())
+
+    def append(self, record):
+        asyncio.run(self.fleet.bus.producer("test").write([record]))
+
+    def grow(self, topic):
+        """Do to the broker's files what a new record does."""
+        folder = self.data / "kafka" / "logs" / f"{topic}-0"
+        folder.mkdir(parents=True, exist_ok=True)
+        with (folder / "0.log").open("ab") as segment:
+            segment.write(b"record")
+
+
+@pytest.fixture
+def stopped(tmp_path, monkeypatch):
+    monkeypatch.setenv("CONVOY_DATA", str(tmp_path / "data"))
+    monkeypatch.setenv("CONVOY_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setenv("CONVOY_PARTITIONS", "2")
+    monkeypatch.setattr(common, "with_fleet", lambda *_, **__: STARTED)
+    return Stopped(tmp_path)
+
+
+def test_a_copy_answers_as_the_fleet_did_until_it_may_be_outdated(stopped, monkeypatch):
+    assert common.read_fleet(stopped.look) == STARTED
+    stopped.leave_copy()
+    with locked_data(stopped.data):
+        assert common.read_fleet(stopped.look) == STARTED
+    with monkeypatch.context() as upgraded:
+        upgraded.setattr(fingerprints, "_version", lambda: "another")
+        assert common.read_fleet(stopped.look) == STARTED
+    assert common.read_fleet(stopped.look) == stopped.seen
+    assert CONTENT.encode() in stopped.seen[1]
+    stopped.grow(stopped.topics.proposals)
+    assert common.read_fleet(stopped.look) == STARTED
+
+
+def test_a_damaged_copy_is_not_believed(stopped):
+    stopped.leave_copy()
+    whole = (stopped.data / COPY).read_bytes()
+    for damaged in (whole[:-100], whole.replace(b"coupons", b"coupins")):
+        (stopped.data / COPY).write_bytes(damaged)
+        assert common.read_fleet(stopped.look) == STARTED
+
+
+@pytest.mark.parametrize("limit", ["TAIL_BYTES", "TAIL_RECORDS"])
+def test_only_what_the_copy_lacks_starts_a_fleet(stopped, monkeypatch, limit):
+    monkeypatch.setattr(projection_copy, limit, 1)
+    stopped.leave_copy()
+    assert list(common.read_fleet(lambda fleet: fleet.jobs().summaries())) == [stopped.job.job_id]
+    assert common.read_fleet(stopped.look) == STARTED
+    assert common.read_fleet(lambda fleet: fleet.redis.get("key")) == STARTED
+    assert common.read_fleet(lambda fleet: fleet.prepare()) == STARTED
+
+
+def test_the_agent_of_an_open_task_is_known_not_to_run(stopped):
+    stopped.leave_copy()
+    [author] = (state for state in stopped.job.tasks.values() if state.unit)
+    interrupted = replace(author, status=next(status for status in TaskStatus if status.is_open))
+    assert common.read_fleet(lambda fleet: read_draft_diff(fleet, interrupted, ())) is None
+
+
+def test_no_copy_is_left_if_the_projector_has_missed_a_record(stopped):
+    stopped.append(Outgoing(stopped.topics.proposals, "shop", b"late"))
+    stopped.leave_copy()
+    assert not list(stopped.data.glob("kafka/projection.*"))
+
+
+def test_forgotten_contents_are_in_no_copy(stopped):
+    topics = stopped.topics
+    for topic, keys in {
+        topics.proposals: [stopped.job.spec.workspace],
+        topics.results: list(stopped.job.tasks),
+    }.items():
+        mark = ForgetMark(topic, keys, {topic: {0: 1_000, 1: 1_000}}, is_final=True)
+        stopped.append(mark.outgoing(topics.dead_letters))
+    stopped.grow(topics.dead_letters)
+    stopped.leave_copy()
+    assert not (stopped.data / COPY).exists()
+
+    asyncio.run(CopyWriter(load_settings(), stopped.fleet).write())  # as the next fleet does
+    assert CONTENT.encode() not in (stopped.data / COPY).read_bytes()

@@ -641,6 +641,18 @@ components:
       - task_id
       - keys
       additionalProperties: false
+    GivenSettings:
+      title: GivenSettings
+      description: The settings that come from a job's options or its job file, and not from convoy.toml.
+      type: object
+      properties:
+        names:
+          type: array
+          items:
+            type: string
+          default: []
+      required: []
+      additionalProperties: false
     GoalCommand:
       title: GoalCommand
       description: Give a running job one more goal, with an agent of its own.
@@ -1013,6 +1025,7 @@ components:
             workspace: ''
             account: ''
             account_usd: 0.0
+            replaces_check: false
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1154,6 +1167,13 @@ components:
           description: The job waits for its turn in this group, and its coding agents write only in `directory`.
           anyOf:
           - $ref: '#/components/schemas/GroupSpec'
+          - type: 'null'
+          default: null
+        given:
+          description: 'The settings of the check that the user has chosen. Later work on the result reads the others
+            from convoy.toml again. None: it was not recorded.'
+          anyOf:
+          - $ref: '#/components/schemas/GivenSettings'
           - type: 'null'
           default: null
       required:
@@ -1504,6 +1524,10 @@ components:
             applies.'
           type: number
           default: 0.0
+        replaces_check:
+          description: The job's check is the one that convoy.toml has now. It replaces that of the job's workspace.
+          type: boolean
+          default: false
       required: []
       additionalProperties: false
     RetryCommand:

@@ -13,6 +13,7 @@ from codeconvoy.schemas.proposals import GIT_HEAD, IGNORED, LeftOut, Proposed
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.size_limits import excess_of
+from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.merge.object_store import object_store
@@ -67,7 +68,7 @@ async def current_patch_of(fleet: Fleet, state: TaskState) -> Patch:
         BadInput: the task has no draft, and no agent is running.
     """
     task = state.task
-    activities = RedisActivities(fleet.redis, fleet.redis_prefix)
+    activities = fleet.activities()
     if task.review is not None or not state.status.is_open or not await activities.read([task.task_id]):
         return await patch_of(fleet, state)
     is_current = await _refresh_draft(activities, state)

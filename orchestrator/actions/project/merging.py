@@ -47,6 +47,8 @@ _NAMED = 10
 _UNCHANGED = "Nothing was changed. Correct that, and apply it again"
 _FAST_FORWARD = {"--ff": "true", "--no-ff": "false", "--ff-only": "only"}
 """The values of `merge.ff`, by the options that override it."""
+_SIGNING = re.compile(r"-S.*|--gpg-sign(=.*)?|--no-gpg-sign")
+"""The options of `git merge` that `git commit-tree` has too."""
 _IN_PROGRESS = {
     "rebase-merge": "rebase",
     "rebase-apply": "rebase",
@@ -148,7 +150,7 @@ class MergeTarget:
             merge = TrialMerge(commit, state, self._misplaced(fork, commit) if state.failure else ())
             if state.failure and not merge.conflicts:
                 raise GitFailed(state.failure)
-        self._check_untouched({*changed_files(self.repo, self.head, merge.state.tree), *merge.conflicts})
+        self._check_untouched(self._written_paths(merge))
         return merge
 
     def allows_merge(self, merge: TrialMerge) -> bool:
@@ -164,8 +166,7 @@ class MergeTarget:
         elif self._is_fast_forward(merge) and self._fast_forward_setting() != "false":
             self._advance(merge, merge.commit)
         else:
-            text = os.fsencode(self._git("stripspace", "--strip-comments", given=text))
-            self._advance(merge, self._commit(merge.state.tree, [self.head, merge.commit], text))
+            self._advance(merge, self._merge_commit(merge, text))
         return merge.conflicts
 
     def squash(self, merge: TrialMerge, message: str) -> list[str]:
@@ -214,6 +215,18 @@ class MergeTarget:
         line.simplify_first_parent()
         return any(commit.parent_ids[:1] == [pygit2.Oid(hex=self.head)] for commit in line)
 
+    def _merge_commit(self, merge: TrialMerge, text: bytes) -> str:
+        """Commit a merge, with the sign-off and the signature that the branch's options ask for."""
+        options = shlex.split(self._branch_options())
+        message = self._git("stripspace", "--strip-comments", given=text)
+        sign_offs = [option for option in options if option in ("--signoff", "--no-signoff")]
+        if sign_offs[-1:] == ["--signoff"]:
+            committer, _, _ = self._git("var", "GIT_COMMITTER_IDENT", remedy=_UNCHANGED).rsplit(" ", 2)
+            message += f"\nSigned-off-by: {committer}\n"
+        parents = [self.head, merge.commit]
+        signing = list(filter(_SIGNING.fullmatch, options))
+        return self._commit(merge.state.tree, parents, os.fsencode(message), signing=signing)
+
     def _copy(self, commit: pygit2.Commit, tree: pygit2.Oid, parent: str) -> str:
         zone = timezone(timedelta(minutes=commit.author.offset))
         author = {
@@ -225,11 +238,16 @@ class MergeTarget:
         return self._commit(str(tree), [parent], message, author)
 
     def _commit(
-        self, tree: str, parents: Sequence[str], message: bytes, author: Mapping[str, str] | None = None
+        self,
+        tree: str,
+        parents: Sequence[str],
+        message: bytes,
+        author: Mapping[str, str] | None = None,
+        signing: Sequence[str] = (),
     ) -> str:
         # Unlike `git commit`, `git commit-tree` ignores this setting.
         is_signed = self._git("config", "--type=bool", "--default=false", "commit.gpgSign").strip() == "true"
-        options = ["--gpg-sign" if is_signed else "--no-gpg-sign"]
+        options = ["--gpg-sign" if is_signed else "--no-gpg-sign", *signing]  # the last one counts
         options += [part for parent in parents for part in ("-p", parent)]
         return self._git(
             "commit-tree", *options, tree, given=message, further=author, remedy=_UNCHANGED
@@ -311,7 +329,7 @@ class MergeTarget:
                             self.repo[old.blob].read_raw()
                         )
             self.check_idle()
-            self._check_untouched({*changed, *merge.conflicts})
+            self._check_untouched(self._written_paths(merge))
             # This fails without a word if the index is locked. `read-tree` then names the cause.
             with suppress(BadInput):
                 self._git("update-index", "-q", "--ignore-submodules", "--refresh")
@@ -337,6 +355,14 @@ class MergeTarget:
         self._git(*arguments, given=given, further=NO_FETCH, config=config)
 
     # Uncommitted work -----------------------------------------------------------------------------
+
+    def _written_paths(self, merge: TrialMerge) -> set[str]:
+        """Return the paths that a merge writes. A submodule moves to another commit only in the index."""
+        paths = set(merge.conflicts)
+        for path, sides in changed_files(self.repo, self.head, merge.state.tree).items():
+            if not all(side and side.mode is Mode.SUBMODULE for side in sides):
+                paths.add(path)
+        return paths
 
     def _check_untouched(self, touched: Collection[str]) -> None:
         status = self._list("status", "--porcelain", "--no-renames", "--untracked-files=no")

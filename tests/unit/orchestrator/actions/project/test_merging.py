@@ -240,6 +240,44 @@ def test_the_outcome_is_that_of_git_merge(tmp_path, mine, settings):
     assert outcome_in(result.repo) == outcome_in(plain)
 
 
+@pytest.mark.ssh
+@pytest.mark.parametrize(
+    "options",
+    ["--signoff --log -S", "-S../other", "--gpg-sign=../other", "--signoff -S --no-signoff --no-gpg-sign"],
+)
+def test_a_merge_is_signed_and_signed_off_as_by_git(tmp_path, monkeypatch, options):
+    result = Result(tmp_path)
+    for name in ("key", "other"):
+        subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "", "-f", tmp_path / name], check=True)
+    for name in ("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"):
+        monkeypatch.setenv(name, "2030-01-01T00:00Z")
+    result.configure({"gpg.format": "ssh", "user.signingKey": "../key", "branch.main.mergeOptions": options})
+    result.apply()
+    applied = git(result.repo, "cat-file", "commit", "HEAD")
+    git(result.repo, "reset", "--hard", result.head)
+    subprocess.run(["git", "merge", "-m", "Apply", result.commit], cwd=result.repo, check=True)
+    assert applied == git(result.repo, "cat-file", "commit", "HEAD")
+
+
+def test_work_in_a_submodule_is_in_the_way_only_if_the_submodule_is_replaced(tmp_path):
+    result = Result(tmp_path)
+    library = repository(result.repo / "lib", {"a": b"1"})
+    commit(result.repo, {})
+    git(result.repo, "switch", "-qC", "result")
+    wanted = commit(library, {"a": b"2"})
+    moved = commit(result.repo, {})
+    git(result.repo, "update-index", "--cacheinfo", "100644", git(result.repo, "rev-parse", ":a.txt"), "lib")
+    result.commit = git(result.repo, "commit-tree", "-mFile", "-p", moved, git(result.repo, "write-tree"))
+    git(result.repo, "reset", "-q")
+    git(result.repo, "switch", "-q", "main")
+    (library / "a").write_text("mine")
+    with pytest.raises(BadInput, match="would be overwritten: lib"):
+        result.merge()
+    result.commit = moved
+    assert result.merge() == []
+    assert (git(result.repo, "rev-parse", "HEAD:lib"), (library / "a").read_text()) == (wanted, "mine")
+
+
 def test_a_new_file_in_a_folder_that_was_split_is_a_conflict(tmp_path):
     result = Result(tmp_path)
     commit(result.repo, {"far/off": b"y\n"})

@@ -28,7 +28,6 @@ MESSAGE = UNCOMMITTED_MESSAGE
 OPENED_REFS = "refs/convoy-worktrees"
 """Each worktree of `convoy open` has a ref here, with the name of its folder."""
 _SUBMODULE = "160000 "
-_SKIPPED = "S "
 _REPOSITORY_SCOPES = ("local", "worktree")
 
 
@@ -86,8 +85,7 @@ class WorkingTree:
 
         A path that ends with a slash is another repository: a nested one, or a submodule with changes.
         """
-        options = ("--porcelain", "--no-renames", "--untracked-files=all", "--ignore-submodules=dirty")
-        paths = {line[3:] for line in self._list("status", *options)}
+        paths = {line[3:] for line in self._status()}
         for line in self._list("ls-files", "--stage") if (self._root / ".gitmodules").exists() else ():
             path = line.partition("\t")[2]
             is_submodule = line.startswith(_SUBMODULE) and (self._root / path / ".git").exists()
@@ -96,28 +94,34 @@ class WorkingTree:
         return sorted(paths)
 
     def commit(self, paths: Sequence[str]) -> str:
-        """Commit these changes on top of HEAD, and return the id. Untouched files give the same id again."""
-        self._check_committable(paths)
+        """Commit these changes on top of HEAD, and return the id. Untouched files give the same id again.
+
+        As with `git add`, a file that matches the index is taken from there. So it needs no filter, and
+        may be outside a sparse checkout.
+        """
+        unstaged = {line[3:] for line in self._status() if line[1] != " "}.intersection(paths)
+        edited = sorted(filter(self._is_present, unstaged))
+        deleted = unstaged.difference(edited)
+        self._check_committable(paths, edited)
+        staged = self._index_entries(set(paths) - deleted)
         with tempfile.TemporaryDirectory() as scratch:
             index = {"GIT_INDEX_FILE": os.path.join(scratch, "index")}
             self.git("read-tree", "HEAD", variables=index)
             # Removals come first, since a file may have taken the place of a folder, or the reverse.
-            present = dict.fromkeys(filter(self._is_present, paths))
-            deleted = [path for path in paths if path not in present]
-            self.git("update-index", "--force-remove", "-z", "--stdin", paths=deleted, variables=index)
-            staged = self._not_checked_out(set(deleted))
+            self.git("update-index", "--force-remove", "-z", "--stdin", paths=paths, variables=index)
             self.git("update-index", "-z", "--index-info", paths=staged, variables=index)
-            self.git("update-index", "--add", "-z", "--stdin", paths=list(present), variables=index)
+            self.git("update-index", "--add", "-z", "--stdin", paths=edited, variables=index)
             tree = self.git("write-tree", "--missing-ok", variables=index).strip()
-        identity = self._identity(list(present))
+        identity = self._identity(list(filter(self._is_present, paths)))
         arguments = ("commit-tree", "--no-gpg-sign", "-p", "HEAD", "-m", MESSAGE, tree)
         return self.git(*arguments, variables=identity).strip()
 
-    def _not_checked_out(self, absent: Collection[str]) -> list[str]:
-        """Return the index entries of the paths that are absent only because the checkout is sparse."""
-        lines = self._list("ls-files", "-t", "--stage") if absent else []
-        entries = (line.removeprefix(_SKIPPED) for line in lines if line.startswith(_SKIPPED))
-        return [entry for entry in entries if entry.partition("\t")[2] in absent]
+    def _status(self) -> list[str]:
+        options = ("--porcelain", "--no-renames", "--untracked-files=all", "--ignore-submodules=dirty")
+        return self._list("status", *options)
+
+    def _index_entries(self, paths: Collection[str]) -> list[str]:
+        return [entry for entry in self._list("ls-files", "--stage") if entry.partition("\t")[2] in paths]
 
     def _is_present(self, path: str) -> bool:
         """Return whether a file, a symlink or a submodule is at this path, and not behind a symlink."""
@@ -125,7 +129,7 @@ class WorkingTree:
         is_entry = full.is_symlink() or full.is_file() or (full / ".git").exists()
         return is_entry and os.path.realpath(full.parent) == str(full.parent)
 
-    def _check_committable(self, paths: Sequence[str]) -> None:
+    def _check_committable(self, paths: Sequence[str], edited: Sequence[str]) -> None:
         if unmerged := self._list("ls-files", "--unmerged"):
             path = unmerged[0].partition("\t")[2]
             raise BadInput(
@@ -135,7 +139,7 @@ class WorkingTree:
             if path.endswith("/"):
                 reason = f"the changes in {path!r} belong to another repository"
                 raise BadInput(self._subject, reason, "Commit them in their submodule, or ignore the folder")
-        fields = self._list("check-attr", "--stdin", "filter", paths=paths)
+        fields = self._list("check-attr", "--stdin", "filter", paths=edited)
         for path, name in zip(fields[::3], fields[2::3], strict=True):
             # Without its filter, a file that git would encrypt would be committed in plain text.
             if any(self._overrides.get(f"filter.{name}.{key}") == "" for key in ("clean", "process")):

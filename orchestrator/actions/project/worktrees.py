@@ -94,6 +94,8 @@ class Worktree:
         saved = _commit(repo, _tree_of(repo, files).id, [head, version.files], _FILES)
         if self.exists and saved == self._saved_commit(repo):
             return held_back, True
+        if self.exists and self._has_file_in_the_way(repo, files):
+            return held_back, False
         users = WorkingTree(repository, "worktree")
         is_new = not self.exists
         if is_new:
@@ -180,6 +182,11 @@ class Worktree:
         main = WorkingTree(Path(pygit2.Repository(str(common)).workdir or common), "worktree")
         main.git("worktree", "remove", "--force", "--", str(self.path))
         main.git("update-ref", "-d", self._saved)
+
+    def _has_file_in_the_way(self, repo: pygit2.Repository, commit: str) -> bool:
+        """Return whether a commit adds a file that is here already. git would overwrite an ignored one."""
+        changed = changed_files(repo, self._saved_commit(repo), commit)
+        return any(old is None and (self.path / path).is_file() for path, (old, _) in changed.items())
 
     def _tree(self) -> WorkingTree:
         return WorkingTree(self.path, "worktree", is_opened=True)

@@ -55,6 +55,16 @@ def test_files_outside_a_sparse_linked_worktree_are_not_deleted(repo, tmp_path):
     assert git(repo, "diff", "--name-only", "HEAD", included(other)) == "kept/a"
 
 
+def test_changes_that_only_the_index_shows_are_included_as_by_git(repo):
+    commit(repo, {"keys": b"example\n"})
+    git(repo, "config", "core.fileMode", "false")
+    git(repo, "update-index", "--chmod=+x", "edited")
+    git(repo, "rm", "--cached", "keys")
+    (repo / ".gitignore").write_text("keys\n")
+    (repo / "keys").write_text("secret\n")
+    assert git(repo, "diff", included(repo), commit(repo, {})) == ""
+
+
 def test_programs_of_the_repositorys_settings_never_run(repo, tmp_path):
     commit(repo, {".gitattributes": b"edited filter=crypt\n"})
     for key in ("filter.crypt.clean", "core.fsmonitor"):

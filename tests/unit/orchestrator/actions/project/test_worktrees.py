@@ -88,6 +88,21 @@ def test_what_could_run_is_held_back_and_not_lost(tmp_path, is_landed):
     assert drafted.handed_back()[".mcp.json"] == b"mine\n"
 
 
+def test_a_drafts_own_files_need_no_filter_of_the_repository(tmp_path):
+    edits = {".gitattributes": b"*.ini filter=own\n", "app.ini": None, "web.ini": b"port = 80\n"}
+    drafted = Drafted(tmp_path, edits)
+    git(drafted.repo, "config", "filter.own.clean", "false")
+    drafted.open()
+    (drafted.path / "notes").write_text("mine\n")
+    assert drafted.worktree.edited_files() == ["notes"]
+
+
+def test_opening_again_overwrites_no_ignored_file(drafted):
+    (drafted.path / ".env").write_text("mine\n")
+    assert drafted.open(drafted.draft({".gitignore": b"", ".env": b"example\n"})) == ([], False)
+    assert (drafted.path / ".env").read_text() == "mine\n"
+
+
 def test_opening_again_updates_only_a_worktree_without_edits(drafted):
     later = drafted.draft({"app.ini": b"port = 1\n"})
     assert drafted.open(later) == ([], True)

@@ -51,6 +51,8 @@ class Checkout:
         """`Moved.to_confirm` of the last move."""
         self.refusals: Mapping[str, str] = {}
         """`Moved.refusals` of the last move."""
+        self.followed: Mapping[str, str] = {}
+        """`Moved.followed` of the last move."""
 
     @property
     def snapshot(self) -> int:
@@ -108,6 +110,7 @@ class Checkout:
         moved = await self._mover.move_to(number, with_markers=with_markers, all_rules=all_rules)
         self.to_confirm = moved.to_confirm
         self.refusals = moved.refusals
+        self.followed = moved.followed
         return moved
 
     async def add_generated(self, write: Callable[[], Awaitable[None]]) -> None:

@@ -83,7 +83,10 @@ class RoundOpening:
             messages.confirm_message(self._checkout.to_confirm), stored.objection
         )
         lost = messages.lost_message(stored.left_out)
-        return paragraphs(request, resolve, stored.objection, lost, messages.changes_message(changed))
+        followed = messages.followed_message(self._checkout.followed) if self._checkout.followed else ""
+        return paragraphs(
+            request, resolve, stored.objection, lost, followed, messages.changes_message(changed)
+        )
 
     async def _recall(self, stored: StoredResult, draft: Proposed) -> OtherChanges:
         """Count the files that a draft relies on as read. Return the changes in them since."""

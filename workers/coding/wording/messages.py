@@ -182,7 +182,7 @@ def moved_message(changes: OtherChanges) -> str:
 
 
 def followed_message(targets: Mapping[str, str]) -> str:
-    """Tell a running agent of new files that have followed a renamed folder."""
+    """Tell an agent of new files that have followed a renamed folder."""
     moves = first_names([f"{path!a} is now {target!a}" for path, target in sorted(targets.items())], 10)
     return (
         f"Use the new paths from now on. A folder was renamed, and its new files have moved with it: {moves}"

@@ -28,3 +28,12 @@ def test_the_new_file_of_another_follows_its_rename(tmp_path):
     agent.world.edit({"old/n": b"refunds\n"})
     assert "'old/n' is now 'new/n'" in follow(work)
     assert edits_of(work) == {"old/b": None, "old/n": None, "new/b": b"orders\n", "new/n": b"refunds\n"}
+
+
+def test_an_agent_that_resumes_learns_where_its_file_went(tmp_path):
+    agent = Agent(tmp_path, FILES)
+    agent.interrupt_round(lambda root: (root / "old/n").write_text("refunds\n"))
+    agent.world.edit({"old/b": None, "new/b": b"orders\n"})
+    work = agent.begin(lambda root: None)
+    asyncio.run(work.complete(agent.former))
+    assert "'old/n' is now 'new/n'" in work.run.told

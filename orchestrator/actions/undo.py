@@ -1,7 +1,7 @@
 """Takes back a job or a goal: a task for the git worker, which belongs to no job, and a publication."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from difflib import get_close_matches
 
 from codeconvoy.orchestrator.actions.cancel import write_fact
@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.job_result import read_goal_changes, read_job_changes
 from codeconvoy.orchestrator.views.job_view import read_job_views
 from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
@@ -79,6 +80,9 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
         owner = [member for member in changes.jobs if member.job_id in job_ids][-1]
         tasks = tuple(dict.fromkeys(change.task_id for change in changes.own))
         undone = await _revert(fleet, owner, paths, tasks)
+        if not paths and await _has_other_applied_work(fleet, owner, state.task.goal_id, tasks):
+            stays = "what you had applied before its follow-up stays: use `git revert` for that"
+            undone = replace(undone, summary=f"{undone.summary}; {stays}")
     elif unfinished:
         title = quoted_titles([goal_title(state.task)])
         summary = f"Dropped goal {title}. To continue it after all: convoy retry {short}"
@@ -87,6 +91,12 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
         raise BadInput("TASK", f"{short} has changed nothing", "`convoy apply` brings nothing of it anyway")
     await _drop(fleet, last_job, unfinished)
     return undone
+
+
+async def _has_other_applied_work(fleet: Fleet, job: JobState, goal_id: str, tasks: Sequence[str]) -> bool:
+    inbox = await read_inbox_of(fleet, job)
+    applied = inbox.applied_changes(goal_id) if inbox else []
+    return any(change.task_id not in tasks and ledger.kept_paths(change) for ledger, change in applied)
 
 
 async def _undo_job(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undone:

@@ -36,10 +36,12 @@ from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_search import jobs_around
+from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 @dataclass(frozen=True)
@@ -257,6 +259,17 @@ class BranchInbox:
             if ledger.view.base.carried_by and ledger.view.base.follows == name:
                 name = ledger.view.name
         return name
+
+    def applied_changes(self, goal_id: str) -> list[tuple[ResultLedger, Change]]:
+        """Return all changes of a goal that were ever applied, the oldest first."""
+        authors = authors_of_changes(view.job for view in self.views)
+        task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal_id}
+        return [
+            (ledger, change)
+            for ledger in self.workspaces.values()
+            for change in ledger.changes
+            if change.task_id in task_ids and not change.commit and ledger.is_applied(change)
+        ]
 
     def pending_jobs(self, workspace: str) -> list[JobState]:
         """Return the jobs of a workspace that are open, or have worked on a goal that waits for `apply`."""

@@ -171,7 +171,7 @@ async def read_job_changes(fleet: Fleet, job: JobState) -> JobChanges:
 
 
 async def read_goal_changes(fleet: Fleet, job: JobState, state: TaskState) -> JobChanges:
-    """Return the changes of a task's goal. If it has none here, those where it was continued last.
+    """Return the changes of a task's goal, in the last workspace that has any.
 
     Raises:
         BadInput: the task works for the whole job.
@@ -193,10 +193,12 @@ async def read_goal_changes(fleet: Fleet, job: JobState, state: TaskState) -> Jo
         changes = await _read_changes(fleet, member, jobs)
         return replace(changes, goal=[other for relative in changes.jobs for other in goal_in(relative)])
 
-    changes = await read(current_job(job, jobs, state.task.goal_id))
+    holder = current_job(job, jobs, state.task.goal_id)
+    later = (other for other in jobs if other.submitted_at > holder.submitted_at and goal_in(other))
+    for member in (*sorted(later, key=lambda other: other.submitted_at, reverse=True), holder):
+        if (changes := await read(member)).own:
+            return changes
     last, _ = latest_tasks([*jobs, job])[state.task.task_id]
-    if changes.own or last.job_id == job.job_id:
-        return changes
     return await read(last)
 
 

@@ -185,3 +185,15 @@ def test_finished_goals_are_applied_while_another_job_runs(repo, jobs, squash):
     assert added(repo, jobs.wait(jobs.memory.end_of(job_id)).published.branch) == {"b"}
     jobs.apply()
     assert added(repo) == {"b"}
+
+
+def test_an_undo_drops_the_follow_up_of_an_applied_goal(repo, jobs):
+    job = jobs.run("write a")
+    goal_id = goal_ids(job)["write a"]
+    jobs.apply()
+    jobs.tell(goal_id, "write dump")
+    assert jobs.wait(read_diff(jobs.fleet, goal_id, repo)).files == ("dump",)
+    assert "git revert" in jobs.wait(undo(jobs.fleet, job, (), job.tasks[goal_id])).summary
+    jobs.run("write b")
+    jobs.apply()
+    assert added(repo) == {"a", "b"}

@@ -26,9 +26,10 @@ from codeconvoy.orchestrator.views.whole_result import read_whole_result
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.git.picks import without_files
 from codeconvoy.workers.result.comparison import change_of
-from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 async def prepare_wanted(
@@ -65,15 +66,7 @@ async def _prepare_again(fleet: Fleet, job: JobState, state: TaskState, director
     """Plan one commit with all that was ever applied of a goal."""
     inbox = await read_inbox_of(fleet, job, directory)
     goal = next((one for one in inbox.history if one.goal_id == state.task.goal_id), None) if inbox else None
-    applied: list[tuple[ResultLedger, set[int]]] = []
-    if inbox is not None and goal is not None:
-        authors = authors_of_changes(goal.jobs)
-        task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal.goal_id}
-        applied = [
-            (ledger, numbers)
-            for ledger in inbox.workspaces.values()
-            if (numbers := _applied_of(ledger, task_ids))
-        ]
+    applied = inbox.applied_changes(state.task.goal_id) if inbox else []
     if goal is None or not applied:
         reason = (
             f"{state.task.goal_id[:SHORT_ID]!r} is a goal that was never applied, and comes only with its job"
@@ -82,27 +75,31 @@ async def _prepare_again(fleet: Fleet, job: JobState, state: TaskState, director
         raise BadInput("job", reason, remedy)
     last = applied[-1][0]
     pending = await prepare_changes(fleet, JobChanges(goal.jobs, last.view, last.changes), directory)
-    commits = [commit for part in applied for commit in _commits_of(pending.target.repo, *part)]
-    if len(commits) < sum(len(numbers) for _, numbers in applied):
+    repo = pending.target.repo
+    kept = [(ledger, change) for ledger, change in applied if ledger.kept_paths(change)]
+    commits = [commit for part in kept or applied if (commit := _commit_of(repo, *part)) is not None]
+    if len(commits) < len(kept or applied):
         remedy = f"Get its patch: convoy diff {goal.goal_id[:SHORT_ID]}"
         raise BadInput("job", f"the commits of “{goal.title}” are gone", remedy)
+    if not kept:
+        command = f"git cherry-pick {' '.join(str(commit.id)[:12] for commit in commits)}"
+        raise BadInput("job", f"“{goal.title}” was undone", f"To get it after all: {command}")
+    commits = [
+        without_files(repo, commit, {file.path for file in change.files} - ledger.kept_paths(change))
+        for commit, (ledger, change) in zip(commits, kept, strict=True)
+    ]
     plan = ApplyPlan(pending.plan.commit, None, commits, commits, (), must_pick=True)
     return replace(pending, plan=plan, notes=(), title=goal.title)
 
 
-def _applied_of(ledger: ResultLedger, task_ids: set[str]) -> set[int]:
-    changes = (change for task_id in task_ids for change in ledger.by_task.get(task_id, ()))
-    return {change.number for change in changes if ledger.is_applied(change) and ledger.kept_paths(change)}
-
-
-def _commits_of(repo: pygit2.Repository, ledger: ResultLedger, numbers: set[int]) -> list[pygit2.Commit]:
+def _commit_of(repo: pygit2.Repository, ledger: ResultLedger, change: Change) -> pygit2.Commit | None:
     view = ledger.view
     if view.published is None or view.published.commit not in repo:
-        return []
-    commits = (
-        one for one in walk(repo, view.published.commit, [view.base.commit]) if len(one.parent_ids) == 1
-    )
-    return [commit for commit in commits if change_of(view.name, commit) in numbers][::-1]
+        return None
+    for commit in walk(repo, view.published.commit, [view.base.commit]):
+        if len(commit.parent_ids) == 1 and change_of(view.name, commit) == change.number:
+            return commit
+    return None
 
 
 def apply_together(parts: Sequence[PendingApply], options: ApplyOptions) -> Applied:

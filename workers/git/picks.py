@@ -1,12 +1,12 @@
 """Moves the changes of commits onto other commits, as `git cherry-pick` does. No ref changes."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import pygit2
 from pygit2.enums import MergeFavor
 
 from codeconvoy.workers.git.incoming import contains, walk
-from codeconvoy.workers.git.trailers import COMMITTER
+from codeconvoy.workers.git.trailers import COMMITTER, text_of
 from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
 
 
@@ -34,6 +34,24 @@ def pick(repo: pygit2.Repository, commits: Sequence[pygit2.Commit], onto: str) -
     if trees is None:
         return None
     return scratch_commit(repo, trees[-1], [onto])
+
+
+def without_files(repo: pygit2.Repository, commit: pygit2.Commit, paths: Collection[str]) -> pygit2.Commit:
+    """Return a copy of a commit that leaves these files as its parent has them."""
+    if not paths:
+        return commit
+    before = pygit2.Index()
+    before.read_tree(commit.parents[0].tree)
+    files = pygit2.Index()
+    files.read_tree(commit.tree)
+    for path in paths:
+        if path in before:
+            files.add(before[path])
+        elif path in files:
+            files.remove(path)
+    tree = files.write_tree(repo)
+    copy = repo.create_commit(None, commit.author, commit.committer, text_of(commit), tree, commit.parent_ids)
+    return repo[copy].peel(pygit2.Commit)
 
 
 def base_without(repo: pygit2.Repository, result: str, head: str, left_out: Sequence[pygit2.Commit]) -> str:

@@ -197,3 +197,33 @@ def test_an_undo_drops_the_follow_up_of_an_applied_goal(repo, jobs):
     jobs.run("write b")
     jobs.apply()
     assert added(repo) == {"a", "b"}
+
+
+def partly_undone(repo, jobs, path):
+    commit(repo, {"list": b"names: bob\n"})
+    job = jobs.run("unsign bob", "write b")
+    goal_id = goal_ids(job)["unsign bob"]
+    jobs.wait(undo(jobs.fleet, job, (path,), job.tasks[goal_id]))
+    return goal_id
+
+
+@pytest.mark.parametrize("path", ["bob", "list"])
+def test_a_goal_returns_without_its_undone_file(repo, jobs, path):
+    goal_id = partly_undone(repo, jobs, path)
+    jobs.apply()
+    applied = texts_of(repo, "HEAD")
+    git(repo, "reset", "--hard", "ORIG_HEAD")
+    commit(repo, {"b": b"b\n"})
+    jobs.apply(goal_id)
+    assert texts_of(repo, "HEAD") == applied
+
+
+def test_the_advice_for_an_undone_goal_brings_it_back(repo, jobs):
+    goal_id = goal_ids(jobs.run("write a"))["write a"]
+    jobs.apply()
+    jobs.undo(goal_id)
+    jobs.apply()
+    with pytest.raises(BadInput, match="was undone") as refused:
+        jobs.apply(goal_id)
+    git(repo, *refused.value.remedy.partition("git ")[2].split())
+    assert added(repo) == {"a"}

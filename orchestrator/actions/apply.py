@@ -232,7 +232,7 @@ class PendingApply:
                 return self._result(ApplyOutcome.ALREADY_APPLIED, summary)
             again = f"If you have removed it since: convoy apply GOAL, or convoy apply {self._short}"
             return self._result(ApplyOutcome.ALREADY_APPLIED, summary, again)
-        what = self._undoing if self._only_undoes else self._name_goals(plan.kept)
+        what = self._undoing if self._only_undoes else self._name_goals(plan.contributing)
         if plan.must_pick:
             return self._pick(plan.own, what, options)
         merge = self.target.work_out(plan.commit, plan.base)
@@ -242,7 +242,7 @@ class PendingApply:
         others = (f"job {job_id[:SHORT_ID]} (“{title}”)" for job_id, title in joined.items())
         extras = (f"With it came {extra}" for extra in (*others, *plan.extras))
         applied = self._finish(
-            outcome, what, len(plan.kept) or 1, conflicts, *extras, *self._left_out, *verdict
+            outcome, what, len(plan.contributing) or 1, conflicts, *extras, *self._left_out, *verdict
         )
         return replace(applied, other_jobs=(*joined, *plan.other_jobs))
 
@@ -359,7 +359,7 @@ class PendingApply:
             return ApplyOutcome.MERGED, self.target.merge(merge, message)
         if not self.squash and self.target.rebase(merge, plan.kept):
             return ApplyOutcome.MERGED, ()
-        message = _squash_message(self._title, plan.kept)
+        message = _squash_message(self._title, plan.contributing)
         if not plan.left_out:  # this trailer stands for all ancestors of the commit
             message += f"Convoy-Squashed: {plan.commit}\n"
         return ApplyOutcome.SQUASHED, self.target.squash(merge, message)

@@ -51,6 +51,14 @@ class ApplyPlan:
     """The changes that stay out, since they were applied before."""
     dropped: frozenset[pygit2.Oid] = frozenset()
     """The commits in `new` with undone work that the branch never had, and their reverts."""
+    partly_dropped: frozenset[pygit2.Oid] = frozenset()
+    """Those of them of which some files are still wanted."""
+
+    @property
+    def contributing(self) -> list[pygit2.Commit]:
+        """The commits of which the branch gets any edits."""
+        unwanted = self.dropped - self.partly_dropped
+        return [commit for commit in self.new if commit.id not in unwanted]
 
     @property
     def kept(self) -> list[pygit2.Commit]:
@@ -103,6 +111,7 @@ def plan_apply(
     applied = recorded.with_numbers(change_of(workspace.name, one) for one in compared.applied)
     ledger = ResultLedger(replace(workspace, applied=applied), changes.changes)
     undoes = [item.commit for item in own if _removes_applied_work(repo, head, item, ledger)]
+    dropped = [item for item in lacking if _is_dropped(item, ledger)]
     plan = ApplyPlan(
         commit,
         base,
@@ -112,7 +121,10 @@ def plan_apply(
         left_out,
         compared.conflicts,
         recorded=recorded,
-        dropped=frozenset(item.commit.id for item in lacking if _is_dropped(item, ledger)),
+        dropped=frozenset(item.commit.id for item in dropped),
+        partly_dropped=frozenset(
+            item.commit.id for item in dropped if item.change and ledger.kept_paths(item.change)
+        ),
     )
     fork = base or str(repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)))
     touched = touched_paths(repo, fork, head, commit)

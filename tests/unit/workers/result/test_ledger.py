@@ -227,3 +227,10 @@ def test_the_advice_for_an_undone_goal_brings_it_back(repo, jobs):
         jobs.apply(goal_id)
     git(repo, *refused.value.remedy.partition("git ")[2].split())
     assert added(repo) == {"a"}
+
+
+def test_a_partly_undone_goal_is_named_when_it_is_applied(repo, jobs):
+    partly_undone(repo, jobs, "bob")
+    assert "“unsign bob”" in jobs.apply().summary
+    assert "* unsign bob" in git(repo, "log", "-1")
+    assert "bob" not in git(repo, "rev-list", "--objects", "HEAD")

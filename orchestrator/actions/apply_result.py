@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.job_result import JobChanges
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.whole_result import read_whole_result
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -44,8 +45,7 @@ async def prepare_wanted(
         return await _prepare_whole(fleet, directory, squash)
     job, state = await find_job_or_task(fleet.jobs(), wanted)
     if state is None:
-        await record_applied(fleet, job)
-        return [await prepare_apply(fleet, job, directory, squash=squash)]
+        return [await _prepare_job(fleet, job, directory, squash)]
     return [await _prepare_again(fleet, job, state, directory)]
 
 
@@ -60,6 +60,31 @@ async def _prepare_whole(fleet: Fleet, directory: Path, squash: bool) -> list[Pe
     *earlier, last = [await prepare_changes(fleet, part.changes, directory, squash=squash) for part in parts]
     running = (note for part in whole.parts if part not in parts for note in part.changes.notes)
     return [*earlier, replace(last, notes=(*last.notes, *running, *whole.notes))]
+
+
+async def _prepare_job(fleet: Fleet, job: JobState, directory: Path, squash: bool) -> PendingApply:
+    """Plan the merge of a job. Once it is applied, its retries and follow-ups are in another workspace."""
+    inbox = await record_applied(fleet, job)
+    pending = await prepare_apply(fleet, job, directory, squash=squash)
+    assert pending.changes.workspace is not None, "the job has changes"
+    elsewhere = [
+        goal
+        for goal in (inbox.to_apply if inbox else ())
+        if goal.workspace != pending.changes.workspace.name
+        and goal.jobs[-1].submitted_at > pending.changes.latest.submitted_at
+        and any(member.job_id == job.job_id for member in goal.jobs)
+    ]
+    if elsewhere and pending.plan.is_applied:
+        return await _prepare_job(fleet, elsewhere[-1].jobs[-1], directory, squash)
+    return replace(pending, notes=(*pending.notes, *_describe_later_work(elsewhere)))
+
+
+def _describe_later_work(goals: Sequence[InboxGoal]) -> tuple[str, ...]:
+    return tuple(
+        f"Later work on “{goal.title}” is not included: convoy apply {goal.jobs[-1].job_id[:SHORT_ID]}"
+        for goal in goals
+        if goal.awaits_apply
+    )
 
 
 async def _prepare_again(fleet: Fleet, job: JobState, state: TaskState, directory: Path) -> PendingApply:
@@ -89,7 +114,7 @@ async def _prepare_again(fleet: Fleet, job: JobState, state: TaskState, director
         for commit, (ledger, change) in zip(commits, kept, strict=True)
     ]
     plan = ApplyPlan(pending.plan.commit, None, commits, commits, (), must_pick=True)
-    return replace(pending, plan=plan, notes=(), title=goal.title)
+    return replace(pending, plan=plan, notes=_describe_later_work([goal]), title=goal.title)
 
 
 def _commit_of(repo: pygit2.Repository, ledger: ResultLedger, change: Change) -> pygit2.Commit | None:

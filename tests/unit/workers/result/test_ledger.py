@@ -234,3 +234,13 @@ def test_a_partly_undone_goal_is_named_when_it_is_applied(repo, jobs):
     assert "“unsign bob”" in jobs.apply().summary
     assert "* unsign bob" in git(repo, "log", "-1")
     assert "bob" not in git(repo, "rev-list", "--objects", "HEAD")
+
+
+def test_the_ids_of_applied_work_lead_to_its_follow_up(repo, jobs):
+    job = jobs.run("write a")
+    goal_id = goal_ids(job)["write a"]
+    jobs.apply()
+    follow_up = jobs.tell(goal_id, "write b")
+    assert f"convoy apply {follow_up.job_id[:8]}" in jobs.apply(goal_id).notes[-1]
+    jobs.apply(job.job_id)
+    assert added(repo) == {"a", "b"}

@@ -41,7 +41,6 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.commit_text import title_of
-from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
@@ -228,10 +227,7 @@ class PendingApply:
             raise BadInput("job", f"{self._short} was undone", "Nothing is left to apply")
         if plan.is_applied:
             summary = f"“{self._title}” was applied to {self.branch} before"
-            if contains(self.target.repo, self.target.head, plan.commit):
-                return self._result(ApplyOutcome.ALREADY_APPLIED, summary)
-            again = f"If you have removed it since: convoy apply GOAL, or convoy apply {self._short}"
-            return self._result(ApplyOutcome.ALREADY_APPLIED, summary, again)
+            return self._result(ApplyOutcome.ALREADY_APPLIED, summary, *self._ways_back)
         what = self._undoing if self._only_undoes else self._name_goals(plan.contributing)
         if plan.must_pick:
             return self._pick(plan.own, what, options)
@@ -269,6 +265,16 @@ class PendingApply:
     @property
     def _short(self) -> str:
         return self.changes.latest.job_id[:SHORT_ID]
+
+    @property
+    def _ways_back(self) -> Iterator[str]:
+        """Only a goal's id brings back what the user has reverted, since the branch still has its commits."""
+        authors = authors_of_changes(self.changes.jobs)
+        tasks = (authors[change.task_id].task for change in self.changes.own if change.task_id in authors)
+        goals = {task.goal_id: f"{task.goal_id[:SHORT_ID]} (“{goal_title(task)}”)" for task in tasks}
+        if goals and not self.is_undone:
+            named = first_names([*goals.values()], NAMED)
+            yield f"If you have removed a goal since, `convoy apply GOAL` brings it again: {named}"
 
     @property
     def _undoing(self) -> str:

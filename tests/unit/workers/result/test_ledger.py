@@ -244,3 +244,16 @@ def test_the_ids_of_applied_work_lead_to_its_follow_up(repo, jobs):
     assert f"convoy apply {follow_up.job_id[:8]}" in jobs.apply(goal_id).notes[-1]
     jobs.apply(job.job_id)
     assert added(repo) == {"a", "b"}
+
+
+@pytest.mark.parametrize("squash", [False, True])
+def test_a_reverted_job_names_the_goal_that_brings_it_back(repo, jobs, squash):
+    job = jobs.run("write a")
+    short = goal_ids(job)["write a"][:8]
+    jobs.apply(squash=squash)
+    git(repo, "revert", "--no-edit", "HEAD")
+    (advice,) = jobs.apply(job.job_id).notes
+    assert short in advice
+    assert job.job_id[:8] not in advice
+    jobs.apply(short)
+    assert added(repo) == {"a"}

@@ -144,7 +144,7 @@ def _settle(attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger]
     if goal.state.is_open:
         return followed
     if not any(map(workspace.kept_paths, changes)):
-        is_given_up = is_finished or goal.result is ResultState.DROPPED
+        is_given_up = is_finished or goal.is_carried or goal.result is ResultState.DROPPED
         if is_given_up:
             return _undone(followed, workspace, changes, branch)
         return followed

@@ -2,6 +2,7 @@
 
 import pytest
 
+from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.actions.undo import undo
 from codeconvoy.orchestrator.views.inbox import read_inbox
@@ -257,3 +258,18 @@ def test_a_reverted_job_names_the_goal_that_brings_it_back(repo, jobs, squash):
     assert job.job_id[:8] not in advice
     jobs.apply(short)
     assert added(repo) == {"a"}
+
+
+def test_a_goal_can_be_dropped_after_its_carrying_was_cancelled(repo, jobs):
+    first = jobs.run("sign bob")
+    commit(repo, {"list": b"names: ann\n"})
+    jobs.wait(jobs.memory.pause.acquire())
+    job_id = jobs.submit(jobs.spec("write b"))
+    jobs.wait(jobs.memory.until(lambda: jobs.fleet.jobs().imported(job_id)))
+    jobs.wait(cancel(jobs.fleet, job_id, "ann", ""))
+    jobs.wait(jobs.memory.end_of(job_id))
+    jobs.memory.pause.release()
+    jobs.undo(goal_ids(first)["sign bob"])
+    states, command = shown(jobs)
+    assert states["sign bob"] == "dropped"
+    assert command != "convoy update"

@@ -13,7 +13,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.proposals import GIT_HEAD, LeftOut
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.coding.turns.activities import Activity
+from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from tests.support.agents.agent_rounds import Agent
 
 
@@ -72,6 +72,6 @@ def test_the_draft_of_a_cancelled_task_is_read_after_its_agent_has_stopped(tmp_p
 
     redis = SimpleNamespace(mget=mget)
     records = SimpleNamespace(draft=draft)
-    fleet = SimpleNamespace(redis=redis, redis_prefix="", records=lambda: records)
+    fleet = SimpleNamespace(activities=lambda: RedisActivities(redis, ""), records=lambda: records)
     state = SimpleNamespace(task=agent.task, status=TaskStatus.CANCELLED)
     assert [edit.path for edit in asyncio.run(drafts.read_draft(fleet, state))[0].edits] == ["new"]

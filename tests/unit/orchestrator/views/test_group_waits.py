@@ -1,7 +1,7 @@
 """Why the targets of a group stand still, and what follows from that."""
 
 import asyncio
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 from msgspec.structs import replace
@@ -78,7 +78,8 @@ def test_only_a_group_waits_for_the_verdict_of_a_slow_check(monkeypatch, group):
     preflight = AsyncMock()
     monkeypatch.setattr(sandbox_tasks, "run_preflight", preflight)
     monkeypatch.setattr(sandbox_tasks, "with_hook_trial", AsyncMock())
-    asyncio.run(sandbox_tasks._check(Mock(), *world.one(CheckWork), Mock()))
+    runner = MagicMock(_snapshots=AsyncMock(), _head=AsyncMock())
+    asyncio.run(sandbox_tasks.SandboxTasks.preflight(runner, *world.one(CheckWork)))
     seconds = preflight.call_args.args[2]
     assert (seconds > sandbox_tasks.CHECK_SECONDS) is bool(group)
 

@@ -2,6 +2,9 @@
 
 import asyncio
 
+from msgspec.structs import replace
+
+from codeconvoy.schemas.tasks import EditWork
 from tests.support.agents.agent_rounds import Agent, follow
 
 FILES = {"a.py": b"x = 1\n", "old/b": b"orders\n"}
@@ -32,6 +35,7 @@ def test_the_new_file_of_another_follows_its_rename(tmp_path):
 
 def test_an_agent_that_resumes_learns_where_its_file_went(tmp_path):
     agent = Agent(tmp_path, FILES)
+    agent.task = replace(agent.task, path="", work=EditWork())
     agent.interrupt_round(lambda root: (root / "old/n").write_text("refunds\n"))
     agent.world.edit({"old/b": None, "new/b": b"orders\n"})
     work = agent.begin(lambda root: None)

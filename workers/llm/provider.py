@@ -197,6 +197,8 @@ class Call:
     """
     partial: PartialReply | None = None
     """The reply is read into this, so that its cost is known if it breaks. Set inside of the chain."""
+    on_reply: "Callable[[Reply], None] | None" = None
+    """Gets the reply before its cost is booked, since the call may be cancelled then."""
 
 
 class Stop(StrEnum):
@@ -376,8 +378,8 @@ def fingerprint(provider: str, request: Call) -> str:
     identity: tuple[str, object] = (provider, request.forwarded and request.forwarded.identity)
     if request.forwarded is None:
         plain = replace(request, deadline_seconds=0.0, origin=None, meter=None, left_out=frozenset())
-        fields = msgspec.to_builtins(replace(plain, partial=None))
-        del fields["partial"]  # stored fingerprints were made without it
+        fields = msgspec.to_builtins(replace(plain, partial=None, on_reply=None))
+        del fields["partial"], fields["on_reply"]  # stored fingerprints were made without them
         identity = (provider, fields)
     return hashlib.sha256(msgspec.json.encode(identity, order="sorted")).hexdigest()
 

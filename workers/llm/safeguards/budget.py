@@ -502,17 +502,19 @@ class BudgetedProvider(ProviderWrapper):
         renewing = asyncio.create_task(meter.keep())
         try:
             reply = await self._provider.call(replace(paid, meter=meter))
+            if request.forwarded is None and paid.max_output_tokens != request.max_output_tokens:
+                # The reply is recorded and stored as that of the original prompt, so it must be complete.
+                if reply.stop is Stop.TRUNCATED:
+                    raise self._budgets.cut_off(held, paid.max_output_tokens)
+                usage = msgspec.structs.replace(reply.usage, prompt_sha256=fingerprint(self.name, request))
+                reply = replace(reply, usage=usage)
+            if request.on_reply:
+                request.on_reply(reply)
+            return reply
         finally:
             renewing.cancel()
             await self._budgets.end(held, meter.spent, is_logged=meter.is_logged, assumed=meter.assumed)
             await asyncio.wait([renewing])
-        if request.forwarded is not None or paid.max_output_tokens == request.max_output_tokens:
-            return reply
-        # The reply is recorded and stored as that of the original prompt, so it must be complete.
-        if reply.stop is Stop.TRUNCATED:
-            raise self._budgets.cut_off(held, paid.max_output_tokens)
-        usage = msgspec.structs.replace(reply.usage, prompt_sha256=fingerprint(self.name, request))
-        return replace(reply, usage=usage)
 
     async def _origin_of(self, request: Call) -> Origin | None:
         """Return a call's origin with the ceilings that limit it. None of them stops a free call."""

@@ -72,6 +72,9 @@ class CostLoggingProvider(ProviderWrapper):
             return await self._provider.call(request)
         cost = CallCost()
         try:
-            return await self._provider.call(replace(request, meter=cost))
+            reply = await self._provider.call(replace(request, meter=cost))
+            if request.on_reply:
+                request.on_reply(reply)
+            return reply
         finally:
             await run_to_end(cost.write(self._log, request.origin), WRITE_SECONDS)

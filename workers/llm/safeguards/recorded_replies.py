@@ -14,7 +14,7 @@ import asyncio
 import uuid
 import zlib
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Protocol
@@ -26,6 +26,7 @@ from typing_extensions import override
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import poll
+from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import (
     Call,
@@ -169,18 +170,27 @@ class RecordedProvider(ProviderWrapper):
         if isinstance(kept, Reply):
             return _for_nothing(kept)
         self._count("miss")
+        replies: list[Reply] = []
         async with self._held(prompt, kept):
-            reply = await self._provider.call(request)
-            # An agent that has read a secret may repeat it, and a stream splits it beyond recognition.
-            if request.forwarded and self._redact.finds_known(
-                request.forwarded.body.decode(errors="replace")
-            ):
-                return reply
             try:
-                await patiently(partial(self._store.put, prompt, reply))
-            except Unavailable:
-                self._count("away")
+                reply = await self._provider.call(replace(request, on_reply=replies.append))
+            except asyncio.CancelledError:
+                if replies:  # it is paid for, and the task's next worker will ask again
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(LEASE_SECONDS):
+                            await self._record(prompt, request, replies[0])
+                raise
+            await run_to_end(self._record(prompt, request, reply), LEASE_SECONDS)
         return reply
+
+    async def _record(self, prompt: str, request: Call, reply: Reply) -> None:
+        # An agent that has read a secret may repeat it, and a stream splits it beyond recognition.
+        if request.forwarded and self._redact.finds_known(request.forwarded.body.decode(errors="replace")):
+            return
+        try:
+            await patiently(partial(self._store.put, prompt, reply))
+        except Unavailable:
+            self._count("away")
 
     async def _kept(self, prompt: str, request: Call) -> Reply | str:
         """Return the reply, or the name under which this call holds the prompt."""

@@ -18,9 +18,10 @@ from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import OwnPrice, Price, budget_price, check_prices, price_of
-from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Origin, Reply, Stop
+from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Origin, Reply, Stop, fingerprint
 from codeconvoy.workers.llm.safeguards.budget import RENEW_SECONDS, BudgetedProvider, Budgets
 from codeconvoy.workers.llm.safeguards.budget_state import LEASE_SECONDS, LOST, BudgetState
+from codeconvoy.workers.llm.safeguards.cost_log import CostLoggingProvider
 from codeconvoy.workers.llm.safeguards.metered import MeteredProvider
 from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
@@ -176,6 +177,43 @@ def test_a_call_that_is_cancelled_while_it_is_booked_counts_at_its_cost() -> Non
         assert paid.log.ledgers["job"].spent.nano_usd == (await paid.state()).spent.nano_usd == SPENT
 
     calling = None
+    virtually(go)
+
+
+@pytest.mark.parametrize("caps", [RICH, Budget()])
+@pytest.mark.parametrize("slow_step", ["booking", "recording"])
+def test_a_call_that_is_cancelled_after_its_reply_is_not_paid_again(slow_step, caps) -> None:
+    model = Model()
+    stalled = asyncio.Event()
+
+    async def stall(step):
+        if step == slow_step and model.asked and not stalled.is_set():
+            stalled.set()
+            await asyncio.sleep(5)
+
+    class SlowLog(Log):
+        async def write(self, job_id, fact):
+            await stall("booking")
+            await super().write(job_id, fact)
+
+    class SlowReplies(MemoryReplies):
+        async def put(self, prompt, reply):
+            await stall("recording")
+            await super().put(prompt, reply)
+
+    async def go() -> None:
+        paid = Paid(model, log=SlowLog())
+        logged = CostLoggingProvider(paid.provider, paid.log)
+        paid.provider = RecordedProvider(logged, "p", SlowReplies(), paid.metrics)
+        calling = asyncio.create_task(paid.call(caps))
+        await stalled.wait()
+        calling.cancel()
+        await asyncio.wait([calling])
+        assert calling.cancelled()
+        await paid.call(caps)
+        assert len(model.asked) == 1
+        assert fingerprint("p", model.asked[0]) == fingerprint("p", request())
+
     virtually(go)
 
 

@@ -78,7 +78,10 @@ def _filled_in(
     first = wanted.remote or default_remote(source)
     base = base_on(first)
     # In the clone of a fork, the branch of that name tracks the original repository.
-    found = find_remotes(source.repo, base, wanted, fallback=first)
+    # If the servers have renamed it, the clone may still have it under a usual name.
+    names = (base,) if wanted.base else (base, "main", "master")
+    branch = next((name for name in names if f"branch.{name}.remote" in source.repo.config), base)
+    found = find_remotes(source.repo, branch, wanted, fallback=first)
     if found.remote != first:
         base = base_on(found.remote)
     return msgspec.structs.replace(found, base=base)

@@ -122,12 +122,14 @@ def test_two_worktrees_of_a_repository_are_one_target(hosted, tmp_path):
 
 
 @pytest.mark.node
-def test_the_clone_of_a_fork_proposes_to_the_repository_that_its_main_tracks(hosted):
+@pytest.mark.parametrize("local_name", ["main", "master"])
+def test_the_clone_of_a_fork_proposes_to_the_repository_that_its_main_tracks(hosted, local_name):
     original, other = hosted("original", {"convoy.toml": b'check = "true"\n'})
     _, clone = hosted("shop", {"convoy.toml": b'check = "false"\n'})
     git(clone, "remote", "add", "upstream", git(other, "remote", "get-url", "origin"))
     git(clone, "config", "branch.main.remote", "upstream")
     git(clone, "config", "branch.main.pushRemote", "origin")
+    git(clone, "branch", "-M", "main", local_name)
     git(clone, "switch", "--quiet", "--create", "spike")
     job = planned(clone, pr=True)
     assert (job.spec.pull_request.remote, job.spec.pull_request.fork) == ("upstream", "origin")

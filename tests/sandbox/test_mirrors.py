@@ -221,6 +221,8 @@ def test_logins_are_found_where_each_tool_keeps_them(tmp_path, files, variables)
         ("//m.test/r/:@acme:_authToken=s3cret", "registries: {'https://m.test/r/': {scopes: ['@acme']}}", ""),
         ("", "registries: {'@acme': 'https://m.test/r/'}", "//m.test/r/:_authToken=s3cret"),
         ("", "_auth: {'https://m.test/r/': {'@acme': {authToken: s3cret}}}", ""),
+        ("@acme:registry=${UNSET:-https://m.test/r/}\n//m.test/:_authToken=${TOKEN:-none}", "", ""),
+        ("", "", "@acme:registry=https://m.test/r/ ; ours\n//m.test/:_authToken=s3cret # until May"),
         ("//m.test/r/:_authToken=s3cret", "", "@acme:registry=https://m.test/r/"),
     ],
 )
@@ -233,6 +235,12 @@ def test_pnpm_gets_its_registries_and_the_worker_keeps_their_logins(tmp_path, lo
     assert [path for path, text in found.settings_files.items() if "m.test" in text] == [name]
     assert "@acme:registry=https://m.test/r/\n" in found.settings_files[name]
     assert "s3cret" not in str([found.settings_files, found.variables])
+
+
+def test_pnpm_gets_the_exceptions_to_its_minimum_release_age(tmp_path):
+    name = ".config/pnpm/config.yaml"
+    plant(tmp_path, {name: "minimumReleaseAge: 1440\nminimumReleaseAgeExclude: ['@acme/*']"})
+    assert "@acme/*" in find_toolchains({"HOME": str(tmp_path)}).settings_files[name]
 
 
 @pytest.mark.parametrize(("folder", "name"), [(".pip", "pip.conf"), (".config/pnpm", "config.yaml")])

@@ -17,7 +17,12 @@ _NPM_OPTIONS = (
     *("strict-ssl", "legacy-peer-deps", "ignore-scripts", "engine-strict", "save-exact", "audit", "fund"),
     *("update-notifier", "omit-lockfile-registry-resolved", "replace-registry-host", "nodedir", "yes"),
 )
-_PNPM_OPTIONS = ("strictSsl", "ignoreScripts", "engineStrict", "saveExact", "minimumReleaseAge")
+_PNPM_OPTIONS = (
+    *("strictSsl", "ignoreScripts", "engineStrict", "saveExact"),
+    *("minimumReleaseAge", "minimumReleaseAgeExclude"),
+)
+_VARIABLE = re.compile(r"\$\{(\w+)(?:\?|:?-([^}]*))?\}")
+_COMMENT = re.compile(r"[ \t][#;].*")
 _PNPM_STORE = "~/.local/share/pnpm/store"
 
 
@@ -70,10 +75,11 @@ def _read_npmrc(settings: ToolSettings) -> dict[str, str]:
 
 
 def _expand(settings: ToolSettings, text: str) -> str:
-    return re.sub(r"\$\{(\w+)\??\}", lambda name: settings.environment.get(name[1], ""), text)
+    return _VARIABLE.sub(lambda match: settings.environment.get(match[1]) or match[2] or "", text)
 
 
 def _parse_ini(settings: ToolSettings, text: str) -> dict[str, str]:
+    text = _COMMENT.sub("", text)
     return {key: value.strip("\"'") for key, value in ASSIGNMENT.findall(_expand(settings, text))}
 
 

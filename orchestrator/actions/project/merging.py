@@ -34,6 +34,7 @@ from codeconvoy.orchestrator.actions.project.scratch_tree import (
     paths_of,
     replacing,
 )
+from codeconvoy.orchestrator.actions.project.uncommitted import untracked_in_the_way
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import first_names
@@ -45,6 +46,7 @@ from codeconvoy.workers.git.trees import changed_files, files_of
 
 _NAMED = 10
 _UNCHANGED = "Nothing was changed. Correct that, and apply it again"
+_UNSIGNED = f"{_UNCHANGED}. If your signing key has a passphrase, unlock it first, as with `ssh-add KEY`"
 _FAST_FORWARD = {"--ff": "true", "--no-ff": "false", "--ff-only": "only"}
 """The values of `merge.ff`, by the options that override it."""
 _SIGNING = re.compile(r"-S.*|--gpg-sign(=.*)?|--no-gpg-sign")
@@ -249,9 +251,8 @@ class MergeTarget:
         is_signed = self._git("config", "--type=bool", "--default=false", "commit.gpgSign").strip() == "true"
         options = ["--gpg-sign" if is_signed else "--no-gpg-sign", *signing]  # the last one counts
         options += [part for parent in parents for part in ("-p", parent)]
-        return self._git(
-            "commit-tree", *options, tree, given=message, further=author, remedy=_UNCHANGED
-        ).strip()
+        remedy = _UNSIGNED if is_signed or signing else _UNCHANGED
+        return self._git("commit-tree", *options, tree, given=message, further=author, remedy=remedy).strip()
 
     def _child_of(self, base: str, commit: str) -> str:
         """Return a commit with the files of another one, so that git takes `base` as the merge base."""
@@ -368,7 +369,8 @@ class MergeTarget:
         status = self._list("status", "--porcelain", "--no-renames", "--untracked-files=no")
         staged = [line[3:] for line in status if line[0] != " "]
         edited = [line[3:] for line in status if line[3:] in touched]
-        if paths := sorted({*edited, *self._hidden_edits(touched), *self._untracked_in_the_way(touched)}):
+        untracked = untracked_in_the_way(self.root, touched, files_of(self.repo, self.head), self._git)
+        if paths := sorted({*edited, *self._hidden_edits(touched), *untracked}):
             reason = f"uncommitted work would be overwritten: {first_names(paths, _NAMED)}"
             raise BadInput("repository", reason, "Commit, stash or move these files first")
         if staged:
@@ -384,19 +386,6 @@ class MergeTarget:
                 content = self._git("hash-object", "--", path)
                 if content != self._git("rev-parse", f":0:{path}"):
                     yield path
-
-    def _untracked_in_the_way(self, paths: Collection[str]) -> Iterator[str]:
-        """Yield the untracked and ignored files at these paths, below them, or in place of their folders."""
-        tracked = files_of(self.repo, self.head)
-        for path in (PurePosixPath(name) for name in paths if name not in tracked):
-            for name in map(str, (*reversed(path.parents[:-1]), path)):
-                full = self.root / name
-                if full.is_symlink() or not full.is_dir():
-                    if os.path.lexists(full) and name not in tracked:
-                        yield name
-                    break
-            else:
-                yield from self._list("ls-files", "--others", "--", f":(literal){path}")
 
     def _list(self, command: str, *options: str) -> list[str]:
         return self._git(command, "-z", *options).split("\0")[:-1]

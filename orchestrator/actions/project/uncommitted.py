@@ -6,7 +6,7 @@ the repository's own settings are off. For a worktree of `convoy open`, the othe
 
 import os
 import tempfile
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path, PurePath
 
 import pygit2
@@ -37,6 +37,21 @@ def start_folder(source: Source, folder: PurePath) -> str:
     return next(
         (path for path in paths if is_normal(path) and path in tree and tree[path].type_str == "tree"), ""
     )
+
+
+def untracked_in_the_way(
+    root: Path, paths: Collection[str], tracked: Collection[str], run_git: Callable[..., str]
+) -> Iterator[str]:
+    """Yield the untracked and ignored files at these paths, below them, or in place of their folders."""
+    for path in (PurePath(name) for name in paths if name not in tracked):
+        for name in map(str, (*reversed(path.parents[:-1]), path)):
+            full = root / name
+            if full.is_symlink() or not full.is_dir():
+                if os.path.lexists(full) and name not in tracked:
+                    yield name
+                break
+        else:
+            yield from run_git("ls-files", "-z", "--others", "--", f":(literal){path}").split("\0")[:-1]
 
 
 def _filter_overrides(config: Sequence[ConfigEntry]) -> dict[str, str]:

@@ -11,14 +11,14 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.orchestrator.actions.project.held_back import runnable_files
-from codeconvoy.orchestrator.actions.project.uncommitted import OPENED_REFS, WorkingTree
+from codeconvoy.orchestrator.actions.project.uncommitted import OPENED_REFS, WorkingTree, untracked_in_the_way
 from codeconvoy.orchestrator.fleet.settings import WORKTREES
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.command import read_config
-from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.git.trees import changed_files, files_of
 from codeconvoy.workers.git.trial_merges import merge_trees
 
 _NAMED = 10
@@ -185,8 +185,9 @@ class Worktree:
 
     def _has_file_in_the_way(self, repo: pygit2.Repository, commit: str) -> bool:
         """Return whether a commit adds a file that is here already. git would overwrite an ignored one."""
-        changed = changed_files(repo, self._saved_commit(repo), commit)
-        return any(old is None and (self.path / path).is_file() for path, (old, _) in changed.items())
+        saved = self._saved_commit(repo)
+        changed = changed_files(repo, saved, commit)
+        return any(untracked_in_the_way(self.path, changed, files_of(repo, saved), self._tree().git))
 
     def _tree(self) -> WorkingTree:
         return WorkingTree(self.path, "worktree", is_opened=True)

@@ -144,6 +144,13 @@ def test_a_conflict_with_filtered_and_racy_files_runs_no_script_and_can_be_abort
     assert git(result.repo, "status", "--porcelain") == ""
 
 
+def test_a_failed_signature_advises_to_unlock_the_key(tmp_path):
+    result = Result(tmp_path)
+    result.configure({"commit.gpgSign": "true", "gpg.program": "false"})
+    with pytest.raises(BadInput, match="ssh-add"):
+        result.apply()
+
+
 def test_a_failing_filter_changes_nothing(tmp_path):
     result = Result(tmp_path)
     result.configure(FILTER | {"filter.own.smudge": "false"}, "a.txt filter=own")

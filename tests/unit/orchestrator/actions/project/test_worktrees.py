@@ -103,6 +103,14 @@ def test_opening_again_overwrites_no_ignored_file(drafted):
     assert (drafted.path / ".env").read_text() == "mine\n"
 
 
+@pytest.mark.parametrize(("mine", "added"), [(".env/keys", ".env"), (".env", ".env/example")])
+def test_opening_again_swaps_no_ignored_file_and_folder(drafted, mine, added):
+    (drafted.path / mine).parent.mkdir(exist_ok=True)
+    (drafted.path / mine).write_text("mine\n")
+    assert drafted.open(drafted.draft({".gitignore": b"", added: b"example\n"})) == ([], False)
+    assert (drafted.path / mine).read_text() == "mine\n"
+
+
 def test_opening_again_updates_only_a_worktree_without_edits(drafted):
     later = drafted.draft({"app.ini": b"port = 1\n"})
     assert drafted.open(later) == ([], True)

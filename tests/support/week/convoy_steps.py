@@ -1,0 +1,220 @@
+"""What a user does with codeconvoy during a week. Each command is compared with the model."""
+
+import tomllib
+from functools import partial
+
+from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, check_here
+from codeconvoy.orchestrator.actions.diff import read_diff
+from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import GivenSettings
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from tests.support.week.model import (
+    Goal,
+    Request,
+    Result,
+    State,
+    failing_tests,
+    marks_in,
+    marks_of,
+    unordered,
+)
+from tests.support.worlds.goal_jobs import goal_ids
+
+VERBS = ("call", "sign", "add")
+
+
+class ConvoyUser:
+    def __init__(self, user, jobs, agent):
+        self.user = user
+        self.random = user.random
+        self.agent = agent
+        self._jobs = jobs
+
+    @property
+    def jobs(self):
+        self._jobs.repo = self.user.here
+        return self._jobs
+
+    @property
+    def result(self):
+        return self.user.result
+
+    def status(self):
+        inbox = self.jobs.wait(read_inbox(self.jobs.fleet, self.user.here))
+        shown = {goal.goal_id: goal.state.name for goal in inbox.history} if inbox else {}
+        assert shown.keys() == {goal.goal_id for goal in self.result.goals}, f"status lists {shown}"
+        for goal in self.result.goals:
+            assert shown[goal.goal_id] in goal.labels, f"status shows {shown[goal.goal_id]} for {goal}"
+        self.user.result_branch = inbox.result_branch if inbox else ""
+        return inbox
+
+    def follow_advice(self, *, to_the_end):
+        """Run what `status` and refusals advise: all of it, or what comes before `apply`."""
+        followed = []
+        while (inbox := self.status()) and (command := inbox.next_command):
+            if command == "convoy apply" and not to_the_end:
+                assert self.result.pending, "apply is advised, and nothing is pending"
+                return
+            print("  advised:", command)
+            assert command not in followed, f"{followed} leads back to {command}"
+            followed.append(command)
+            commands = {"convoy apply": self._apply_as_advised, "convoy update": self.update}
+            assert command in commands, f"{command} is advised, although every job has succeeded"
+            commands[command]()
+        assert not self.result.pending, "goals are pending, and nothing is advised"
+
+    # Jobs
+
+    def _request(self, verbs=VERBS):
+        request = Request(self.random.choice(verbs), f"n{next(self.user.numbers)}")
+        print("    request:", request)
+        return request
+
+    def _finish(self, start):
+        self.result.record(State.SQUASHED)
+        self.agent.result = self.result
+        self.agent.visible = marks_of(self.result.tree_on(self.user.files()))
+        if (first := start()) is None:
+            return None
+        job = first
+        is_new_work = not job.spec.retry.is_update
+        if job.status is JobStatus.FAILED and is_new_work and failing_tests(self.user.files()):
+            job = self._mend_and_retry(job)
+        assert not self.agent.faults, self.agent.faults
+        assert job.status is JobStatus.SUCCEEDED, job.reason
+        print("   ", job.imported.start)
+        if self.result.pending and self.user.branch:
+            assert_same(self.user.files(job.published.commit), self.result.tree_on(self.user.files()))
+        return first
+
+    def _mend_and_retry(self, job):
+        """New work succeeds only if the whole check passes."""
+        print("    mend and retry:", job.reason)
+        self.user.mend_tests()
+        jobs = self.jobs
+        assert jobs.wait(read_inbox(jobs.fleet, jobs.repo)).next_command == f"convoy retry {job.job_id[:8]}"
+        return jobs.finish(jobs.wait(plan_retry(jobs.fleet, job)))
+
+    def run(self, verbs=VERBS, most=3):
+        goals = [Goal([self._request(verbs)]) for _ in range(self.random.randint(1, most))]
+        self.result.goals += goals
+        texts = [str(goal.requests[0]) for goal in goals]
+        fields = tomllib.loads((self.user.here / "convoy.toml").read_text())
+        fields |= {"owner": current_owner(), "has_default_owner": True, "given": GivenSettings()}
+        job = self._finish(partial(self.jobs.run, *texts, preflight=True, fresh_check=True, **fields))
+        for goal, text in zip(goals, texts, strict=True):
+            goal.goal_id = goal_ids(job)[text]
+
+    def run_while_committing(self):
+        user = self.user
+        steps = [user.commit, user.conflict, user.rename_function, user.rename_folder, user.amend]
+        self.agent.meanwhile = self.random.choice(steps)
+        print("    meanwhile:", self.agent.meanwhile.__name__)
+        self.run(most=2)
+
+    def run_detached(self):
+        """Two jobs on a detached HEAD stay apart, and one `apply` brings both."""
+        user = self.user
+        branch = user.branch
+        user.git("switch", "--detach")
+        user.commit()
+        user.mend_tests()
+        user.branch = ""
+        user.results[""] = Result()
+        self.run(most=1)
+        self.random.choice([user.commit, user.edit_settings, user.clean])()  # nothing updates such a job
+        self.run(("call", "add"), most=1)
+        self.follow_advice(to_the_end=True)
+        del user.results[""]
+        user.branch = branch
+        user.git("switch", branch)
+
+    def tell(self):
+        if goals := [goal for goal in self.result.goals if State.DROPPED not in goal.states]:
+            goal = self.random.choice(goals)
+            print("    goal:", goal.requests[0])
+            goal.requests.append(self._request())
+            self._finish(partial(self.jobs.tell, goal.goal_id, str(goal.requests[-1])))
+
+    def update(self, job=None):
+        self._finish(partial(self.jobs.update, job or self.status().job_to_update))
+
+    def undo(self):
+        if not (goals := [goal for goal in self.result.goals if goal.states == {State.PENDING}]):
+            return
+        goal = self.random.choice(goals)
+        print("    goal:", goal.requests[0])
+        self.result.record(State.SQUASHED)
+        try:
+            self.jobs.undo(goal.goal_id)
+        except BadInput:
+            signed = [request in goal.requests for request in self.result.pending if request.verb == "sign"]
+            if all(signed) or not any(signed):  # no other goal can have built on its line
+                raise
+        else:
+            for request in goal.requests:
+                request.state = State.DROPPED
+
+    # Applying
+
+    def _apply_as_advised(self):
+        try:
+            self._apply_beside_own_work()
+        except MergeRefused as refusal:
+            print("    refused:", refusal.reason)
+            self.update(self.jobs.wait(self.jobs.fleet.jobs().job(refusal.job_id)))
+            self._apply_beside_own_work()
+
+    def _apply_beside_own_work(self):
+        try:
+            self._apply_once()
+        except BadInput as refusal:
+            is_signed = any(request.verb == "sign" for request in self.result.pending)
+            if not (refusal.field == "repository" and is_signed and "list" in self.user.uncommitted):
+                raise
+            self.user.save()
+            self._apply_once()
+
+    def _apply_once(self):
+        user = self.user
+        head = user.git("rev-parse", "HEAD")
+        before = user.files()
+        diff = self.jobs.wait(read_diff(self.jobs.fleet, None, user.here))
+        check = ApplyCheck(partial(check_here, Settings(cache=self.jobs.fleet.cache), CommandLog()))
+        try:
+            self.jobs.apply(squash=self.random.random() < 0.2, check=check, leaves_conflicts=False)
+        except BadInput:
+            assert user.git("rev-parse", "HEAD") == head, "a refused apply has moved the branch"
+            raise
+        finally:
+            edited = [line.split()[-1] for line in user.git("status", "--porcelain").splitlines()]
+            on_disk = {path: (user.here / path).read_text() for path in edited}
+            assert on_disk == user.uncommitted, "apply has changed uncommitted work"
+        after = user.files()
+        assert failing_tests(after) <= failing_tests(before), f"apply has broken {failing_tests(after)}"
+        assert_same(after, self.result.tree_on(before))
+        assert added_marks(diff.patch) == self.result.marks(State.PENDING), f"diff shows {diff.patch}"
+        dropped = user.history(f"{head}..") & self.result.marks(State.DROPPED)
+        assert not dropped, f"the history has {dropped}, which was dropped"
+        assert head in user.git("rev-list", "--first-parent", "HEAD"), "the tip has left the first parents"
+        self.result.record(State.SQUASHED)
+        self.result.record(State.PENDING)
+
+
+def added_marks(patch):
+    lines = patch.decode().splitlines()
+    added = marks_in(*(line for line in lines if line.startswith("+")))
+    return added - marks_in(*(line for line in lines if line.startswith("-")))
+
+
+def assert_same(files, expected):
+    files = unordered(files)
+    expected = unordered(expected)
+    pairs = {path: (files.get(path), expected.get(path)) for path in files | expected}
+    different = {path: pair for path, pair in pairs.items() if pair[0] != pair[1]}
+    assert not different, f"found and expected: {different}"

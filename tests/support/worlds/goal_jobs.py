@@ -106,7 +106,8 @@ class GoalJobs:
     def __init__(self, repo: Path, script: Script, check: str, runner: asyncio.Runner) -> None:
         self.repo = repo
         self.check = check
-        self.wait = runner.run
+        # On Python 3.11, `runner.run` formats each result twice while it restores its signal handler.
+        self.wait = runner.get_loop().run_until_complete
         self.memory = _GoalFleet({ROLE: script, REVIEWER: approving}, repo.parent / "cache")
         self.fleet = self.memory.connect()
         self.rounds = self.memory.rounds

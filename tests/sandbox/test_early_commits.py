@@ -166,3 +166,12 @@ def test_goals_land_although_each_look_finds_a_new_commit(repo, jobs, coder, mon
     result_of(repo, jobs, jobs.run("write a", "write b", "write c", "write d", parallel=2))
     assert all("mine" in files for files in coder.seen.values())
     assert len(jobs.rounds) == 4
+
+
+def test_a_file_that_has_landed_follows_the_folder_that_a_commit_renames(repo, jobs, coder):
+    commit(repo, {"lib/index": b"index\n"})
+    coder.during["write lib/a"] = lambda: commit(repo, {"lib/index": None, "src/index": b"index\n"})
+    files = result_of(repo, jobs, jobs.run("write lib/a", "write b", parallel=1, check=""))
+    assert {path for path in files if "/" in path} == {"src/index", "src/a"}
+    assert "src/a" in coder.seen["write b"]
+    assert len(jobs.rounds) == 2

@@ -30,6 +30,7 @@ from codeconvoy.workers.git.pruned import protect
 from codeconvoy.workers.git.source import Source, open_source
 from codeconvoy.workers.result.lifetime import why_outdated, why_surplus
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
+from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
 from codeconvoy.workers.tasks.git_work.read_ledger import record_ledger
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import (
@@ -112,7 +113,11 @@ class EarlyCommits:
         differences, _ = await access.incoming(source, lineage, commit)
         if differences is None:
             raise AgentError("the workspace has it")
-        edits, *further = parts_of(await access.edits(source, lineage, differences))
+        followed = await follow_folders(access.workspaces, source.repo, lineage, commit, differences)
+        if followed.conflicts:
+            raise AgentError("a new file can't follow its renamed folder")
+        own_edits = await access.edits(source, lineage, followed.differences)
+        edits, *further = parts_of([*own_edits, *followed.edits])
         if further or not _are_plain_files(differences):
             raise AgentError("its files can't be checked as one proposal")
         await asyncio.to_thread(protect, source, commit, access.cache)

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.budget import RAISE_CEILING
 from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
@@ -47,6 +48,8 @@ def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
     if not job.ended or job.spec is None or job.refusal is not None:
         return
     short = job.job_id[:SHORT_ID]
+    if (author := _author_to_repair(job)) is not None:
+        yield "repair", f'convoy tell {author.task.goal_id[:SHORT_ID]} "Make the check pass"'
     if has_work_left(job):
         budget = " --budget DOLLARS" if needs_budget(job.status, job.reason) else ""
         yield "continue", f"convoy retry {short}{budget}"
@@ -54,6 +57,19 @@ def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
     last = max(publishing, key=lambda state: state.number, default=None)
     if job.tally.changes and (last is None or last.status is not TaskStatus.DONE):
         yield "publish", f"convoy publish {short}"
+
+
+def _author_to_repair(job: JobState) -> TaskState | None:
+    """Return the last author of a retry that has only run the check again, in vain. So would the next one."""
+    retried = job.spec.retry.tasks if job.spec else ()
+    if job.status is not JobStatus.FAILED or not retried or not all(task.is_done for task in retried):
+        return None
+    if any(unit.stage is not Stage.DONE for unit in job.units.values()):
+        return None
+    if (checked := last_check(job)) is None or checked.passed or not checked.executed:
+        return None
+    authors = (job.tasks[task_id] for unit in job.units.values() if not unit.path for task_id in unit.authors)
+    return max(authors, key=lambda state: state.number, default=None)
 
 
 def may_have_draft(fleet: Fleet, state: TaskState) -> bool:

@@ -8,6 +8,7 @@ from codeconvoy.orchestrator.actions.apply import ApplyOptions, prepare_apply
 from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, check_here
 from codeconvoy.orchestrator.actions.retry import plan_retry
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings
@@ -140,3 +141,17 @@ def test_a_retry_keeps_the_options_and_ignores_the_file_of_another_branch(jobs, 
     git(jobs.repo, "switch", failed.published.branch)
     commit(jobs.repo, {"convoy.toml": b'check = "true"\n'})
     assert jobs.wait(plan_retry(jobs.fleet, failed)).check == check
+
+
+def test_a_retry_that_has_only_repeated_a_failed_check_is_not_advised_again(jobs):
+    def advice():
+        return jobs.wait(read_inbox(jobs.fleet, jobs.repo)).next_command
+
+    commit(jobs.repo, RED)
+    first = jobs.run("call a", **BY_TEST)
+    assert advice() == f"convoy retry {first.job_id[:8]}"
+    jobs.finish(jobs.wait(plan_retry(jobs.fleet, first)))
+    goal = goal_ids(first)["call a"][:8]
+    assert advice() == f'convoy tell {goal} "Make the check pass"'
+    succeeded(jobs.tell(goal, "call old"))
+    assert advice() == "convoy apply"

@@ -146,7 +146,12 @@ def _settle(attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger]
     if not any(map(workspace.kept_paths, changes)):
         is_given_up = is_finished or goal.is_carried or goal.result is ResultState.DROPPED
         if is_given_up:
-            return _undone(followed, workspace, changes, branch)
+            undone = _undone(followed, workspace, changes, branch)
+            if not undone.is_to_take_out and _has_applied_work(attempts, workspaces):
+                return replace(
+                    undone, view=goal.standing_as(ResultState.APPLIED, "applied; follow-up undone")
+                )
+            return undone
         return followed
     if is_finished:
         return replace(followed, view=_on_branch(attempts, goal, workspace, changes, branch))
@@ -187,6 +192,14 @@ def _last_changes(
             if changes:
                 return workspace, changes
     return None, ()
+
+
+def _has_applied_work(attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger]) -> bool:
+    for name, ledger in workspaces.items():
+        _, changes = _last_changes(attempts, {name: ledger})
+        if any(ledger.is_applied(change) and ledger.kept_paths(change) for change in changes):
+            return True
+    return False
 
 
 def _is_rescued(goal: GoalView, workspace: ResultLedger | None) -> bool:

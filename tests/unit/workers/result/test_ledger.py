@@ -273,3 +273,10 @@ def test_a_goal_can_be_dropped_after_its_carrying_was_cancelled(repo, jobs):
     states, command = shown(jobs)
     assert states["sign bob"] == "dropped"
     assert command != "convoy update"
+
+
+def test_a_goal_stays_applied_if_only_its_follow_up_is_undone(jobs):
+    goal_id = goal_ids(jobs.run("write a"))["write a"]
+    jobs.apply()
+    jobs.undo(jobs.tell(goal_id, "write b").job_id)
+    assert shown(jobs) == ({"write a": "applied"}, "")

@@ -7,6 +7,7 @@ import pytest
 from codeconvoy.orchestrator.actions.apply import ApplyOptions, prepare_apply
 from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, check_here
 from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.actions.successor import plan_successor
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
@@ -103,6 +104,14 @@ def test_the_check_is_the_one_that_the_branch_has_now(jobs, fields):
     first = jobs.run("call a", "write b", check="sh all.sh", **fields)
     commit(jobs.repo, NEW_SCRIPT | RENAMED)
     assert is_refused_until_its_culprit_is_updated(jobs, first)
+
+
+def test_the_settings_are_those_of_the_worktree_that_has_the_branch_now(jobs, tmp_path):
+    first = jobs.run("call a", check="", given=GivenSettings())
+    git(jobs.repo, "switch", "-c", "other")
+    git(jobs.repo, "worktree", "add", str(tmp_path / "linked"), "main")
+    (tmp_path / "linked/convoy.toml").write_text('check = "sh tests.sh"')
+    assert jobs.wait(plan_successor(jobs.fleet, first, first.spec)).check == "sh tests.sh"
 
 
 def test_a_result_without_a_gate_is_repaired(jobs):

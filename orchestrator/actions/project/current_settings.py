@@ -22,7 +22,8 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.git.source import Source, open_source, ref_name
+from codeconvoy.workers.git.source import Local, Source, open_source, ref_name
+from codeconvoy.workers.result.identity import RepositoryIdentity
 
 
 def held_to(spec: JobSpec, base: Base) -> JobSpec:
@@ -82,6 +83,10 @@ def _ignores_file(spec: JobSpec) -> bool:
 def _defaults_of_ref(source: Source, ref: str, directory: str) -> JobDefaults | None:
     if source.opened.workdir and ref_name(source, "HEAD") == ref:
         return _working_defaults(Path(source.opened.workdir), directory)
+    if isinstance(source.location, Local):
+        worktree = RepositoryIdentity(str(source.location.path)).worktree_on(ref)
+        if worktree is not None:
+            return _working_defaults(worktree, directory)
     if ref == source.commit:  # a commit never changes, and may lack the edits with which the job began
         return None
     return committed_defaults(source.repo, source.commit, directory)

@@ -142,7 +142,7 @@ def checked_spec(changes: JobChanges, target: MergeTarget) -> JobSpec | None:
     if job.spec is None:
         return None
     spec = held_to(job.spec, changes.workspace.base) if changes.workspace else job.spec
-    spec = with_settings_at(target.root, target.repo, job, spec)
+    spec = with_settings_at(target.root, target.repo, target.head, job, spec)
     if spec.check:
         return spec
     return None

@@ -114,6 +114,16 @@ def test_the_settings_are_those_of_the_worktree_that_has_the_branch_now(jobs, tm
     assert jobs.wait(plan_successor(jobs.fleet, first, first.spec)).check == "sh tests.sh"
 
 
+@pytest.mark.parametrize("how", ["--message=Rename", "--amend"])
+def test_the_check_follows_the_folder_in_which_its_job_began(jobs, how):
+    commit(jobs.repo, {"web/page": b"page\n", "web/convoy.toml": b'check = "test -e page"\n'})
+    first = jobs.run("write web/page", directory="web", check="test -e page")
+    git(jobs.repo, "mv", "web", "site")
+    git(jobs.repo, "commit", "--no-edit", how)
+    assert jobs.wait(plan_successor(jobs.fleet, first, first.spec)).directory == "site"
+    assert apply(jobs, first)["site/page"] == "web/page\n"
+
+
 def test_a_result_without_a_gate_is_repaired(jobs):
     first = jobs.run("call a", "write b", gate=False)
     commit(jobs.repo, RENAMED)

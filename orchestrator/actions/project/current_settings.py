@@ -2,7 +2,7 @@
 
 As for `convoy run`, that is the file in the working tree, with its uncommitted edits. If the branch is not
 checked out, it is the committed one. The result's own copy is never read, since agents can edit it. Without
-any file, as after `git clean`, the job's settings stay.
+any file, as after `git clean`, the job's settings stay. A job's directory follows a rename.
 """
 
 import asyncio
@@ -22,6 +22,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
 from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.renamed_folders import present_folder
 from codeconvoy.workers.git.source import Local, Source, open_source, ref_name
 from codeconvoy.workers.result.identity import RepositoryIdentity
 
@@ -42,15 +43,15 @@ def held_to(spec: JobSpec, base: Base) -> JobSpec:
     )
 
 
-def with_settings_at(root: Path, repo: pygit2.Repository, job: JobState, spec: JobSpec) -> JobSpec:
-    """Return a spec that stems from `job` with the settings of a working tree.
+def with_settings_at(root: Path, repo: pygit2.Repository, head: str, job: JobState, spec: JobSpec) -> JobSpec:
+    """Return a spec that stems from `job` with the settings of a working tree, which is at `head`.
 
     Raises:
         BadInput: its convoy.toml is invalid.
     """
-    if _ignores_file(spec):
-        return spec
-    return _below_options(_working_defaults(root, spec.directory), repo, job, spec)
+    directory = _directory_at(repo, head, job, spec)
+    defaults = None if _ignores_file(spec) else _working_defaults(root, directory)
+    return replace(_below_options(defaults, repo, job, spec), directory=directory)
 
 
 async def with_current_settings(job: JobState, successor: JobSpec, cache: Path) -> JobSpec:
@@ -68,12 +69,19 @@ async def with_current_settings(job: JobState, successor: JobSpec, cache: Path) 
             ref = ref_name(source, successor.ref)
         except (BadInput, Unavailable):  # perhaps only the workers can read the repository
             return successor
-        defaults = _defaults_of_ref(source, ref, successor.directory)
-        return _below_options(defaults, source.repo, job, successor)
+        directory = _directory_at(source.repo, source.commit, job, successor)
+        defaults = None if _ignores_file(successor) else _defaults_of_ref(source, ref, directory)
+        return replace(_below_options(defaults, source.repo, job, successor), directory=directory)
 
-    if successor.pull_request is not None or _ignores_file(successor):
+    if successor.pull_request is not None or (_ignores_file(successor) and not successor.directory):
         return successor
     return await asyncio.to_thread(read)
+
+
+def _directory_at(repo: pygit2.Repository, head: str, job: JobState, spec: JobSpec) -> str:
+    if spec.group:  # the directory is a part of the target's name
+        return spec.directory
+    return present_folder(repo, spec.directory, head, job.imported.commit if job.imported else "")
 
 
 def _ignores_file(spec: JobSpec) -> bool:

@@ -1,0 +1,32 @@
+"""Finds the present path of a folder that a branch has renamed."""
+
+from functools import partial
+from itertools import chain, islice
+
+import pygit2
+
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.git.contents import read_blob
+from codeconvoy.workers.git.trees import changed_files, has_folder
+from codeconvoy.workers.merge.folder_renames import SideChanges
+
+_MAX_COMMITS = 1_000
+
+
+def present_folder(repo: pygit2.Repository, folder: str, head: str, earlier: str) -> str:
+    """Return where `head` has a folder. One that was deleted or split evenly keeps its path.
+
+    `earlier` is a commit that may have the folder, if the branch was rewritten and no longer shows it.
+    """
+    tree = repo[head].peel(pygit2.Tree)
+    if not folder or has_folder(tree, folder):
+        return folder
+    history = islice(repo.walk(pygit2.Oid(hex=head)), _MAX_COMMITS)
+    rewritten = [repo[earlier].peel(pygit2.Commit)] if earlier and earlier in repo else []
+    last = next((commit for commit in chain(history, rewritten) if has_folder(commit.tree, folder)), None)
+    if last is None:
+        return folder
+    files = (Changed(path, *sides) for path, sides in changed_files(repo, str(last.id), head).items())
+    renames = SideChanges(files, partial(has_folder, tree)).destinations(partial(read_blob, repo))
+    targets = renames.get(folder, [])
+    return targets[0] if len(targets) == 1 else folder

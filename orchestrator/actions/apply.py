@@ -18,6 +18,7 @@ import pygit2
 
 from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, checked_spec
 from codeconvoy.orchestrator.actions.apply_plan import ApplyPlan, describe_commits, plan_apply
+from codeconvoy.orchestrator.actions.deleted_branch import deleted_branch_advice
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget, TrialMerge
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -339,9 +340,10 @@ class PendingApply:
         except MergeRefused as refused:
             if can_update:
                 raise
-            raise BadInput(
-                refused.field, refused.reason, f"Nothing was changed. {refused.bypass}"
-            ) from refused
+            view = self.changes.workspace
+            advice = deleted_branch_advice(view, refused.job_id) if view and not self.plan.must_pick else ""
+            remedy = ". ".join(filter(None, ("Nothing was changed", refused.bypass, advice)))
+            raise BadInput(refused.field, refused.reason, remedy) from refused
 
     def _judge(self, merge: TrialMerge, what: str, options: ApplyOptions) -> Sequence[str]:
         if merge.tree is None:

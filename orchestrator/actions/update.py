@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.deleted_branch import deleted_branch_advice
 from codeconvoy.orchestrator.actions.project.current_settings import held_to
 from codeconvoy.orchestrator.actions.record_applied import record_applied
 from codeconvoy.orchestrator.actions.submit import CHOICE_SECONDS
@@ -70,6 +71,8 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
         is_joined = running.spec is not None and running.spec.retry.is_update and running.ends_as is None
         return Continuation(running, is_ending=not is_joined)
     latest = on_result[0]
+    if advice := await asyncio.to_thread(deleted_branch_advice, view, latest.job_id):
+        raise BadInput("ref", f"the result follows {view.base.ref}, which was deleted", advice)
     planned = plan_update(view, on_result, jobs)
     spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd)
     # `convoy apply` checks exactly the commits that have not passed, so it can refuse no others.

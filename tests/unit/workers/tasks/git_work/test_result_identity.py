@@ -5,9 +5,9 @@ import pytest
 from codeconvoy.orchestrator.actions.apply import find_apply_target, prepare_apply
 from codeconvoy.orchestrator.actions.retry import plan_retry
 from codeconvoy.orchestrator.actions.tell import plan_follow_up, tell
-from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.views.inbox import read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.job_result import read_job_changes
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.result.identity import RepositoryIdentity
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
@@ -196,3 +196,22 @@ def test_an_old_result_follows_only_the_rename_of_its_own_branch(jobs, repo):
     assert listed(jobs, repo) == ["a"]
     git(repo, "branch", "-m", "better")
     assert files(repo, jobs.run("b")) == {"a", "b", "mine"}
+
+
+def test_the_advice_for_a_deleted_branch_brings_its_result(repo, jobs):
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    first = jobs.run("a")
+    git(repo, "switch", "-q", "main")
+    git(repo, "branch", "-d", "feature")
+    commit(repo, {"a": b"mine"})
+    with pytest.raises(BadInput, match="git branch feature && convoy update"):
+        jobs.apply(first.job_id, leaves_conflicts=False)
+    with pytest.raises(BadInput, match="git branch feature && convoy update"):
+        jobs.update(first)
+    git(repo, "branch", "feature")
+    jobs.update(first)
+    jobs.apply(first.job_id)
+    assert texts_of(repo, "main")["a"] == "agent"
+    git(repo, "branch", "-d", "feature")
+    assert not jobs.wait(read_inbox_of(jobs.fleet, first)).is_pending

@@ -251,9 +251,10 @@ async def _find_candidates(
         is_taken = bool(known) and known[-1] not in owned_by(owner, known, may_adopt=work.may_adopt)
         if private[stem].next_name != workspace_of_owner(stem, owner) or is_taken:
             following = private[stem].next_name
-        known = oldest_first((*shared.values(), *private.values()))
+        every = (*shared.values(), *private.values())
+        known = await _read_successors(origin, every) if work.is_update else oldest_first(every)
     own = owned_by(owner or "", known, may_adopt=work.may_adopt)
-    if not owner:
+    if not owner or work.is_update:  # after `git branch -M`, one owner can have two results on a branch
         own = with_successors(origin, own) or own
     if earlier is not None and owner == "" and not work.check:
         # A stranger's job may have carried the result away and failed, which must not fail this job.
@@ -264,6 +265,15 @@ async def _find_candidates(
         other = owner_of(known[-1], known) or "jobs without an owner"
         why_foreign = f"{known[-1].base.branch} belongs to {other}"
     return _Candidates(own, following, owner, why_foreign)
+
+
+async def _read_successors(name: str, several: Sequence[WorkspaceSeries]) -> list[WorkspaceView]:
+    """Return the known workspaces, the oldest first, with all that may have replaced the named one."""
+    known = oldest_first(several)
+    if name and known and known[-1].name != name:
+        for series in several:
+            await series.read_all()
+    return oldest_first(several)
 
 
 async def _first_names(

@@ -70,6 +70,9 @@ class WorkspaceSeries:
         if first == self._first:
             await self.read(number)
 
+    async def read_all(self) -> None:
+        await self.read_since(self._first)
+
     async def read_since(self, name: str) -> None:
         """Read a workspace and all later ones, if it is part of the series."""
         first, since = place_of(name)

@@ -215,3 +215,14 @@ def test_the_advice_for_a_deleted_branch_brings_its_result(repo, jobs):
     assert texts_of(repo, "main")["a"] == "agent"
     git(repo, "branch", "-d", "feature")
     assert not jobs.wait(read_inbox_of(jobs.fleet, first)).is_pending
+
+
+def test_an_update_reaches_the_result_of_a_branch_that_a_rename_has_replaced(repo, jobs):
+    first = jobs.run("a", owner="ann")
+    git(repo, "switch", "-qc", "second")
+    jobs.run("b", owner="ann")
+    git(repo, "branch", "-M", "feature")
+    commit(repo, {"a": b"mine"})
+    assert texts_of(repo, jobs.update(first).published.branch)["a"] == "agent"
+    inbox = jobs.wait(read_inbox(jobs.fleet, repo))
+    assert (inbox.next_command, len(inbox.to_apply)) == ("convoy apply", 2)

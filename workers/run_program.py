@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import IO, NamedTuple
 
 Argv = Sequence[str | os.PathLike[str]]
+_CLEAN_UP_SECONDS = 5.0
 
 
 class ProgramTimeout(TimeoutError):
@@ -91,6 +92,10 @@ def run_program(
             stdout, stderr = process.communicate(given, timeout=seconds)
         except subprocess.TimeoutExpired as late:
             raise ProgramTimeout(argv, seconds) from late
+        except (KeyboardInterrupt, SystemExit):
+            if own_session:  # the terminal's signal has not reached it
+                _end_session(process)
+            raise
         finally:
             if process.poll() is None:
                 _kill(process.pid, own_session)
@@ -136,6 +141,16 @@ async def run_program_async(
             _kill(process.pid, own_session)
         status = await process.wait()
     return ProgramResult(argv, status, stdout or b"", stderr or b"")
+
+
+def _end_session(process: subprocess.Popen[bytes]) -> None:
+    """Let a program and its children clean up before they are killed. git would leave its locks behind."""
+    try:
+        with suppress(ProcessLookupError, subprocess.TimeoutExpired):
+            os.killpg(process.pid, signal.SIGTERM)
+            process.communicate(timeout=_CLEAN_UP_SECONDS)  # the children hold the pipes, too
+    finally:
+        _kill(process.pid, with_session=True)
 
 
 def _kill(pid: int, with_session: bool) -> None:

@@ -16,6 +16,7 @@ MERGE_DRIVER = re.compile(r"merge\..*\.driver")
 _PROMISOR = re.compile(r"remote\..*\.promisor|extensions\.partialclone")
 _DRIVER_SCRIPT = """\
 from=$PWD; {enter}
+trap : TERM
 kept="$from"/%A.kept
 if [ -f ./%P ]; then cp -p ./%P "$kept" || exit 129; fi
 if [ -e ./%P ] || [ -L ./%P ]; then existed=true; else existed=false; fi
@@ -28,7 +29,7 @@ $existed || rm -f ./%P
 rm -f %O %A %B "$kept"
 exit $status"""
 """A driver expects git's three temporary files where it starts. One for lock files also rewrites the file
-itself, which is put back, since the merge is only a trial."""
+itself, which is put back even after an interrupt, since the merge is only a trial."""
 
 
 def started_in(

@@ -35,6 +35,7 @@ from codeconvoy.orchestrator.actions.project.scratch_tree import (
     replacing,
 )
 from codeconvoy.orchestrator.actions.project.uncommitted import untracked_in_the_way
+from codeconvoy.orchestrator.actions.project.uninterrupted import uninterrupted
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import first_names
@@ -302,9 +303,9 @@ class MergeTarget:
 
     def _advance(self, merge: TrialMerge, commit: str) -> None:
         if self._unwritten is None:
-            self._write_files(merge)
             remedy = f"The changes are staged. Correct that, and run: git reset --soft {commit[:12]}"
-            self._git("update-ref", "-m", "convoy apply", "HEAD", commit, self.head, remedy=remedy)
+            with self._writing_files(merge):
+                self._git("update-ref", "-m", "convoy apply", "HEAD", commit, self.head, remedy=remedy)
             self._checked_out = commit
         else:
             self._unwritten.append(merge)
@@ -312,13 +313,14 @@ class MergeTarget:
 
     def _leave_conflicts(self, merge: TrialMerge, records: Mapping[str, bytes]) -> None:
         """Write a merge with conflicts, and the files in the git directory by which `git commit` ends it."""
-        self._write_files(merge)
-        for name, content in {"MERGE_RR": merge.state.rerere, **records}.items():
-            if content:
-                (self._git_directory / name).write_bytes(content)
+        with self._writing_files(merge):
+            for name, content in {"MERGE_RR": merge.state.rerere, **records}.items():
+                if content:
+                    (self._git_directory / name).write_bytes(content)
 
-    def _write_files(self, merge: TrialMerge) -> None:
-        """Put a merge into the working tree and the index."""
+    @contextmanager
+    def _writing_files(self, merge: TrialMerge) -> Iterator[None]:
+        """Put a merge into the working tree and the index. Ctrl-C waits until the block has recorded it."""
         state = merge.state
         changed = changed_files(self.repo, self.head, state.tree)
         with self._scratch(self.head, changed) as scratch:
@@ -335,14 +337,20 @@ class MergeTarget:
             with suppress(BadInput):
                 self._git("update-index", "-q", "--ignore-submodules", "--refresh")
             self._git("update-ref", "ORIG_HEAD", self.head, remedy=_UNCHANGED)
-            # From here on, the tree has agents' files.
-            self._replay(scratch, "read-tree", "-m", "-u", self.head, state.tree)
-            if state.unmerged:
-                stages = replacing(merge.conflicts, state.unmerged)
-                self._replay(scratch, "update-index", "-z", "--index-info", given=stages)
-            for path, content in state.marked.items():
-                (self.root / path).parent.mkdir(parents=True, exist_ok=True)  # a sparse checkout may lack it
-                (self.root / path).write_bytes(content)
+            with uninterrupted():
+                self._write_state(scratch, merge)
+                yield
+
+    def _write_state(self, scratch: ScratchTree, merge: TrialMerge) -> None:
+        state = merge.state
+        # From here on, the tree has agents' files.
+        self._replay(scratch, "read-tree", "-m", "-u", self.head, state.tree)
+        if state.unmerged:
+            stages = replacing(merge.conflicts, state.unmerged)
+            self._replay(scratch, "update-index", "-z", "--index-info", given=stages)
+        for path, content in state.marked.items():
+            (self.root / path).parent.mkdir(parents=True, exist_ok=True)  # a sparse checkout may lack it
+            (self.root / path).write_bytes(content)
 
     def _replay(self, scratch: ScratchTree, *arguments: str, given: bytes = b"") -> None:
         """Run git with the files of a scratch tree as the answers of all filters."""

@@ -3,6 +3,7 @@
 import os
 import shlex
 import shutil
+import signal
 import subprocess
 import time
 from pathlib import Path
@@ -149,6 +150,38 @@ def test_a_failed_signature_advises_to_unlock_the_key(tmp_path):
     result.configure({"commit.gpgSign": "true", "gpg.program": "false"})
     with pytest.raises(BadInput, match="ssh-add"):
         result.apply()
+
+
+@pytest.fixture
+def ctrl_c():
+    """Return a shell command that interrupts this process, also if it runs in the background."""
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield f"kill -INT {os.getpid()}"
+    signal.signal(signal.SIGINT, before)
+
+
+def test_ctrl_c_in_a_merge_driver_changes_nothing(tmp_path, ctrl_c):
+    result = Result(tmp_path)
+    result.configure({"merge.own.driver": f"echo half >%P; {ctrl_c}; exec sleep 600"}, "a.txt merge=own")
+    with pytest.raises(KeyboardInterrupt):
+        result.merge()
+    assert git(result.repo, "status", "--porcelain") == ""
+
+
+@pytest.mark.parametrize(("mine", "merged"), [({}, "HEAD^2"), (CONFLICT, "MERGE_HEAD")])
+def test_ctrl_c_waits_for_a_merge_that_is_being_written(tmp_path, monkeypatch, ctrl_c, mine, merged):
+    result = Result(tmp_path)
+    commit(result.repo, mine)
+    replay = MergeTarget._replay
+
+    def interrupted(*arguments, **options):
+        replay(*arguments, **options)
+        subprocess.run(["sh", "-c", ctrl_c], check=True)
+
+    monkeypatch.setattr(MergeTarget, "_replay", interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        result.merge()
+    assert git(result.repo, "rev-parse", merged) == result.commit
 
 
 def test_a_failing_filter_changes_nothing(tmp_path):

@@ -198,7 +198,7 @@ class Call:
     partial: PartialReply | None = None
     """The reply is read into this, so that its cost is known if it breaks. Set inside of the chain."""
     on_reply: "Callable[[Reply], None] | None" = None
-    """Gets the reply before its cost is booked, since the call may be cancelled then."""
+    """Gets the reply as soon as it has come, since the call may be cancelled during any later wait."""
 
 
 class Stop(StrEnum):

@@ -499,17 +499,25 @@ class BudgetedProvider(ProviderWrapper):
         held = await self._budgets.hold(origin, worst, need, may_pause=request.forwarded is None)
         paid = fitted(request, price, held.worst)
         meter = BudgetMeter(self._budgets, held, worst_of(paid, price))
+
+        def as_asked(reply: Reply) -> Reply | None:
+            """Return the reply as that of the original prompt; None if the lowered limit has cut it off."""
+            if request.forwarded is not None or paid.max_output_tokens == request.max_output_tokens:
+                return reply
+            if reply.stop is Stop.TRUNCATED:
+                return None
+            usage = msgspec.structs.replace(reply.usage, prompt_sha256=fingerprint(self.name, request))
+            return replace(reply, usage=usage)
+
+        def pass_on(reply: Reply) -> None:
+            if request.on_reply and (whole := as_asked(reply)):
+                request.on_reply(whole)
+
         renewing = asyncio.create_task(meter.keep())
         try:
-            reply = await self._provider.call(replace(paid, meter=meter))
-            if request.forwarded is None and paid.max_output_tokens != request.max_output_tokens:
-                # The reply is recorded and stored as that of the original prompt, so it must be complete.
-                if reply.stop is Stop.TRUNCATED:
-                    raise self._budgets.cut_off(held, paid.max_output_tokens)
-                usage = msgspec.structs.replace(reply.usage, prompt_sha256=fingerprint(self.name, request))
-                reply = replace(reply, usage=usage)
-            if request.on_reply:
-                request.on_reply(reply)
+            reply = as_asked(await self._provider.call(replace(paid, meter=meter, on_reply=pass_on)))
+            if reply is None:
+                raise self._budgets.cut_off(held, paid.max_output_tokens)
             return reply
         finally:
             renewing.cancel()

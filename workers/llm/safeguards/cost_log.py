@@ -72,9 +72,6 @@ class CostLoggingProvider(ProviderWrapper):
             return await self._provider.call(request)
         cost = CallCost()
         try:
-            reply = await self._provider.call(replace(request, meter=cost))
-            if request.on_reply:
-                request.on_reply(reply)
-            return reply
+            return await self._provider.call(replace(request, meter=cost))
         finally:
             await run_to_end(cost.write(self._log, request.origin), WRITE_SECONDS)

@@ -111,4 +111,7 @@ class MeteredProvider(ProviderWrapper):
             if meter is not None:
                 meter.count(spent, assumption)
             self._spent["assumed" if assumption else "told"].inc(spent.usd)
-        return replace(reply, usage=msgspec.structs.replace(reply.usage, cost_usd=spent.usd))
+        reply = replace(reply, usage=msgspec.structs.replace(reply.usage, cost_usd=spent.usd))
+        if request.on_reply:
+            request.on_reply(reply)
+        return reply

@@ -181,7 +181,7 @@ def test_a_call_that_is_cancelled_while_it_is_booked_counts_at_its_cost() -> Non
 
 
 @pytest.mark.parametrize("caps", [RICH, Budget()])
-@pytest.mark.parametrize("slow_step", ["booking", "recording"])
+@pytest.mark.parametrize("slow_step", ["leaving", "booking", "recording"])
 def test_a_call_that_is_cancelled_after_its_reply_is_not_paid_again(slow_step, caps) -> None:
     model = Model()
     stalled = asyncio.Event()
@@ -196,6 +196,12 @@ def test_a_call_that_is_cancelled_after_its_reply_is_not_paid_again(slow_step, c
             await stall("booking")
             await super().write(job_id, fact)
 
+    class SlowLimiter(RetryingProvider):
+        async def call(self, request):
+            reply = await super().call(request)
+            await stall("leaving")
+            return reply
+
     class SlowReplies(MemoryReplies):
         async def put(self, prompt, reply):
             await stall("recording")
@@ -203,8 +209,10 @@ def test_a_call_that_is_cancelled_after_its_reply_is_not_paid_again(slow_step, c
 
     async def go() -> None:
         paid = Paid(model, log=SlowLog())
-        logged = CostLoggingProvider(paid.provider, paid.log)
-        paid.provider = RecordedProvider(logged, "p", SlowReplies(), paid.metrics)
+        metered = MeteredProvider(model, ROLE, PRICE, paid.metrics, clock)
+        logged = CostLoggingProvider(SlowLimiter(metered), paid.log)
+        budgeted = BudgetedProvider(logged, ROLE, PRICE, paid.budgets)
+        paid.provider = RecordedProvider(budgeted, "p", SlowReplies(), paid.metrics)
         calling = asyncio.create_task(paid.call(caps))
         await stalled.wait()
         calling.cancel()

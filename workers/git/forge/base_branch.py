@@ -82,6 +82,9 @@ def _filled_in(
     names = (base,) if wanted.base else (base, "main", "master")
     branch = next((name for name in names if f"branch.{name}.remote" in source.repo.config), base)
     found = find_remotes(source.repo, branch, wanted, fallback=first)
+    is_fork = found.remote == "upstream" or found.fork == first
+    if branch != base and not is_fork:  # another branch may track any remote, such as one for deployments
+        found = find_remotes(source.repo, base, wanted, fallback=first)
     if found.remote != first:
         base = base_on(found.remote)
     return msgspec.structs.replace(found, base=base)

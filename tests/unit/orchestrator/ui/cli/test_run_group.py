@@ -136,6 +136,17 @@ def test_the_clone_of_a_fork_proposes_to_the_repository_that_its_main_tracks(hos
     assert job.commit == git(original, "rev-parse", "main")
 
 
+@pytest.mark.node
+def test_a_remote_that_only_another_branch_is_deployed_to_gets_no_pull_request(hosted):
+    _, other = hosted("live", {"convoy.toml": b'check = "false"\n'})
+    server, clone = hosted("shop", {"convoy.toml": b'check = "true"\n'})
+    git(server, "branch", "-m", "main", "develop")
+    git(clone, "remote", "add", "deploy", git(other, "remote", "get-url", "origin"))
+    git(clone, "config", "branch.main.remote", "deploy")
+    job = planned(clone, pr=True)
+    assert (job.spec.pull_request.remote, job.commit) == ("origin", git(server, "rev-parse", "develop"))
+
+
 def test_with_pull_requests_a_clone_without_a_remote_is_unusable(tmp_path):
     root = repository(tmp_path / "repo", {"convoy.toml": b'check = "true"\n'})
     assert "git remote add" in plan(root, pr=True)[1][str(root)]

@@ -237,6 +237,12 @@ def test_pnpm_gets_its_registries_and_the_worker_keeps_their_logins(tmp_path, lo
     assert "s3cret" not in str([found.settings_files, found.variables])
 
 
+def test_npm_gets_a_file_that_is_named_with_a_tilde_and_a_key_without_a_value(tmp_path):
+    plant(tmp_path, {"work.npmrc": "legacy-peer-deps\n"})
+    found = find_toolchains({"HOME": str(tmp_path), "NPM_CONFIG_USERCONFIG": "~/work.npmrc"})
+    assert "legacy-peer-deps=true" in found.settings_files[".npmrc"].replace(" ", "")
+
+
 def test_pnpm_gets_the_exceptions_to_its_minimum_release_age(tmp_path):
     name = ".config/pnpm/config.yaml"
     plant(tmp_path, {name: "minimumReleaseAge: 1440\nminimumReleaseAgeExclude: ['@acme/*']"})

@@ -23,6 +23,7 @@ _PNPM_OPTIONS = (
 )
 _VARIABLE = re.compile(r"\$\{(\w+)(?:\?|:?-([^}]*))?\}")
 _COMMENT = re.compile(r"[ \t][#;].*")
+_BARE_KEY = re.compile(r"(?m)^[ \t]*([\w-]+)[ \t]*$")
 _PNPM_STORE = "~/.local/share/pnpm/store"
 
 
@@ -65,7 +66,7 @@ def read_pnpm(settings: ToolSettings) -> None:
 
 def _read_npmrc(settings: ToolSettings) -> dict[str, str]:
     variables = settings.variables_with("NPM_CONFIG_")
-    own = settings.home / variables.get("userconfig", ".npmrc")
+    own = settings.home / variables.get("userconfig", ".npmrc").removeprefix("~/")
     node = shutil.which("node", path=settings.environment.get("PATH", ""))
     installed = variables.get("globalconfig") or (
         Path(node).resolve().parent.parent / "etc/npmrc" if node else ""
@@ -79,7 +80,7 @@ def _expand(settings: ToolSettings, text: str) -> str:
 
 
 def _parse_ini(settings: ToolSettings, text: str) -> dict[str, str]:
-    text = _COMMENT.sub("", text)
+    text = _BARE_KEY.sub(r"\1=true", _COMMENT.sub("", text))
     return {key: value.strip("\"'") for key, value in ASSIGNMENT.findall(_expand(settings, text))}
 
 

@@ -46,9 +46,9 @@ from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Local, Source, borrow_objects, locate, ref_tip
-from codeconvoy.workers.result.goals import authors_of_changes
+from codeconvoy.workers.result.goals import authors_of_changes, origins_of
 from codeconvoy.workers.result.identity import RepositoryIdentity
-from codeconvoy.workers.runtime.projection.job_search import family_of
+from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
 MAX_LISTED = 100
@@ -443,6 +443,7 @@ async def prepare_changes(
     related = [*changes.jobs, *related_jobs(changes.latest, await family_of(fleet.jobs(), changes.latest))]
     ids = {name for member in related for name in (member.job_id, *member.tasks)}
     ids.update(change.job_id for change in changes.changes)
+    changes = replace(changes, origins=origins_of(view.name, await jobs_around(fleet.jobs(), changes.latest)))
 
     def prepare() -> PendingApply:
         target = _open_target(view.base, directory, fleet.cache)

@@ -76,7 +76,9 @@ class ApplyCheck:
     """Called with a note for the user before each run of the check."""
 
     def judge(self, changes: JobChanges, target: MergeTarget, tree: pygit2.Oid, what: str) -> Sequence[str]:
-        """Return a sentence on the verdict; none if there is no check, or the tree has passed it before.
+        """Return a sentence on each verdict; none if there is no check, or the tree has passed it before.
+
+        Each directory in which a job of the result began has a check of its own.
 
         Raises:
             MergeRefused: the tree breaks a test or a command that passes on the branch.
@@ -84,8 +86,21 @@ class ApplyCheck:
             Unavailable: the check can't run.
         """
         spec = checked_spec(changes, target)
-        if spec is None:
-            return ()
+        notes = list(self._judge_by(spec, changes, target, tree, what)) if spec else []
+        for other in _other_directories(changes, target, spec):
+            place = f"In {other.directory or 'the top directory'}"
+            try:
+                verdict = self._judge_by(other, JobChanges(changes.origins), target, tree, what)
+            except MergeRefused as refused:  # an update runs only the check of the latest job
+                advice = 'Name the failure to the goal that has worked there: convoy tell GOAL "…"'
+                remedy = f"Nothing was changed. {advice}. {_SKIP}"
+                raise BadInput("check", f"{place}, {refused.reason}", remedy) from refused
+            notes += (f"{place}: {note}" for note in verdict)
+        return tuple(notes)
+
+    def _judge_by(
+        self, spec: JobSpec, changes: JobChanges, target: MergeTarget, tree: pygit2.Oid, what: str
+    ) -> Sequence[str]:
         repo = target.repo
         view = changes.workspace
         passed = passed_commits(view, changes.jobs, spec)
@@ -146,6 +161,17 @@ def checked_spec(changes: JobChanges, target: MergeTarget) -> JobSpec | None:
     if spec.check:
         return spec
     return None
+
+
+def _other_directories(changes: JobChanges, target: MergeTarget, checked: JobSpec | None) -> list[JobSpec]:
+    """Return the present settings of each further directory in which a carried goal had a check."""
+    latest = {job.spec.directory: (job, job.spec) for job in changes.origins if job.spec and job.spec.check}
+    specs = (with_settings_at(target.root, target.repo, target.head, *pair) for pair in latest.values())
+    present = {spec.directory: spec for spec in specs}
+    if (last := checked or changes.latest.spec) is not None:
+        present.pop(last.directory, None)
+    tree = target.repo[target.head].peel(pygit2.Tree)
+    return [spec for folder, spec in present.items() if spec.check and (not folder or folder in tree)]
 
 
 def _refusal(changes: JobChanges, spec: JobSpec, reason: str) -> BadInput:

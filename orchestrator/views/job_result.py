@@ -53,6 +53,8 @@ class JobChanges:
     """If a branch's whole result is meant, those of the jobs that are not related to the latest one."""
     applied: AppliedChanges | None = None
     """If a branch's whole result is meant, the changes that are no longer a part of it."""
+    origins: Sequence[JobState] = ()
+    """For `apply`, the jobs whose goals were carried into the workspace, oldest first."""
 
     @property
     def latest(self) -> JobState:

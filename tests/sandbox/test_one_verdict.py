@@ -174,3 +174,15 @@ def test_a_retry_that_has_only_repeated_a_failed_check_is_not_advised_again(jobs
     assert advice() == f'convoy tell {goal} "Make the check pass"'
     succeeded(jobs.tell(goal, "call old"))
     assert advice() == "convoy apply"
+
+
+def test_each_directory_of_a_result_is_judged_by_its_own_check(jobs):
+    commit(jobs.repo, {"web/page": b"page\n", "server/main": b"main\n"})
+    first = jobs.run("call web/a", directory="web", check="[ ! -e a.call ] || cmp a.call ../api")
+    second = jobs.run("write server/b", directory="server", check="test -e main")
+    commit(jobs.repo, RENAMED)
+    with pytest.raises(BadInput, match="convoy tell GOAL"):
+        apply(jobs, second)
+    told = succeeded(jobs.tell(goal_ids(first)["call web/a"], "write web/page"))
+    files = apply(jobs, told)
+    assert (files["web/a.call"], files["server/b"]) == ("sum\n", "server/b\n")

@@ -87,6 +87,13 @@ def authors_of_changes(jobs: Iterable[JobState]) -> Mapping[str, TaskState]:
     return authors
 
 
+def origins_of(workspace: str, jobs: Sequence[JobState]) -> list[JobState]:
+    """Return the jobs whose goals were carried into a workspace, the oldest first."""
+    tasks = (state.task for job in jobs for state in job.tasks.values())
+    job_ids = {task.carried.job_id for task in tasks if task.carried and task.workspace == workspace}
+    return sorted((job for job in jobs if job.job_id in job_ids), key=lambda job: job.submitted_at)
+
+
 def _takes_over(carrying: TaskState, before: TaskState) -> bool:
     """Return whether a task that carries a goal has its conversation. It never hides a stopped follow-up."""
     if not kind_of(carrying.task.work).takes_messages:

@@ -57,6 +57,9 @@ async def _prepare_whole(fleet: Fleet, directory: Path, squash: bool) -> list[Pe
         check_ended(parts[0].changes)
         if whole.not_carried:
             raise BadInput("result", "its goals are still to be carried", "Run `convoy update` first")
+        if whole.is_discarded:
+            remedy = f"To get them after all: convoy apply {parts[0].changes.latest.job_id[:SHORT_ID]}"
+            raise BadInput("result", "its goals were dropped with their branch", remedy)
     *earlier, last = [await prepare_changes(fleet, part.changes, directory, squash=squash) for part in parts]
     running = (note for part in whole.parts if part not in parts for note in part.changes.notes)
     return [*earlier, replace(last, notes=(*last.notes, *running, *whole.notes))]

@@ -32,6 +32,8 @@ class WholeResult(NamedTuple):
     """The oldest comes first. If nothing is pending, the only one is the latest job."""
     not_carried: Sequence[InboxGoal] = ()
     """The goals that no part has, since they are still in a workspace that was replaced."""
+    is_discarded: bool = False
+    """Nothing is pending, since the user has deleted or reset the result branch."""
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -61,6 +63,8 @@ async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
             parts.append(ResultPart(_changes_in(inbox, ledger, goals, latest), goals))
     if latest.workspace and (known := inbox.workspaces.get(latest.workspace.name)):
         latest = replace(latest, workspace=replace(latest.workspace, applied=known.applied))
+        if known.is_discarded and not parts:
+            return WholeResult([ResultPart(latest)], not_carried, is_discarded=True)
     return WholeResult(parts or [ResultPart(latest)], not_carried)
 
 

@@ -280,3 +280,13 @@ def test_a_goal_stays_applied_if_only_its_follow_up_is_undone(jobs):
     jobs.apply()
     jobs.undo(jobs.tell(goal_id, "write b").job_id)
     assert shown(jobs) == ({"write a": "applied"}, "")
+
+
+def test_a_discarded_result_comes_only_by_its_id(repo, jobs):
+    job = jobs.run("write a")
+    git(repo, "branch", "-D", job.published.branch)
+    with pytest.raises(BadInput, match=f"convoy apply {job.job_id[:8]}"):
+        jobs.apply()
+    assert not added(repo)
+    jobs.apply(job.job_id)
+    assert added(repo) == {"a"}

@@ -61,8 +61,19 @@ async def _prepare_whole(fleet: Fleet, directory: Path, squash: bool) -> list[Pe
             remedy = f"To get them after all: convoy apply {parts[0].changes.latest.job_id[:SHORT_ID]}"
             raise BadInput("result", "its goals were dropped with their branch", remedy)
     *earlier, last = [await prepare_changes(fleet, part.changes, directory, squash=squash) for part in parts]
+    if whole.is_of_other_branch and last.plan.is_applied:
+        await _check_received(fleet, last.changes, directory)
     running = (note for part in whole.parts if part not in parts for note in part.changes.notes)
     return [*earlier, replace(last, notes=(*last.notes, *running, *whole.notes))]
+
+
+async def _check_received(fleet: Fleet, changes: JobChanges, directory: Path) -> None:
+    """Refuse to call a job applied to this branch if only the record of another branch says so."""
+    named = await prepare_changes(fleet, changes, directory, is_named=True)
+    if not (named.plan.is_applied or named.is_undone):
+        reason = f"{named.branch} lacks the latest job, which was applied to its own branch before"
+        remedy = f"To get it here too: convoy apply {changes.latest.job_id[:SHORT_ID]}"
+        raise BadInput("result", reason, remedy)
 
 
 async def _prepare_job(fleet: Fleet, job: JobState, directory: Path, squash: bool) -> PendingApply:

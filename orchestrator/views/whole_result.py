@@ -34,6 +34,8 @@ class WholeResult(NamedTuple):
     """The goals that no part has, since they are still in a workspace that was replaced."""
     is_discarded: bool = False
     """Nothing is pending, since the user has deleted or reset the result branch."""
+    is_of_other_branch: bool = False
+    """The branch has had no job, so the latest one of any branch stands in."""
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -51,7 +53,8 @@ async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
         Unavailable: the projection is too far behind.
     """
     if (inbox := await read_inbox(fleet, directory)) is None:
-        return WholeResult([ResultPart(await read_job_changes(fleet, await find_job(fleet.jobs(), None)))])
+        changes = await read_job_changes(fleet, await find_job(fleet.jobs(), None))
+        return WholeResult([ResultPart(changes)], is_of_other_branch=True)
     latest = await read_job_changes(fleet, inbox.result_job)
     not_carried = [goal for goal in inbox.to_update if _is_replaced(inbox, goal.workspace)]
     parts = []

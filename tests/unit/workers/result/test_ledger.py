@@ -290,3 +290,15 @@ def test_a_discarded_result_comes_only_by_its_id(repo, jobs):
     assert not added(repo)
     jobs.apply(job.job_id)
     assert added(repo) == {"a"}
+
+
+def test_work_on_one_branch_is_not_called_applied_to_another(repo, jobs):
+    git(repo, "branch", "release")
+    job = jobs.run("write a")
+    jobs.apply()
+    git(repo, "switch", "release")
+    with pytest.raises(BadInput, match=f"convoy apply {job.job_id[:8]}"):
+        jobs.apply()
+    jobs.apply(job.job_id)
+    assert added(repo) == {"a"}
+    assert jobs.apply().outcome == "already_applied"

@@ -199,6 +199,8 @@ class PendingApply:
     squash: bool
     title: str = ""
     """The subject of the commit, if it is not the job's title."""
+    later_work: tuple[str, ...] = ()
+    """Sentences on follow-ups that are left out. A refusal has them too, since the user may mean those."""
 
     @property
     def branch(self) -> str:
@@ -342,7 +344,9 @@ class PendingApply:
                 raise
             view = self.changes.workspace
             advice = deleted_branch_advice(view, refused.job_id) if view and not self.plan.must_pick else ""
-            remedy = ". ".join(filter(None, ("Nothing was changed", refused.bypass, advice)))
+            remedy = ". ".join(
+                filter(None, ("Nothing was changed", refused.bypass, advice, *self.later_work))
+            )
             raise BadInput(refused.field, refused.reason, remedy) from refused
 
     def _judge(self, merge: TrialMerge, what: str, options: ApplyOptions) -> Sequence[str]:
@@ -392,7 +396,8 @@ class PendingApply:
     def _result(self, outcome: ApplyOutcome, summary: str, *notes: str) -> Applied:
         job_id = self.changes.latest.job_id
         target = self.target
-        return Applied(job_id, outcome, target.branch, target.head, (), summary, self.notes + notes)
+        notes = (*self.notes, *self.later_work, *notes)
+        return Applied(job_id, outcome, target.branch, target.head, (), summary, notes)
 
 
 async def prepare_apply(

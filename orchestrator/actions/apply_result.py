@@ -90,7 +90,7 @@ async def _prepare_job(fleet: Fleet, job: JobState, directory: Path, squash: boo
     ]
     if elsewhere and pending.plan.is_applied:
         return await _prepare_job(fleet, elsewhere[-1].jobs[-1], directory, squash)
-    return replace(pending, notes=(*pending.notes, *_describe_later_work(elsewhere)))
+    return replace(pending, later_work=_describe_later_work(elsewhere))
 
 
 def _describe_later_work(goals: Sequence[InboxGoal]) -> tuple[str, ...]:
@@ -128,7 +128,7 @@ async def _prepare_again(fleet: Fleet, job: JobState, state: TaskState, director
         for commit, (ledger, change) in zip(commits, kept, strict=True)
     ]
     plan = ApplyPlan(pending.plan.commit, None, commits, commits, (), must_pick=True)
-    return replace(pending, plan=plan, notes=_describe_later_work([goal]), title=goal.title)
+    return replace(pending, plan=plan, notes=(), later_work=_describe_later_work([goal]), title=goal.title)
 
 
 def _commit_of(repo: pygit2.Repository, ledger: ResultLedger, change: Change) -> pygit2.Commit | None:

@@ -302,3 +302,15 @@ def test_work_on_one_branch_is_not_called_applied_to_another(repo, jobs):
     jobs.apply(job.job_id)
     assert added(repo) == {"a"}
     assert jobs.apply().outcome == "already_applied"
+
+
+def test_a_rewritten_job_that_conflicts_names_its_follow_up(repo, jobs):
+    job = jobs.run("sign bob")
+    jobs.apply()
+    git(repo, "reset", "HEAD~")
+    commit(repo, {"list": b"names: Bob\n"})
+    follow_up = jobs.tell(goal_ids(job)["sign bob"], "sign cay")
+    with pytest.raises(BadInput, match=f"convoy apply {follow_up.job_id[:8]}"):
+        jobs.apply(job.job_id, leaves_conflicts=False)
+    jobs.apply(follow_up.job_id)
+    assert texts_of(repo, "HEAD")["list"] == "names: Bob cay\n"

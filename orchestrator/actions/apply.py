@@ -382,6 +382,11 @@ class PendingApply:
         if conflicts:
             abort = "git reset --merge" if outcome is ApplyOutcome.SQUASHED else "git merge --abort"
             advice = f"Resolve the conflicts, then run `git add` and `git commit`. To give up: {abort}"
+            if outcome is ApplyOutcome.SQUASHED:
+                notes = (
+                    *notes,
+                    "Keep the `Convoy-` lines of the prepared message, or the goals stay pending",
+                )
             if self.plan.can_update:
                 advice += f". After that, the agents can resolve them: convoy update {self._short}"
             files = first_names(conflicts, NAMED)

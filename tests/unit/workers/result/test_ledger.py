@@ -314,3 +314,12 @@ def test_a_rewritten_job_that_conflicts_names_its_follow_up(repo, jobs):
         jobs.apply(job.job_id, leaves_conflicts=False)
     jobs.apply(follow_up.job_id)
     assert texts_of(repo, "HEAD")["list"] == "names: Bob cay\n"
+
+
+def test_a_squash_that_is_resolved_as_advised_is_applied(repo, jobs):
+    jobs.run("sign bob")
+    commit(repo, {"list": b"names: ann\n"})
+    assert any("prepared message" in note for note in jobs.apply(squash=True).notes)
+    (repo / "list").write_text("names: ann bob\n")
+    git(repo, "commit", "--all", "--no-edit")
+    assert shown(jobs) == ({"sign bob": "applied"}, "")

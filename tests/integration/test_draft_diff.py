@@ -36,15 +36,14 @@ def test_a_draft_is_refreshed_or_dated(redis_server, tmp_path, monkeypatch, work
 
     async def read():
         async with Redis.from_url(redis_server) as redis:
+            activities = RedisActivities(redis, uuid.uuid4().hex)
             fleet = SimpleNamespace(
-                redis=redis,
-                redis_prefix=uuid.uuid4().hex,
+                activities=lambda: activities,
                 records=lambda: SimpleNamespace(draft=draft),
                 workspaces=MemoryFleet({}, tmp_path).workspaces,
                 cache=tmp_path,
                 now=lambda: 90_000,
             )
-            activities = RedisActivities(redis, fleet.redis_prefix)
             await activities.write(task.task_id, Activity())
             worker = asyncio.create_task(work(activities))
             try:

@@ -131,6 +131,15 @@ def _recorded_commits(
     return found
 
 
+def squashed_tips(repo: pygit2.Repository, result: str, head: str, tips: Sequence[str]) -> list[str]:
+    """Return the tips of other branches that had a part of a result, and were then squashed into `head`."""
+    absent = list(walk(repo, result, [head]))
+    if not _rewritten_away(repo, absent, head, tips):  # one walk answers the usual case
+        return []
+    holding = (tip for tip in tips if _rewritten_away(repo, absent, head, [tip]))
+    return [tip for tip in holding if _was_squashed(repo, tip, head)]
+
+
 def _rewritten_away(
     repo: pygit2.Repository, commits: Sequence[pygit2.Commit], head: str, former_heads: Sequence[str]
 ) -> set[pygit2.Oid]:

@@ -9,7 +9,7 @@ import pygit2
 
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.result.comparison import Comparison, change_of, compare_result
+from codeconvoy.workers.result.comparison import Comparison, change_of, compare_result, squashed_tips
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 _REFLOG_ENTRIES = 100
@@ -29,13 +29,20 @@ class ResultBranch(NamedTuple):
     applied: AppliedChanges
     former_heads: tuple[str, ...] = ()
     """Recent tips of the user's branch. They show a merge that was rewritten before it was recorded."""
+    checked_out: tuple[str, ...] = ()
+    """Recent commits of `HEAD`. They show a branch on which the result was edited before its squash."""
 
     @classmethod
     def of(cls, repo: pygit2.Repository, view: WorkspaceView, tip: str | None) -> "ResultBranch":
         if (published := view.published) is None:
             return cls(view.name, view.base.commit, "", 0, tip, view.applied)
-        former = () if view.has_pull_request else _read_former_heads(repo, view.base.ref)
-        return cls(view.name, view.base.commit, published.commit, published.change, tip, view.applied, former)
+        result = cls(view.name, view.base.commit, published.commit, published.change, tip, view.applied)
+        if view.has_pull_request:
+            return result
+        branch = f"refs/heads/{view.base.ref.removeprefix('refs/heads/')}"
+        return result._replace(
+            former_heads=_read_reflog(repo, branch), checked_out=_read_reflog(repo, "HEAD")
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,9 +71,7 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObse
     if not result.change:
         return GitObservation(result.applied)
     compared = {
-        commit: compare_result(
-            repo, result.workspace, result.base, commit, head, result.applied, result.former_heads
-        )
+        commit: _compare(repo, result, commit, head)
         for commit in dict.fromkeys((result.published, tip))
         if commit and commit in repo and not _is_recorded(result, commit)
     }
@@ -86,11 +91,16 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObse
     return replace(seen, conflicting=conflicting, conflicts=left.conflicts)
 
 
-def _read_former_heads(repo: pygit2.Repository, ref: str) -> tuple[str, ...]:
-    name = f"refs/heads/{ref.removeprefix('refs/heads/')}"
+def _compare(repo: pygit2.Repository, result: ResultBranch, commit: str, head: str) -> Comparison:
+    received = (*result.former_heads, *squashed_tips(repo, commit, head, result.checked_out))
+    return compare_result(repo, result.workspace, result.base, commit, head, result.applied, received)
+
+
+def _read_reflog(repo: pygit2.Repository, name: str) -> tuple[str, ...]:
     if not pygit2.reference_is_valid_name(name) or name not in repo.references:
         return ()
-    return tuple(str(entry.oid_new) for entry in islice(repo.references[name].log(), _REFLOG_ENTRIES))
+    entries = islice(repo.references[name].log(), _REFLOG_ENTRIES)
+    return tuple(dict.fromkeys(str(entry.oid_new) for entry in entries if entry.oid_new))
 
 
 def _is_recorded(result: ResultBranch, commit: str) -> bool:

@@ -323,3 +323,19 @@ def test_a_squash_that_is_resolved_as_advised_is_applied(repo, jobs):
     (repo / "list").write_text("names: ann bob\n")
     git(repo, "commit", "--all", "--no-edit")
     assert shown(jobs) == ({"sign bob": "applied"}, "")
+
+
+def test_goals_that_were_edited_on_another_branch_are_applied_by_its_squash(repo, jobs):
+    job = jobs.run("write a", "write b")
+    git(repo, "switch", "-c", "feature")
+    jobs.apply(job.job_id)
+    commit(repo, {"a": b"edited\n", "b": None})
+    git(repo, "switch", "main")
+    commit(repo, {"mine": b"mine\n"})
+    assert shown(jobs)[1] == "convoy apply"
+    git(repo, "merge", "--squash", "feature")
+    commit(repo, {}, "In my own words")
+    git(repo, "branch", "-D", "feature")
+    git(repo, "branch", "-m", "trunk")  # this leaves an entry without a commit in the reflog
+    assert added(repo, jobs.run("write c").published.branch) == {"mine", "a", "c"}
+    assert len(jobs.rounds) == 3

@@ -2,6 +2,7 @@
 
 import asyncio
 from pathlib import Path
+from textwrap import indent
 
 import pytest
 from msgspec.structs import replace
@@ -42,7 +43,8 @@ def test_a_conflict_is_quoted_and_its_marker_names_the_commit(agent):
     agent.interrupt_round(lambda root: (root / "a.py").write_text("x = 2\n"))
     title = take_in_rename(agent)
     agent.do_round(lambda root: (root / "a.py").write_text("count = 2\n"))
-    assert f"a.py:1\n<<<<<<< yours\nx = 2\n=======\ncount = 1\n>>>>>>> {title}\n" in agent.told
+    conflict = f"<<<<<<< yours\nx = 2\n=======\ncount = 1\n>>>>>>> {title}\n"
+    assert "a.py:1\n" + indent(conflict, "    ") in agent.told
 
 
 @pytest.mark.parametrize("known", [{}, {"a.py": b"x = 0\n"}], ids=["no conversation", "conversation"])
@@ -57,9 +59,9 @@ def test_the_markers_of_a_carried_change_name_the_commit(agent, known):
     file.write_text("<<<<<<< yours\nx = 2\n=======\nx = 1\n>>>>>>> others\n")
     request, _ = asyncio.run(editing.others.explain_conflicts({"a.py": "conflict"}, ()))
     assert file.read_text().endswith(">>>>>>> abc: Mine\n")
-    assert file.read_text().strip() in request
+    assert indent(file.read_text().strip(), "    ") in request
 
 
 def test_a_long_conflict_is_only_named():
     note = markers_note({"a": {1: "x" * MAX_CONFLICT_CHARS, 900: "short\n"}})
-    assert note == "a:900\nshort\n\nConflicts that are not shown here begin at a:1."
+    assert note == "a:900\n    short\n\nConflicts that are not shown here begin at a:1."

@@ -1,6 +1,7 @@
 """The later messages to a coding agent: changes of others, and what keeps its edits from landing."""
 
 from collections.abc import Collection, Mapping, Sequence
+from textwrap import indent
 
 from codeconvoy.schemas.excerpts import first_names, last_lines
 from codeconvoy.schemas.gate_records import OVERDUE_ADVICE
@@ -132,7 +133,8 @@ def markers_note(conflicts: Mapping[str, Mapping[int, str]]) -> str:
     room = MAX_CONFLICT_CHARS
     for path, by_line in conflicts.items():
         for line, text in by_line.items():
-            quote = f"{path}:{line}\n{text.rstrip()}"
+            # Indented like a diff, so that no line of a file passes for one of the message.
+            quote = f"{path}:{line}\n{indent(text.rstrip(), '    ')}"
             if len(quote) <= room:
                 parts.append(quote)
                 room -= len(quote)

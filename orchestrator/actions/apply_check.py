@@ -24,7 +24,7 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 
 if TYPE_CHECKING:
     from codeconvoy.workers.checks.runs.outcome import CommandOutcome
-    from codeconvoy.workers.result.verdict import Verdict
+    from codeconvoy.workers.result.verdict import ResultVerdict
 
 CheckCommit = Callable[[JobSpec, Path, str], "CommandOutcome"]
 """Runs the check of a job on a commit of a repository. Raises `Unavailable` if it can't run."""
@@ -125,7 +125,7 @@ class ApplyCheck:
 
     def _reach_verdict(
         self, spec: JobSpec, target: MergeTarget, tree: pygit2.Oid, what: str, *, has_passed: bool
-    ) -> "Verdict":
+    ) -> "ResultVerdict":
         # These are slow to import.
         from codeconvoy.workers.checks.blame import Blame
         from codeconvoy.workers.result.verdict import ResultRun, judge_result

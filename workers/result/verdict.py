@@ -24,7 +24,7 @@ class ResultRun(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class ResultVerdict:
     """What a result does to the check of the user's branch."""
 
     effect: Effect
@@ -34,7 +34,9 @@ class Verdict:
     """The latest run of the branch alone; None if the check passes with the result."""
 
 
-def judge_result(runs: Sequence[ResultRun], deleted: Collection[str], *, has_passed: bool) -> Verdict | Blame:
+def judge_result(
+    runs: Sequence[ResultRun], deleted: Collection[str], *, has_passed: bool
+) -> ResultVerdict | Blame:
     """Return the verdict, or the run that it still needs: `RUN_WITH` or `RUN_WITHOUT` the result.
 
     Args:
@@ -47,7 +49,7 @@ def judge_result(runs: Sequence[ResultRun], deleted: Collection[str], *, has_pas
     if not own:
         return Blame.RUN_WITH
     if own[-1].has_passed:
-        return Verdict(Effect.NONE)
+        return ResultVerdict(Effect.NONE)
     if not controls:
         return Blame.RUN_WITHOUT
     control = controls[-1]
@@ -67,12 +69,12 @@ def judge_result(runs: Sequence[ResultRun], deleted: Collection[str], *, has_pas
     if is_suspected and control.failed_prerequisite is None:
         if (blame := assign_blame([observe(run) for run in runs])) is not Blame.CHANGE:
             return blame
-        return Verdict(Effect.WORSE, _name_broken(own[-1], control, regressions(own[-1])), control)
+        return ResultVerdict(Effect.WORSE, _name_broken(own[-1], control, regressions(own[-1])), control)
     if judge_head(controls, is_flaky=False) is None:  # one flaky run of the branch excuses nothing
         return Blame.RUN_WITHOUT
     shows_something = control.passed_commands or (has_report and control.junit and control.junit.passed)
     effect = Effect.NO_WORSE if shows_something else Effect.HIDDEN
-    return Verdict(effect, cause_of(control), control)
+    return ResultVerdict(effect, cause_of(control), control)
 
 
 def _name_broken(outcome: CommandOutcome, control: CommandOutcome, regressions: Regressions) -> str:

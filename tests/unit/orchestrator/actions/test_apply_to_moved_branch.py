@@ -282,4 +282,6 @@ def test_work_in_an_opened_worktree_is_named_until_the_branch_has_it(jobs, tmp_p
     assert "“Fix by hand”" in commits
     assert edits.endswith("b.txt")
     git(jobs.repo, *commits.rpartition(": git ")[2].split())
-    assert prepared(jobs, job).apply().notes == (edits,)
+    left_out, way_back = prepared(jobs, job).apply().notes
+    assert left_out == edits
+    assert "convoy apply GOAL" in way_back

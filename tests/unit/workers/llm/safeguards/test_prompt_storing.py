@@ -126,6 +126,7 @@ def test_a_recorded_reply_is_told_from_one_that_was_paid_for() -> None:
         provider, _ = keeping(recorded, store)
         for _ in range(2):
             await provider.call(REQUEST)
+            await asyncio.sleep(1)  # on the virtual clock; copies of the same instant have no order
         await provider.close()
         assert len(server.calls) == 1
         assert [call.recorded for _, call, _, _ in store.kept] == [False, True]

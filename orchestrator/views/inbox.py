@@ -36,6 +36,7 @@ from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.result.carrying import carried_files
 from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.result.ledger import ResultLedger
@@ -264,12 +265,20 @@ class BranchInbox:
         """Return all changes of a goal that were ever applied, the oldest first."""
         authors = authors_of_changes(view.job for view in self.views)
         task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal_id}
-        return [
+        applied = [
             (ledger, change)
             for ledger in self.workspaces.values()
             for change in ledger.changes
             if change.task_id in task_ids and not change.commit and ledger.is_applied(change)
         ]
+        # git may find a change both where it was made and where it was carried to. Only the last counts.
+        carried = carried_files(authors[task_id] for task_id in task_ids)
+        last_versions = [
+            (ledger, change)
+            for ledger, change in applied
+            if not all((ledger.view.name, change.number, file.path) in carried for file in change.files)
+        ]
+        return last_versions or applied
 
     def pending_jobs(self, workspace: str) -> list[JobState]:
         """Return the jobs of a workspace that are open, or have worked on a goal that waits for `apply`."""

@@ -339,3 +339,15 @@ def test_goals_that_were_edited_on_another_branch_are_applied_by_its_squash(repo
     git(repo, "branch", "-m", "trunk")  # this leaves an entry without a commit in the reflog
     assert added(repo, jobs.run("write c").published.branch) == {"mine", "a", "c"}
     assert len(jobs.rounds) == 3
+
+
+def test_a_carried_goal_comes_again_only_in_its_last_version(repo, jobs):
+    commit(repo, {"old/index": b"pages\n"})
+    job = jobs.run("write old/page")
+    git(repo, "mv", "old", "new")
+    commit(repo, {})
+    jobs.update(job)
+    jobs.apply()
+    commit(repo, {"new/page": None})
+    jobs.apply(goal_ids(job)["write old/page"])
+    assert added(repo) == {"new/index", "new/page"}

@@ -346,6 +346,7 @@ def test_a_carried_goal_comes_again_only_in_its_last_version(repo, jobs):
     job = jobs.run("write old/page")
     git(repo, "mv", "old", "new")
     commit(repo, {})
+    git(repo, "rebase", "--signoff", "HEAD~2")
     jobs.update(job)
     jobs.apply()
     commit(repo, {"new/page": None})

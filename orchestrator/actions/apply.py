@@ -271,7 +271,7 @@ class PendingApply:
 
     @property
     def _ways_back(self) -> Iterator[str]:
-        """Only a goal's id brings back what the user has reverted, since the branch still has its commits."""
+        """A note with the goals' ids. Only these bring reverted work again, since git has its commits."""
         authors = authors_of_changes(self.changes.jobs)
         tasks = (authors[change.task_id].task for change in self.changes.own if change.task_id in authors)
         goals = {task.goal_id: f"{task.goal_id[:SHORT_ID]} (“{goal_title(task)}”)" for task in tasks}

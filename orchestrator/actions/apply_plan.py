@@ -52,7 +52,7 @@ class ApplyPlan:
     dropped: frozenset[pygit2.Oid] = frozenset()
     """The commits in `new` with undone work that the branch never had, and their reverts."""
     partly_dropped: frozenset[pygit2.Oid] = frozenset()
-    """Those of them of which some files are still wanted."""
+    """The commits in `dropped` that were undone in only some of their files."""
 
     @property
     def contributing(self) -> list[pygit2.Commit]:

@@ -60,7 +60,7 @@ def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
 
 
 def _author_to_repair(job: JobState) -> TaskState | None:
-    """Return the last author of a retry that has only run the check again, in vain. So would the next one."""
+    """Return the last author of a retry if that retry has only repeated a failing check."""
     retried = job.spec.retry.tasks if job.spec else ()
     if job.status is not JobStatus.FAILED or not retried or not all(task.is_done for task in retried):
         return None

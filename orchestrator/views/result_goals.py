@@ -260,7 +260,7 @@ def _on_branch(
 def _was_carried_away(
     attempts: Sequence[_Attempt], workspace: ResultLedger, changes: Sequence[Change]
 ) -> bool:
-    """Return whether a goal's last changes were all carried, which means that no edit has come of that."""
+    """Return whether a goal's last changes were all carried without producing a new change."""
     carried = carried_files(task.state for _, goal in attempts for task in (*goal.authors, *goal.helpers))
     return all(
         (workspace.view.name, change.number, path) in carried

@@ -39,9 +39,9 @@ class KeptChanges:
     """The pending changes of a result, in their order."""
 
     present: Sequence[KeptChange] = ()
-    """Those that its newest workspace has."""
+    """The changes that the result's newest workspace has."""
     lacking: Sequence[KeptChange] = ()
-    """Those that are still to be carried into it."""
+    """The changes that are still to be carried into that workspace."""
 
     @property
     def pending(self) -> list[KeptChange]:

@@ -37,7 +37,7 @@ class ResultLedger:
     changes: Sequence[Change]
     seen: GitObservation = field(default_factory=GitObservation)
     merges: Merges = field(default_factory=Merges)
-    """Only carrying needs this: people's commits belong to no goal."""
+    """The effects of people's commits. Only carrying needs them, since they belong to no goal."""
     is_red_discarded: bool = False
     """The user has deleted the branch with the changes that failed the check."""
 

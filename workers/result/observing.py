@@ -1,4 +1,4 @@
-"""Notices what the user has done with a result in git. Workers, commands and screens all use `observe`."""
+"""Finds the changes of a result that the user's branch has received, and those that conflict with it."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

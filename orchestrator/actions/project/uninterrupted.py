@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from types import FrameType
 
 _STOPPING = [number for number in signal.Signals if number.name in ("SIGINT", "SIGTERM", "SIGHUP")]
-"""Found by name, since Windows has no SIGHUP."""
+"""The signals that stop a process. They are looked up by name, since Windows has no SIGHUP."""
 
 
 @contextmanager

@@ -178,9 +178,12 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
             workspaces.setdefault(urls[job.spec.workspace], job.spec.workspace)
     if len(workspaces) > 1:
         raise BadInput("PR", f"several have that number: {', '.join(workspaces)}", "Give its URL")
+    if not workspaces and wanted is None:
+        reason = "no job of this fleet has opened a pull request for you"
+        raise BadInput("PR", reason, "`convoy run --pr` opens one")
     if not workspaces:
-        which = "a pull request for you" if wanted is None else f"the pull request {wanted!r}"
-        raise BadInput("PR", f"no job of this fleet has opened {which}", "`convoy run --pr` opens one")
+        reason = f"no job of this fleet has opened the pull request {wanted!r}"
+        raise BadInput("PR", reason, "Give the number or URL of one that `convoy status` shows")
     return next(iter(workspaces.values()))
 
 

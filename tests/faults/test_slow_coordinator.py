@@ -1,10 +1,13 @@
 """A group's coordinator learns of a new topic later than the other brokers, or answers late."""
 
 import asyncio
+from itertools import count
 
 import psutil
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, NewTopic
 
+from codeconvoy.orchestrator.admin.operations import broker_admin
+from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.workers.runtime.bus.kafka import assignment_check
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.kafka.client import GROUP_REQUEST_SECONDS, persist
@@ -70,6 +73,7 @@ def test_an_answer_after_the_end_of_a_check_does_not_abort_the_process(tmp_path,
     monkeypatch.setattr(assignment_check, "ASK_SECONDS", 0.0)
     monkeypatch.setattr(assignment_check, "_ANSWER_SECONDS", 0.1)
     with own_kafka(tmp_path) as kafka:
+        BrokerAdmin({"bootstrap.servers": kafka.bootstrap}, WAIT_SECONDS).members(["other", "group"])
         # The client outlives the check, so that the late answer is sure to reach it.
         admin = AdminClient({"bootstrap.servers": kafka.bootstrap})
         admin.list_topics(timeout=WAIT_SECONDS)
@@ -85,3 +89,21 @@ def test_an_answer_after_the_end_of_a_check_does_not_abort_the_process(tmp_path,
         assert not assignment_check.AssignmentCheck({"group.id": "group"}).needs_rebalance(1)
         broker.resume()
         assert persist(lambda: members("group"), WAIT_SECONDS) == []
+
+
+def test_a_question_outlasts_the_creation_of_the_offsets_topic(tmp_path, monkeypatch):
+    clients = count(1)
+
+    def connect(settings):
+        client = AdminClient(settings)
+        if next(clients) == 2:
+            [created] = client.create_topics([NewTopic("__consumer_offsets", 1, 1)]).values()
+            created.result(WAIT_SECONDS)
+        return client
+
+    monkeypatch.setattr(broker_admin, "AdminClient", connect)
+    # With this factor, a single broker can't create the topic by itself.
+    properties = {"offsets.topic.replication.factor": "2", "offsets.topic.num.partitions": "1"}
+    with own_kafka(tmp_path, properties) as kafka:
+        admin = BrokerAdmin({"bootstrap.servers": kafka.bootstrap}, WAIT_SECONDS)
+        assert admin.members(["group"]) == {"group": 0}

@@ -1,7 +1,7 @@
 """Lists and deletes groups and topics of a Kafka broker, for operators."""
 
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import Any, TypeVar
 
 from confluent_kafka import KafkaError, KafkaException, TopicCollection
@@ -13,6 +13,7 @@ from codeconvoy.workers.runtime.bus.kafka.client import DENIED, GROUP_REQUEST_SE
 T = TypeVar("T")
 
 SECONDS = 10.0
+_FIRST_LOOKUP_SECONDS = 1.0
 Describe = Callable[[AdminClient], Mapping[str, "Future[Any]"]]
 
 
@@ -40,6 +41,23 @@ class BrokerAdmin:
         except (KafkaException, TimeoutError) as error:
             raise _unavailable(error) from error
 
+    def _wait_for_coordinator(self, group: str) -> None:
+        """Return when a group's coordinator has answered or refused.
+
+        A new cluster has no coordinator until it has created its offsets topic. librdkafka (2.16) looks for
+        one for a third of a second, and then leaves the request unanswered. So the request is repeated.
+        """
+        seconds = _FIRST_LOOKUP_SECONDS
+
+        def ask(client: AdminClient) -> None:
+            nonlocal seconds
+            futures = client.describe_consumer_groups([group], request_timeout=GROUP_REQUEST_SECONDS)
+            if not wait(futures.values(), seconds).done:
+                seconds *= 2
+                raise KafkaException(KafkaError(KafkaError._TIMED_OUT, "it does not answer"))
+
+        self._ask(ask)
+
     def members(self, groups: Sequence[str]) -> Mapping[str, int]:
         """Return how many processes are in each of the groups.
 
@@ -52,6 +70,7 @@ class BrokerAdmin:
             return {group: len(self._result(future).members) for group, future in futures.items()}
 
         if groups:  # the client refuses an empty list
+            self._wait_for_coordinator(groups[0])
             return self._ask(ask)
         return {}
 
@@ -73,6 +92,7 @@ class BrokerAdmin:
         """Return the operations that this user may perform on each consumer group, even if it does not exist
         yet."""
         named = list(groups)
+        self._wait_for_coordinator(named[0])
         return self._allowed(
             lambda client: client.describe_consumer_groups(
                 named, include_authorized_operations=True, request_timeout=GROUP_REQUEST_SECONDS

@@ -412,6 +412,12 @@ class RefMoved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     commit: str
 
 
+class CostsForgotten(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CostsForgotten"):
+    """Jobs that share this job's ceiling are erased. Their costs still count against it."""
+
+    usd_by_job: dict[str, float]
+
+
 FactPayload = (
     JobSubmitted
     | CancelRequested
@@ -436,6 +442,7 @@ FactPayload = (
     | JobAdmitted
     | GroupChanged
     | RefMoved
+    | CostsForgotten
 )
 
 

@@ -4,16 +4,15 @@ import uuid
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.actions.send_request import send_command
-from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write
+from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import latest_task, task_in
-from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import CancelCommand
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.stopping import author_of
-from codeconvoy.schemas.job_facts import CancelRequested, FactPayload
+from codeconvoy.schemas.job_facts import CancelRequested
 from codeconvoy.workers.runtime.projection.job_search import jobs_for_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
@@ -88,9 +87,3 @@ async def cancel(fleet: Fleet, job_id: str, requested_by: str, reason: str) -> N
     await write_fact(
         fleet, job_id, CancelRequested(requested_by=requested_by, reason=reason), uuid.uuid4().hex
     )
-
-
-async def write_fact(fleet: Fleet, job_id: str, payload: FactPayload, nonce: str) -> None:
-    fact_id = ids.derived("fact", job_id, type(payload).__name__, nonce)
-    fact_record = fleet.facts(SOURCE).outgoing(job_id, fact_id, payload, fleet.now())
-    await write(fleet, fleet.tracing.stamped([fact_record]))

@@ -2,8 +2,8 @@
 
 import uuid
 
-from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.actions.own_rounds import run_task
+from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.titles import describe_link
 from codeconvoy.schemas.answers import AnswerKind

@@ -4,11 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 
-from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.actions.own_rounds import run_task
 from codeconvoy.orchestrator.actions.publish import known_pull_request, publish
 from codeconvoy.orchestrator.actions.record_applied import record_applied
-from codeconvoy.orchestrator.fleet.client_records import user_name
+from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID

@@ -6,14 +6,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.cancel import cancel, write_fact
+from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.retry import retry
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.actions.submit import Preview, submit
 from codeconvoy.orchestrator.actions.update import update
 from codeconvoy.orchestrator.actions.vote import approve_pilot
-from codeconvoy.orchestrator.fleet.client_records import user_name
+from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.group_checks import check_group

@@ -5,6 +5,8 @@ import os
 from collections.abc import Sequence
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job_facts import FactPayload
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 
 SOURCE = "client"
@@ -23,6 +25,12 @@ async def write(fleet: Fleet, outputs: Sequence[Outgoing]) -> None:
         await producer.write(outputs)
     finally:
         await producer.close()
+
+
+async def write_fact(fleet: Fleet, job_id: str, payload: FactPayload, nonce: str) -> None:
+    fact_id = ids.derived("fact", job_id, type(payload).__name__, nonce)
+    fact_record = fleet.facts(SOURCE).outgoing(job_id, fact_id, payload, fleet.now())
+    await write(fleet, fleet.tracing.stamped([fact_record]))
 
 
 def user_name() -> str:

@@ -5,9 +5,11 @@ it lacks those that a killed worker had in flight. In old logs it may be empty: 
 rounds report when they end.
 """
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
-from codeconvoy.schemas.budget import has_cap
+from codeconvoy.schemas.budget import NANO, Amounts, Ledger, combined, has_cap
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_spec import JobSpec
@@ -25,13 +27,36 @@ def job_cost(job: JobState, reported_usd: float) -> float:
     return max(reported_usd, job.ledger.spent.usd)
 
 
+def account_of(job: JobState) -> str:
+    """Return the first of the jobs that share a job's ceiling."""
+    if job.spec is not None and job.spec.retry.account:
+        return job.spec.retry.account
+    return job.job_id
+
+
+def costs_by_job(jobs: Sequence[JobState]) -> dict[str, float]:
+    """Return the dollars that some jobs of an account have cost, and the erased ones that they know of."""
+    forgotten = {job_id: usd for job in jobs for job_id, usd in job.forgotten_usd.items()}
+    return forgotten | {job.job_id: job.ledger.total.usd for job in jobs}
+
+
+def account_ledger(jobs: Sequence[JobState]) -> Ledger:
+    """Return the spending of an account, from those of its jobs that still exist."""
+    existing = {job.job_id for job in jobs}
+    forgotten_usd = sum(usd for job_id, usd in costs_by_job(jobs).items() if job_id not in existing)
+    # The oldest job knows the cost of those that were continued or erased before there were accounts.
+    earlier_usd = min((job.spec.retry.spent_usd for job in jobs if job.spec), default=0.0)
+    gone = Ledger(spent=Amounts(nano_usd=round(max(forgotten_usd, earlier_usd) * NANO)))
+    return combined([gone, *(job.ledger for job in jobs)])
+
+
 def on_account_of(job: JobState, successor: JobSpec) -> JobSpec:
     """Return a retry, follow-up or update that shares a job's ceiling, instead of getting a new one."""
     assert job.spec is not None, "only a submitted job is continued"
     earlier = job.spec.retry
     retry = replace(
         successor.retry,
-        account=earlier.account or job.job_id,
+        account=account_of(job),
         account_usd=0.0,
         spent_usd=earlier.spent_usd + job.ledger.total.usd,
     )

@@ -52,6 +52,7 @@ from codeconvoy.schemas.job_facts import (
     CancelRequested,
     CloseAnswered,
     CommandSubmitted,
+    CostsForgotten,
     DeadlinePassed,
     FactPayload,
     FleetPaused,
@@ -88,6 +89,7 @@ PASSES: tuple[Callable[[Step], None], ...] = (
     end_if_over,  # last: it needs the final number of open tasks and units
 )
 """The passes that follow each fact about a running job, with the reasons for their order."""
+_WithoutPasses = TaskDropped | GroupChanged | JobAdmitted | RefMoved | CostsForgotten
 
 
 def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
@@ -103,7 +105,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
     if isinstance(payload, CallBegun | CallEnded):
         _on_call(step, payload, fact.timestamp)
-    elif isinstance(payload, TaskDropped | GroupChanged | JobAdmitted | RefMoved):
+    elif isinstance(payload, _WithoutPasses):
         _on_fact_without_passes(step, payload)
     elif isinstance(payload, JobSubmitted):
         on_submission(step, payload)
@@ -125,7 +127,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     return step.finish(facts=job.facts + 1, updated_at=updated_at)
 
 
-def _on_fact_without_passes(step: Step, payload: TaskDropped | GroupChanged | JobAdmitted | RefMoved) -> None:
+def _on_fact_without_passes(step: Step, payload: _WithoutPasses) -> None:
     match payload:
         case TaskDropped():
             on_dropped(step, payload)
@@ -135,6 +137,8 @@ def _on_fact_without_passes(step: Step, payload: TaskDropped | GroupChanged | Jo
             on_ref_moved(step, payload)
         case JobAdmitted():
             on_admitted(step, payload)
+        case CostsForgotten():
+            step.change(forgotten_usd={**step.job.forgotten_usd, **payload.usd_by_job})
 
 
 def _on_heartbeat(step: Step, beat: Heartbeat) -> tuple[JobState, tuple[Command, ...]]:

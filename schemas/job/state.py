@@ -435,6 +435,8 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     ledger: Ledger = Ledger()
     usd: float = 0.0
     """The cost that rounds have reported, for a pull request or a campaign. Stopped ones report none."""
+    forgotten_usd: Mapping[str, float] = {}
+    """The costs of erased jobs that shared this job's ceiling, by their ids."""
     obstacles: Mapping[str, int] = {}
     """Causes that kept tests from running, with the number of runs."""
     prepare_runs: tuple[PrepareRun, ...] = ()

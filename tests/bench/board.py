@@ -9,7 +9,7 @@ from urllib.parse import urljoin
 
 from playwright.sync_api import Page, expect
 
-from codeconvoy.orchestrator.actions.cancel import write_fact
+from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet as Connected
 from codeconvoy.schemas.job_facts import JobStatus, TaskDelayed
 from codeconvoy.schemas.tasks import EditWork

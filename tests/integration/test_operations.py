@@ -12,7 +12,6 @@ import msgspec
 import pytest
 from prometheus_client import CollectorRegistry
 
-from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.admin.operations.dead_letters import letters, retry, skip
 from codeconvoy.orchestrator.admin.operations.forget import (
@@ -25,7 +24,7 @@ from codeconvoy.orchestrator.admin.operations.forget import (
     look,
 )
 from codeconvoy.orchestrator.admin.operations.rebuild import Rebuilt, length, rebuild
-from codeconvoy.orchestrator.fleet.client_records import write
+from codeconvoy.orchestrator.fleet.client_records import write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker

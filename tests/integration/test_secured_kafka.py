@@ -15,10 +15,10 @@ import msgspec
 import pytest
 from confluent_kafka.admin import AclOperation  # type: ignore[attr-defined]
 
-from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
 from codeconvoy.orchestrator.admin.operations.rights import OPERATOR, Grant
+from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER
 from codeconvoy.schemas.commands import CancelCommand
 from codeconvoy.schemas.errors import BadInput, ReadDenied

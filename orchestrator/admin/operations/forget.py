@@ -6,6 +6,7 @@ whole, if no other workspace is on them.
 """
 
 import asyncio
+import dataclasses
 import uuid
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -14,15 +15,17 @@ from functools import partial
 
 from codeconvoy.orchestrator.admin.audit.refold import Refold
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
-from codeconvoy.orchestrator.fleet.client_records import write
+from codeconvoy.orchestrator.fleet.client_records import write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.hosting.processes.access import access_by_process
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas.errors import BadInput, PartitionLost
+from codeconvoy.schemas.job.cost import account_of, costs_by_job
 from codeconvoy.schemas.job.scheduling.group import member_of
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import CostsForgotten
 from codeconvoy.schemas.topics import Topics, check_role, file_key, partition_of
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.llm.safeguards.budget_scopes import group_name
@@ -83,6 +86,8 @@ class Known:
     """The names of the budgets of all groups that these jobs are in."""
     origins: tuple[str, ...] = ()
     """The other workspaces that these jobs have carried goals from, unless they are forgotten; sorted."""
+    handed_on: Mapping[str, CostsForgotten] = dataclasses.field(default_factory=dict)
+    """The costs that each job of another workspace has to remember, since it shares their ceiling."""
 
 
 async def look(fleet: Fleet, workspace: str) -> Known:
@@ -122,6 +127,7 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         await _open_groups(projection, own),
         frozenset(group_name(job.owner, job.spec.group.name) for job in own if job.spec and job.spec.group),
         tuple(sorted(others & {task.carried.workspace for task in tasks if task.carried})),
+        await _costs_to_hand_on(projection, own, workspace),
     )
 
 
@@ -163,6 +169,20 @@ async def _open_groups(projection: StoredJobs, jobs: Sequence[JobState]) -> tupl
     return tuple(sorted(names))
 
 
+async def _costs_to_hand_on(
+    projection: StoredJobs, jobs: Sequence[JobState], workspace: str
+) -> dict[str, CostsForgotten]:
+    facts = {}
+    for account in set(map(account_of, jobs)):
+        sharing = await projection.on_account(account)
+        costs = costs_by_job([job for job in sharing if _is_in(job, workspace)])
+        if any(costs.values()):
+            facts |= {
+                job.job_id: CostsForgotten(usd_by_job=costs) for job in sharing if not _is_in(job, workspace)
+            }
+    return facts
+
+
 def check_still(known: Known) -> None:
     """Check that no work is going on in the workspace.
 
@@ -187,6 +207,8 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
         BadInput: the workspace has got another job meanwhile.
         PartitionLost: a process takes a partition back again and again.
     """
+    for job_id, costs in known.handed_on.items():
+        await write_fact(fleet, job_id, costs, known.workspace)
     await _mark(fleet, known, is_final=False)
     erased = 0
     for name in WRITERS:

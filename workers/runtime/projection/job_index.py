@@ -6,11 +6,11 @@
     ~b:DIGEST RANK JOB      it works for this owner, path and ref; with a URL or a commit, for this owner
     ~w:WORKSPACE JOB        it works in the workspace, or has carried changes into it or out of it
     ~c:ID JOB               it continues this job or task
-    ~a:ACCOUNT JOB          it shares the ceiling of this earlier job
+    ~m:ACCOUNT JOB          it shares the ceiling of this earlier job
     ~g:NAME OWNER JOB       it is in this group; holds its `GroupMember`
     ~q:NAME OWNER JOB       it waits for its turn in this group
 
-The entries are in the partition of their job. The latest job has the lowest rank.
+The entries are in the partition of their job. The latest job has the lowest rank. `~a:` is the archive's.
 """
 
 import re
@@ -71,7 +71,7 @@ def by_continued(job_or_task: str) -> str:
 
 
 def by_account(first_job: str) -> str:
-    return f"{INDEX}a:{first_job}{_END}"
+    return f"{INDEX}m:{first_job}{_END}"
 
 
 def by_group(owner: str, name: str) -> str:

@@ -3,12 +3,12 @@
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from heapq import nlargest
 
 from typing_extensions import override
 
-from codeconvoy.schemas.budget import NANO, Amounts, Ledger, combined
+from codeconvoy.schemas.budget import Ledger
+from codeconvoy.schemas.job.cost import account_ledger
 from codeconvoy.schemas.job.scheduling.group import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
@@ -80,14 +80,11 @@ class StoredJobs(Jobs):
     @override
     async def account(self, first_job: str, ends: Sequence[int]) -> Ledger:
         await self._reach(ends)
-        job_ids = set(await self.find([job_index.by_account(first_job)]))
-        if first_job in await self.find([job_index.SUMMARY + first_job], 1):
-            job_ids.add(first_job)
-        specs = await read_each(self.spec, [*job_ids])
-        ledgers = await read_each(partial(self.ledger, after=-1), [*job_ids])
-        # The oldest job knows the cost of those that were forgotten, or were continued without an account.
-        earlier_usd = min((spec.retry.spent_usd for spec in specs if spec), default=0.0)
-        return combined([Ledger(spent=Amounts(nano_usd=round(earlier_usd * NANO))), *ledgers])
+        return account_ledger(await self.on_account(first_job))
+
+    async def on_account(self, first_job: str) -> Sequence[JobState]:
+        """Return a job and all that share its ceiling."""
+        return await self.load({first_job, *await self.find([job_index.by_account(first_job)])})
 
     async def _reach(self, ends: Sequence[int]) -> None:
         async def reach(partition: int, end: int) -> None:

@@ -24,7 +24,7 @@ from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus
-from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, TaskSpec
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, Retry, TaskSpec
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.schemas.topics import Topics
@@ -336,3 +336,27 @@ def test_a_stopped_fleet_whose_redis_is_empty_is_looked_at_on_its_logs(tmp_path:
         assert projected.jobs == {"j"}
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("forgotten", ["wx", "xy", "yw"])
+def test_a_ceiling_does_not_get_its_money_back(memory, forgotten):
+    async def run():
+        async with memory.running():
+            for name in "wxy":
+                retry = Retry(account="" if name == "w" else "w")
+                spec = msgspec.structs.replace(
+                    memory.spec("goal", name), group=GroupSpec(name="group"), retry=retry
+                )
+                await memory.tell(name, submitted(spec))
+                await memory.tell(
+                    name, CallBegun(call_id=name, task_id="", round=1, worst=Amounts(nano_usd=3))
+                )
+                await memory.tell(name, CancelRequested(requested_by="ann"))
+                await memory.end_of(name)
+        for name in forgotten:
+            await memory.forget(name)
+            async with memory.running():
+                await memory.settle()
+        return await memory.jobs().account("w", ())
+
+    assert asyncio.run(run()).total.nano_usd == 9

@@ -4,6 +4,7 @@ import logging
 import ssl
 from collections.abc import Mapping
 from functools import cache
+from threading import Lock
 
 import msgspec
 
@@ -23,6 +24,8 @@ class Tls(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 DEFAULT_TLS = Tls()
+_LOADING = Lock()
+"""The roles of a worker start at once, in threads. Each would find the cache empty, and load a context."""
 
 
 def tls_of(variables: Mapping[str, str], *, is_anthropic: bool) -> Tls:
@@ -37,13 +40,18 @@ def tls_of(variables: Mapping[str, str], *, is_anthropic: bool) -> Tls:
     )
 
 
-@cache
 def ssl_context(tls: Tls = DEFAULT_TLS) -> ssl.SSLContext:
     """Return the TLS context. Loading one takes 0.1 s, so the clients of a process share it.
 
     Raises:
         BadInput: the client certificate can't be loaded.
     """
+    with _LOADING:
+        return _load_context(tls)
+
+
+@cache
+def _load_context(tls: Tls) -> ssl.SSLContext:
     import httpx2  # every command imports this module, and few need an HTTP client
 
     context = httpx2.create_ssl_context()

@@ -2,6 +2,7 @@
 a process that has them. (So SSL_CERT_FILE in the environment of a fork comes too late.)"""
 
 import gc
+import os
 from contextlib import suppress
 from importlib import import_module
 
@@ -10,19 +11,22 @@ gc.disable()  # loading modules leaves no garbage
 LATE = (
     "aiohttp.web",
     "anthropic.resources.messages",
+    "codeconvoy.orchestrator.service.admissions",
     "codeconvoy.orchestrator.ui.cli.standing_fleet",
     "codeconvoy.workers.roles.handlers",
     "encodings.idna",
-    "genai_prices.data_snapshot",
     "multiprocessing.popen_forkserver",
-    "openai.resources.chat",
-    "openai.resources.responses",
+    "openai.resources.chat.chat",
+    "openai.resources.responses.responses",
     "pytest",  # each fork runs the imports of its parent's script
     "tests.support.processes.command_line",
+    "trustme",
 )
 
 
 def _load() -> None:
+    from genai_prices.data_snapshot import get_snapshot
+
     from codeconvoy.orchestrator.fleet.build import build_name
     from codeconvoy.orchestrator.fleet.settings import load_settings
     from codeconvoy.orchestrator.ui.cli import make_app
@@ -30,13 +34,15 @@ def _load() -> None:
     from codeconvoy.schemas.errors import BadInput, Undecodable
     from codeconvoy.schemas.events import Event
     from codeconvoy.workers.coding.programs.presets import presets
-    from codeconvoy.workers.llm.providers.tls import DEFAULT_TLS, ssl_context
+    from codeconvoy.workers.llm.providers.tls import DEFAULT_TLS, ssl_context, tls_of
     from codeconvoy.workers.roles.registry import ROLES_GROUP, entry_points
 
     make_app()
     for name in LATE:
         import_module(name)
     ssl_context(DEFAULT_TLS)
+    ssl_context(tls_of(os.environ, is_anthropic=False))  # a machine behind a proxy has further authorities
+    get_snapshot()
     build_name()
     presets()
     entry_points(group=ROLES_GROUP)

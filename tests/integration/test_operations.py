@@ -12,7 +12,6 @@ import msgspec
 import pytest
 from prometheus_client import CollectorRegistry
 
-from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.admin.operations.dead_letters import letters, retry, skip
 from codeconvoy.orchestrator.admin.operations.forget import (
     Known,
@@ -432,17 +431,5 @@ def test_a_dead_letter_is_put_back_once_where_it_came_from(run: Run) -> None:
         assert again.retried_to == f"{queue.topic}/1"
         with pytest.raises(BadInput, match="already"):
             await retry(fleet, [again])
-
-    run(test)
-
-
-def test_a_submission_without_an_answer_names_the_orchestrator(
-    run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("codeconvoy.orchestrator.actions.submit.ANSWER_SECONDS", 0.1)
-
-    async def test(fleet: Fleet) -> None:
-        with pytest.raises(Unavailable, match=r"no answer .* `convoy orchestrator` runs"):
-            await submit(fleet, JobSpec(repository="/r", goal="g", files=("*.py",)))
 
     run(test)

@@ -8,6 +8,7 @@ from typing import cast
 
 import pytest
 
+from codeconvoy.orchestrator.actions.send_request import ANSWER_SECONDS
 from codeconvoy.orchestrator.actions.submit import preview, submit
 from codeconvoy.orchestrator.client import control
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -20,6 +21,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.roles.registry import load_roles
+from tests.support.models.scripted_provider import virtually
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 
@@ -161,11 +163,7 @@ def test_who_names_a_directory_in_a_repository_is_told_its_root(place: Path) -> 
 
 
 @pytest.mark.extended
-def test_a_job_waits_for_a_fleet_that_is_just_starting(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("codeconvoy.orchestrator.actions.submit.ANSWER_SECONDS", 0.01)
-    monkeypatch.setattr("codeconvoy.orchestrator.actions.submit.LOOK_SECONDS", 0.01)
+def test_a_job_waits_for_a_fleet_that_is_just_starting(tmp_path: Path) -> None:
     repo = repository(tmp_path / "repo", {"a.txt": b"one\n"})
     spec = JobSpec(
         repository=str(repo),
@@ -179,14 +177,14 @@ def test_a_job_waits_for_a_fleet_that_is_just_starting(
         fleet = cast(Fleet, memory)
         topics = {one.name: one.config for one in memory.topics.settings(())}
         await memory.bus.create_topics(topics, memory.topics.partitions)
-        with pytest.raises(Unavailable, match="no answer"):
+        with pytest.raises(Unavailable, match=r"no answer .* `convoy orchestrator` runs"):
             await submit(fleet, spec)
         submitting = asyncio.create_task(submit(fleet, spec, is_starting=True))
-        await asyncio.sleep(0)
+        await asyncio.sleep(ANSWER_SECONDS + 1)
         async with memory.running():
             assert (await memory.end_of(await submitting)).status is JobStatus.SUCCEEDED
 
-    asyncio.run(run())
+    virtually(run)
 
 
 @pytest.mark.extended

@@ -36,6 +36,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_note,
     stderr,
     stdout,
+    stored_fleet,
     with_fleet,
 )
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -80,6 +81,28 @@ def forget(
     """
     settings = load_settings()
     stop_lingering(settings, print_note)  # its processes hold states in memory
+    if topics:
+        _check_and_confirm(settings, workspace, topics=True, yes=yes)
+        # A local fleet then consists of broker and Redis alone.
+        with reserve(settings, (), print_note) if has_history(settings) else nullcontext():
+            erased = with_fleet(partial(_erase_all, settings=settings), prepares=True)
+        left = [*_erase_files(settings), "branches in git, backups, and files on other machines"]
+    else:
+        with stored_fleet(may_linger=False):  # or each of the two steps would start and stop a local fleet
+            known = _check_and_confirm(settings, workspace, topics=False, yes=yes)
+            erased = with_fleet(lambda fleet: _erase(fleet, known), may_linger=False)
+        left = _remaining_lines(known)
+    if output is Output.JSON:
+        print_json({"workspace": workspace, "erased": erased, "left": left})
+        return
+    for name, value in erased.items():
+        stdout().print(f"erased  {_LABELS.get(name, name)}: {value}")
+    for line in left:
+        stderr().print(f"left    {line}")
+
+
+def _check_and_confirm(settings: Settings, workspace: str, *, topics: bool, yes: bool) -> Known:
+    """Return what the fleet knows of a workspace, if it may be erased and the user agrees."""
     is_local = not settings.kafka and has_history(settings)
     known = with_fleet(lambda fleet: look(fleet, workspace), may_linger=False)
     check_still(known)
@@ -91,21 +114,7 @@ def forget(
     if not yes:
         also = "ALL topics of this fleet will be deleted" if topics else "The records in Kafka will stay"
         typer.confirm(f"{also}. Erase {what} for good?", abort=True, err=True)
-    if topics:
-        # A local fleet then consists of broker and Redis alone.
-        with reserve(settings, (), print_note) if has_history(settings) else nullcontext():
-            erased = with_fleet(partial(_erase_all, settings=settings), prepares=True)
-        left = [*_erase_files(settings), "branches in git, backups, and files on other machines"]
-    else:
-        erased = with_fleet(lambda fleet: _erase(fleet, known), may_linger=False)
-        left = _remaining_lines(known)
-    if output is Output.JSON:
-        print_json({"workspace": workspace, "erased": erased, "left": left})
-        return
-    for name, value in erased.items():
-        stdout().print(f"erased  {_LABELS.get(name, name)}: {value}")
-    for line in left:
-        stderr().print(f"left    {line}")
+    return known
 
 
 async def _erase(fleet: Fleet, known: Known) -> dict[str, Any]:

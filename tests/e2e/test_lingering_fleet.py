@@ -168,44 +168,47 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     assert not user.processes("script")
 
     # As after an upgrade. Like any script, this one leaves no fleet that it has started.
+    upgraded = {"CONVOY_KAFKA_OPTIONS": '{"acks": -1}'}
     with socket.socket(socket.AF_UNIX) as starting_too, socket_address(user.data) as address:
         starting_too.connect(address)
-        assert "running" in user.script("jobs", CONVOY_KAFKA_OPTIONS='{"acks": -1}')
+        assert "running" in user.script("jobs", **upgraded)
     assert has_ended(fleet)
     assert user.fleet() is None
 
+    log = user.data / "logs" / "own-fleet.log"
+    log.unlink()
+    assert "running" in user.script("jobs", **upgraded)
+    assert not log.exists(), "looking starts no fleet"
 
-def test_looking_starts_no_fleet_and_shows_what_a_fleet_would(user):
+
+def test_convoy_up_keeps_its_workers_and_after_its_end_looking_starts_no_fleet(user):
     def look():
         status, *others = (json.loads(user.script(name, "-o", "json")) for name in ("status", "jobs", "diff"))
         return status["result"], status["jobs"], *others
 
-    user.run_goal("echo coupons > one.txt")
+    up = user.type("up", "--no-view", "--roles", "script", STAGE="red", ONLY_THERE="1")
+    user.sees("The fleet is up")
+    workers = user.processes("script")
+    user.run_goal("echo coupons > one.txt", STAGE="blue", ONLY_HERE="1")
+    user.sees("their values of: STAGE.")
+    assert user.processes("script") == workers
+    assert up.poll() is None
     with_fleet = look()
     user.script("down")
+    assert up.wait(WAIT_SECONDS) == 0
+    assert not (user.data / "fleet.sock").exists()
+
     log = user.data / "logs" / "own-fleet.log"
-    log.unlink()
     assert look() == with_fleet
     [job] = with_fleet[1]
     git(user.repository, "merge", job["branch"])
     assert "applied" in user.script("status")
     assert not log.exists()
 
-    user.script("forget", job["workspace"], "--yes")
+    forgotten = Command(user.repository, ("forget", job["workspace"], "--yes"), user.environment).end()
+    assert (forgotten.returncode, forgotten.stderr.count("Starting one")) == (0, 1), forgotten.stderr
+    assert log.exists(), "a command that starts a fleet leaves this log"
     assert not list(user.data.glob("kafka/projection.*"))
-
-
-def test_convoy_up_keeps_its_workers_and_a_job_is_warned_of_their_values(user):
-    up = user.type("up", "--no-view", "--roles", "script", STAGE="red", ONLY_THERE="1")
-    user.sees("The fleet is up")
-    workers = user.processes("script")
-    user.run_goal("echo 1 > one.txt", STAGE="blue", ONLY_HERE="1")
-    user.sees("their values of: STAGE.")
-    assert user.processes("script") == workers
-    assert up.poll() is None
-    user.script("down")
-    assert up.wait(WAIT_SECONDS) == 0
-    assert not (user.data / "fleet.sock").exists()
 
 
 def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user, tmp_path):

@@ -144,32 +144,44 @@ def _commit_of(repo: pygit2.Repository, ledger: ResultLedger, change: Change) ->
 def apply_together(parts: Sequence[PendingApply], options: ApplyOptions) -> Applied:
     """Apply all parts of a result, or none. Each is checked on top of those before it.
 
+    Without the check, the first conflict is left to the user, and the parts after it stay pending.
+
     Raises:
         BadInput, Unavailable: as for `PendingApply.apply`.
     """
     if len(parts) == 1:
         return parts[0].apply(options)
     target = parts[0].target
+    options = replace(options, leaves_conflicts=options.leaves_conflicts and options.check is None)
     done = []
     with target.writing_once():
         for part in parts:
             try:
-                done.append(replace(part, target=target).apply(replace(options, leaves_conflicts=False)))
+                done.append(replace(part, target=target).apply(options))
             except BadInput as error:
                 if error.field != "result":
                     raise
-                commands = ", ".join(f"convoy apply {one.changes.latest.job_id[:SHORT_ID]}" for one in parts)
+                commands = _commands_for(parts)
                 remedy = (
                     f"Nothing was changed. These jobs have worked apart, so apply them in turn: {commands}"
                 )
                 raise BadInput(error.field, error.reason, remedy) from error
+            if done[-1].conflicts:
+                break
+    notes = list(dict.fromkeys(note for one in done for note in one.notes))
+    if waiting := parts[len(done) :]:
+        notes.append(f"More of the result is pending. After your commit, run: {_commands_for(waiting)}")
     *earlier, last = [one for one in done if one.outcome is not ApplyOutcome.ALREADY_APPLIED] or done
     return replace(
         last,
         summary=". ".join(one.summary for one in (*earlier, last)),
-        notes=tuple(dict.fromkeys(note for one in done for note in one.notes)),
+        notes=tuple(notes),
         other_jobs=(
             *(job_id for one in earlier for job_id in (one.job_id, *one.other_jobs)),
             *last.other_jobs,
         ),
     )
+
+
+def _commands_for(parts: Sequence[PendingApply]) -> str:
+    return ", ".join(f"convoy apply {part.changes.latest.job_id[:SHORT_ID]}" for part in parts)

@@ -303,17 +303,29 @@ class MergeTarget:
 
     def _advance(self, merge: TrialMerge, commit: str) -> None:
         if self._unwritten is None:
-            remedy = f"The changes are staged. Correct that, and run: git reset --soft {commit[:12]}"
             with self._writing_files(merge):
-                self._git("update-ref", "-m", "convoy apply", "HEAD", commit, self.head, remedy=remedy)
-            self._checked_out = commit
+                self._move_head(commit)
         else:
             self._unwritten.append(merge)
+            self.head = commit
+
+    def _move_head(self, commit: str) -> None:
+        remedy = f"The changes are staged. Correct that, and run: git reset --soft {commit[:12]}"
+        self._git("update-ref", "-m", "convoy apply", "HEAD", commit, self._checked_out, remedy=remedy)
+        self._checked_out = commit
         self.head = commit
 
     def _leave_conflicts(self, merge: TrialMerge, records: Mapping[str, bytes]) -> None:
-        """Write a merge with conflicts, and the files in the git directory by which `git commit` ends it."""
+        """Write a merge with conflicts, and the files in the git directory by which `git commit` ends it.
+
+        Within `writing_once`, the earlier merges are written with it, and no other may follow.
+        """
+        parent = self.head
+        self.head = self._checked_out
         with self._writing_files(merge):
+            if self._unwritten:
+                self._move_head(parent)
+                self._unwritten.clear()
             for name, content in {"MERGE_RR": merge.state.rerere, **records}.items():
                 if content:
                     (self._git_directory / name).write_bytes(content)

@@ -175,6 +175,26 @@ def test_jobs_on_a_detached_head_are_applied_together_or_not_at_all(repo, jobs, 
 
 
 @pytest.mark.parametrize("squash", [False, True])
+@pytest.mark.parametrize("goals", [("sign bob", "write a", "write b"), ("write a", "sign bob", "write b")])
+def test_without_the_check_the_first_conflict_of_several_jobs_is_left(repo, jobs, goals, squash):
+    git(repo, "switch", "--detach")
+    for number, goal in enumerate(goals):
+        last = jobs.run(goal)
+        commit(repo, {"list": b"names: %d\n" % number})
+    assert shown(jobs)[1] == "convoy apply --no-check"
+    applied = jobs.apply(check=None, squash=squash)
+    assert (applied.conflicts, applied.commit) == (("list",), git(repo, "rev-parse", "HEAD"))
+    assert last.job_id[:8] in applied.notes[-1]
+    assert git(repo, "status", "--porcelain") == "UU list"
+    assert (repo / "a").exists() == (goals[0] == "write a")
+    (repo / "list").write_text("names: 2 bob\n")
+    git(repo, "commit", "--all", "--no-edit")
+    assert shown(jobs)[1] == "convoy apply"
+    jobs.apply()
+    assert (added(repo), shown(jobs)[1]) == ({"a", "b"}, "")
+
+
+@pytest.mark.parametrize("squash", [False, True])
 def test_finished_goals_are_applied_while_another_job_runs(repo, jobs, squash):
     jobs.run("write a")
     jobs.wait(jobs.memory.pause.acquire())

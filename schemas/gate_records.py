@@ -127,6 +127,8 @@ class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """The run that has passed has reused nothing but downloads."""
     cause: str = ""
     """One line that explains the failure. In old records it is the last line of `output`."""
+    is_excused: bool = False
+    """An update has found that the snapshot fails only as the user's branch does by itself."""
 
 
 class CheckOutcome(StrEnum):

@@ -237,7 +237,7 @@ class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="code
     red_branch: str = ""
     """The branch that holds those changes, if they fail the check."""
     is_unchecked: bool = False
-    """The workspace has a gate, but has never passed its check."""
+    """The workspace has a gate, but has never passed its check, or fails it as the user's branch does."""
     pull_request: PullRequestLink | None = None
     """The workspace's pull request; None if no job of the workspace has asked for one."""
 

@@ -218,6 +218,8 @@ class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The job has landed changes. If not, a pass of the gate may be older than the job."""
     control: str = ""
     """The commit of the user's branch with which a failure is compared; empty: any failure counts."""
+    may_excuse: bool = False
+    """A snapshot that fails only as `control` does may be published, even after a green one."""
 
 
 class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RevertWork"):

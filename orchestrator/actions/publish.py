@@ -89,7 +89,7 @@ async def publish(
 async def _check_head(fleet: Fleet, workspace: str) -> bool:
     """Run the check if the gate keeps the head from the branch. Return whether that was needed."""
     view = await fleet.workspaces().view(workspace)
-    if view is None or view.base.gate is None or view.gate.green in (None, view.changes):
+    if view is None or view.base.gate is None or view.gate.publishable in (None, view.changes):
         return False
     work = CheckWork(
         command=view.base.check, prepare=view.base.gate.prepare, is_fresh=view.base.gate.fresh_check

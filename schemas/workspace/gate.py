@@ -97,6 +97,8 @@ def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Works
 def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, timestamp: int) -> GateState:
     match record:
         case HeadChecked(head=head, passed=passed, output=output):
+            if record.is_excused:
+                gate = replace(gate, excused=max(head, gate.excused))
             return after_check(gate, head, output, record.cause, has_passed=passed, is_fresh=record.is_fresh)
         case CheckBegun(run_id=run_id, head=head, tasks=tasks, step=step):
             # A worker that has died leaves its runs behind.

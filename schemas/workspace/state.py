@@ -166,6 +166,15 @@ class GateState(_State, frozen=True, kw_only=True):
     """The longest time of a whole run that has passed, with `prepare`; 0: none has. No rule reads it."""
     misled_jobs: tuple[str, ...] = ()
     """The latest jobs that have stopped trusting the caches: see `CacheMisled`."""
+    excused: int = 0
+    """The last change whose snapshot has failed only as the user's branch does; 0: none."""
+
+    @property
+    def publishable(self) -> int | None:
+        """The last change that the branch may get; None: any, since no snapshot has passed."""
+        if self.green is None:
+            return None
+        return max(self.green, self.excused)
 
     def is_green_at(self, change: int) -> bool:
         """Return whether this change is `green`, and its snapshot has not failed the check since."""

@@ -12,12 +12,13 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import GivenSettings
+from codeconvoy.schemas.job_spec import GivenSettings, PullRequestSpec
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import texts_of
-from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
+from tests.support.worlds.goal_jobs import ROLE, goal_ids, goal_jobs
 
 REPORTING = """{ echo '<testsuite><testcase name="base"/>'; for file in *.call; do
 echo "<testcase name='$file'>"; [ ! -e "$file" ] || cmp -s "$file" api || echo '<failure/>'
@@ -38,6 +39,25 @@ def jobs(tmp_path):
     git(repo, "config", "user.email", "ann@example.org")
     with goal_jobs(repo, ShopAgent(), CHECK) as running:
         yield running
+
+
+@pytest.fixture
+def server(jobs, tmp_path, monkeypatch):
+    """The repository on a forge that the user's one has as `origin`."""
+    with github_stub(tmp_path) as stub:
+        for name, value in {**stub.environment, "no_proxy": "127.0.0.1"}.items():
+            monkeypatch.setenv(name, value)
+        bare = stub.root / "acme" / "shop.git"
+        commit(jobs.repo, OLD_SCRIPT)
+        git(tmp_path, "clone", "--bare", str(jobs.repo), str(bare))
+        git(tmp_path, "clone", str(bare), str(bare.with_suffix("")))
+        git(jobs.repo, "remote", "add", "origin", f"{stub.url}/acme/shop.git")
+        yield bare
+
+
+def push_as_a_colleague(server, files):
+    commit(server.with_suffix(""), files)
+    git(server.with_suffix(""), "push")
 
 
 def apply(jobs, job):
@@ -62,14 +82,36 @@ def is_refused_until_its_culprit_is_updated(jobs, job):
 
 
 @pytest.mark.parametrize("fields", [BY_TEST, BY_COMMAND], ids=["test", "command"])
-def test_a_red_branch_excuses_only_its_own_failure(jobs, fields):
-    first = jobs.run("call a", "write b", preflight=True, fresh_check=True, **fields)
+@pytest.mark.parametrize("place", [{}, {"workspace": "named"}, {"branch": "named"}], ids=str)
+def test_a_red_branch_excuses_only_its_own_failure(jobs, fields, place):
+    first = jobs.run("call a", "write b", preflight=True, fresh_check=True, **fields, **place)
     commit(jobs.repo, RED)
     updated = succeeded(jobs.update(first))
     assert "main fails by itself" in updated.reason
     assert len(jobs.rounds) == 2
+    assert "old.call" in texts_of(jobs.repo, updated.published.branch)
     commit(jobs.repo, RENAMED)
     assert is_refused_until_its_culprit_is_updated(jobs, updated)
+
+
+@pytest.mark.node
+@pytest.mark.parametrize("fields", [BY_TEST, BY_COMMAND], ids=["test", "command"])
+def test_a_pull_request_gets_a_red_base_only_if_it_breaks_nothing_further(jobs, server, fields):
+    first = succeeded(jobs.run("call a", "sign bob", pull_request=PullRequestSpec(), **fields))
+    branch = first.published.branch
+    push_as_a_colleague(server, RED | {"list": b"names: ann\n"})
+    assert "main fails by itself" in succeeded(jobs.update(first)).reason
+    assert texts_of(server, branch)["list"] == "names: ann bob\n"
+
+    push_as_a_colleague(server, RENAMED)
+    agent = jobs.memory.agents[ROLE]
+    agent.gives_up = True
+    assert jobs.update(first).status is JobStatus.FAILED
+    assert texts_of(server, branch)["api"] == "total\n"
+    agent.gives_up = False
+    succeeded(jobs.update(first))
+    assert texts_of(server, branch)["a.call"] == "sum\n"
+    assert jobs.audit().clean
 
 
 @pytest.mark.parametrize("workspace", ["", "named"])

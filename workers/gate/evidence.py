@@ -83,7 +83,7 @@ class Evidence:
     was_green: bool = False
     """A snapshot of the workspace has passed, or one of a workspace whose goals it has got."""
     is_pass_inherited: bool = False
-    """Only such an earlier workspace has passed, so a red head is due to the user's commits."""
+    """That pass was before a carry or an update, so a red head is due to the user's commits."""
     has_head_passed: bool = False
     """The head itself has passed, so a failure of the head has an outside cause."""
     is_half_landed: bool = False

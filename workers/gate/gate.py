@@ -31,7 +31,7 @@ from codeconvoy.schemas.job.branch.gate import gate_task, tasks_on_the_way
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.proposals import ProposalRecord
-from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.results import Checked, Effect
 from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.schemas.workspace.state import QueueEntry
@@ -226,8 +226,9 @@ class Gate:
             return runs[-1]
 
         checked = await run_last_check(run, head.changes, seconds, control, is_flaky=head.gate.flaky > 0)
-        await self._record_head(head, runs[-1])
-        return msgspec.structs.replace(checked, needs_pass=green is not None)
+        is_excused = work.may_excuse and checked.effect is Effect.NO_WORSE
+        await self._record_head(head, runs[-1], is_excused=is_excused)
+        return msgspec.structs.replace(checked, needs_pass=green is not None and not is_excused)
 
     async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
         """Record that a snapshot has passed or failed a preflight, and remember how long that took."""
@@ -237,14 +238,19 @@ class Gate:
         run = CheckRun(status, clean(checked.detail), cause=clean(checked.cause))
         await self._record_head(head, run)
 
-    async def _record_head(self, head: WorkspaceView, run: CheckRun) -> None:
+    async def _record_head(self, head: WorkspaceView, run: CheckRun, *, is_excused: bool = False) -> None:
         gate = head.gate
         is_fresh = run.provenance.is_fresh and run.has_passed
         is_known = gate.is_green_at(head.changes) if run.has_passed else gate.red == head.changes
-        if not is_known or (is_fresh and gate.fresh != head.changes):
+        if not is_known or is_excused or (is_fresh and gate.fresh != head.changes):
             output = "" if run.has_passed else run.output
             checked = HeadChecked(
-                head=head.changes, passed=run.has_passed, output=output, is_fresh=is_fresh, cause=run.cause
+                head=head.changes,
+                passed=run.has_passed,
+                output=output,
+                is_fresh=is_fresh,
+                cause=run.cause,
+                is_excused=is_excused,
             )
             await self._checks.write(head.name, checked)
 
@@ -366,7 +372,7 @@ class Gate:
         gate = head.gate
         first = stack.items[0]
         standing = memory.backlog.standing_of(first, _now(), patience_within(_settings(head).seconds))
-        is_pass_inherited = head.base.has_passed and gate.green is None
+        is_pass_inherited = await self._is_pass_inherited(head, first.entry.job_id)
         if is_pass_inherited and all(run.failed_prerequisite is None for run in memory.runs_on(0)):
             # The user's commits have made the head red, so there is no outage to wait for.
             standing = replace(standing, expired={*standing.expired, Doubt.HEAD})
@@ -393,6 +399,18 @@ class Gate:
                 for prefix in range(1, len(stack.items) + 1)
             },
         )
+
+    async def _is_pass_inherited(self, head: WorkspaceView, job_id: str) -> bool:
+        """Return whether the result has passed only before the user's commits that the head has now."""
+        gate = head.gate
+        if gate.green is None:
+            return head.base.has_passed
+        if gate.green == head.changes or self._jobs is None or not job_id:
+            return False
+        with suppress(TornState):  # the job is busy, and the next move reads it again
+            job = await self._jobs.job(job_id)
+            return job is not None and job.spec is not None and job.spec.retry.is_update
+        return False
 
     async def _run_while_current(self, stack: Stack, memory: CheckMemory, move: RunChecks) -> bool:
         """Run checks side by side. Stop them and return False if their proposals can't land, or must wait."""

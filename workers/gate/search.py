@@ -7,7 +7,7 @@
 4. If it can't be installed or is slow, it waits behind the others. Then its agent is asked, once for free.
 5. On a red head, a change that breaks no further test of the report lands. Without a report, nothing else
    lands if the workspace has ever passed. If it has not, changes land one at a time. Goals that were carried
-   keep their pass, but on a red branch of the user, the named commands that still pass can judge them.
+   or updated keep their pass, but on a red branch of the user, the named commands that pass can judge them.
 """
 
 from dataclasses import dataclass, field, replace
@@ -122,7 +122,7 @@ def _go_one_at_a_time(evidence: Evidence) -> Move:
         return _RUN_ALONE
     head = evidence.head
     alone = evidence.verdicts(1)[-1]
-    judges_by_command = evidence.is_pass_inherited and bool(head.passed_commands)
+    judges_by_command = evidence.is_pass_inherited and bool(head.passed_commands or alone.passed_commands)
     if (evidence.was_green and not judges_by_command) or head.failed_prerequisite is not None:
         if Doubt.HEAD not in evidence.first.expired:
             return Postpone(Doubt.HEAD, head)

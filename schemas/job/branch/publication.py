@@ -4,7 +4,7 @@ A person may push to the branch between the two. Then both are repeated, a bound
 """
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.job.branch.red_ref import control_of
+from codeconvoy.schemas.job.branch.red_ref import control_of, may_excuse
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Checked, Published
@@ -37,6 +37,7 @@ def start_check(step: Step) -> bool:
             is_fresh=job.switches.has_fresh_check,
             has_changes=has_changes or not job.switches.has_fresh_check,
             control=control_of(job) if spec.retry.is_update else "",
+            may_excuse=may_excuse(step),
         )
         step.send_to_service(_task_id(step, "check", len(checks)), work)
     return is_due

@@ -15,13 +15,19 @@ def control_of(job: JobState) -> str:
 
 def can_repair(step: Step, failed: Checked) -> bool:
     """Return whether carrying the goals, or calling an author, can give a result that is published."""
-    if not failed.is_ref_red:
+    if not failed.is_ref_red or failed.effect is Effect.WORSE:
         return True
-    if not failed.needs_pass:
-        return failed.effect is Effect.WORSE
+    return failed.needs_pass and _can_move(step) and failed.effect is not Effect.HIDDEN
+
+
+def may_excuse(step: Step) -> bool:
+    """Return whether a job has to bring a red ref onto a green branch, since its work can't get another."""
+    return step.spec.retry.is_update and bool(control_of(step.job)) and not _can_move(step)
+
+
+def _can_move(step: Step) -> bool:
     is_chosen = step.job.imported is not None and step.job.imported.choice is not None
-    can_move = is_chosen and not step.spec.branch and step.spec.pull_request is None
-    return can_move and failed.effect is not Effect.HIDDEN
+    return is_chosen and not step.spec.branch and step.spec.pull_request is None
 
 
 def on_red_ref(step: Step, failed: Checked) -> None:

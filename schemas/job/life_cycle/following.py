@@ -22,7 +22,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, JobState
 from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus, RefMoved
-from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.results import Checked, Effect
 from codeconvoy.schemas.tasks import CheckWork, FollowWork, Task
 
 MAX_IMPORTS = 6
@@ -139,7 +139,10 @@ def on_merge_checked(step: Step, result: Checked) -> None:
     if result.passed and following.imports <= _MAX_IMPORTS_BEFORE_CHASE:  # the ref may have moved meanwhile
         step.change(following=following.updated(seen_changes=-1))
     elif not result.passed and following.imports < MAX_IMPORTS and can_repair(step, result):
-        import_again(step, result.detail[-_OUTPUT_CHARS:].strip() or f"exit status {result.exit_code}")
+        failure = result.detail[-_OUTPUT_CHARS:].strip() or f"exit status {result.exit_code}"
+        if result.is_ref_red and result.effect is Effect.WORSE:
+            failure += f"\n\nSome of that also fails without your work. Repair only this: {result.reason}"
+        import_again(step, failure)
 
 
 def _begin_own_work(step: Step) -> None:

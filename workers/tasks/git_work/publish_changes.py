@@ -37,14 +37,14 @@ def last_publishable(view: WorkspaceView, lineage: Lineage, number: int, pushed:
 
     `number` is the last change on the branch. `pushed` is its tip, if a person has put it there.
     """
-    green = view.gate.green
-    if green is None or green == view.changes:
+    last = view.gate.publishable
+    if last is None or last == view.changes:
         return view.changes
-    passed = [change for change in lineage.after(number) if change.number <= green]
+    passed = [change for change in lineage.after(number) if change.number <= last]
     if pushed is not None and all(change.commit != pushed for change in passed):
-        # The new tip must descend from the push. With the files of `green`, it would erase its edits.
+        # The new tip must descend from the push. With the files of `last`, it would erase its edits.
         return None
-    return max(number, green)
+    return max(number, last)
 
 
 def awaits_check(view: WorkspaceView, lineage: Lineage, published: int, wanted: int) -> bool:
@@ -193,7 +193,8 @@ async def _publish(
         checked_commit=checked,
         needs_check=is_check_outdated or awaits_check(view, lineage, number, task.after),
         withheld=view.changes - number,
-        is_unchecked=view.base.gate is not None and gate.green is None,
+        is_unchecked=view.base.gate is not None
+        and (gate.green is None or gate.green < gate.excused == number),
         pull_request=pull_request,
     )
 

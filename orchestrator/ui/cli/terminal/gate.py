@@ -61,7 +61,8 @@ def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
     elif published.withheld:
         yield "withheld", f"{withheld} must pass the check first: convoy publish {job.job_id[:SHORT_ID]}"
     elif published.is_unchecked and published.commits:
-        yield "red", f"{published.branch} has never passed the check"
+        verdict = "fails" if gate is not None and gate.excused else "has never passed"
+        yield "red", f"{published.branch} {verdict} the check"
     if published.job_commit != published.commit and not job.has_gate:
         yield "checked", f"commit {published.job_commit[:12]}; the later ones came after this job's check"
 

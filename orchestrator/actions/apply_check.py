@@ -175,9 +175,9 @@ def _other_directories(changes: JobChanges, target: MergeTarget, checked: JobSpe
 
 
 def _refusal(changes: JobChanges, spec: JobSpec, reason: str) -> BadInput:
-    """Advise an update, unless that would not see the failure: a pull request keeps its settings."""
+    """Advise an update, unless that would not see the failure: a pull request follows its base."""
     job = changes.latest
     if spec.pull_request and any(getattr(spec, name) != getattr(job.spec, name) for name in CHECK_SETTINGS):
-        advice = f'Its pull request has an older {FILE_NAME}, so name the failure: convoy tell GOAL "…"'
+        advice = f"Its pull request has another {FILE_NAME}. Push or pull that, and run `convoy update`"
         return BadInput("result", reason, f"Nothing was changed. {advice}. {_SKIP}")
     return MergeRefused(job.job_id, reason, _SKIP)

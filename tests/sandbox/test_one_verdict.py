@@ -148,6 +148,32 @@ def test_the_check_is_the_one_that_the_branch_has_now(jobs, fields):
     assert is_refused_until_its_culprit_is_updated(jobs, first)
 
 
+@pytest.mark.node
+@pytest.mark.parametrize("command", ["update", "tell", "retry"])
+def test_a_pull_request_gets_the_check_that_its_base_has_now(jobs, server, command):
+    goals = ("call a", "write old.call") if command == "retry" else ("call a",)
+    first = jobs.run(*goals, check="sh all.sh", max_rounds=1, pull_request=PullRequestSpec())
+    push_as_a_colleague(server, NEW_SCRIPT | {"tests.sh": b"cmp a.call api"})
+    if command == "update":
+        succeeded(jobs.update(first))
+        commit(jobs.repo, {"mine": b"The clone still has the old file.\n"})
+    if command == "retry":
+        last = jobs.finish(jobs.wait(plan_retry(jobs.fleet, first)))
+    else:
+        last = jobs.tell(goal_ids(first)["call a"], "write b")
+    assert (succeeded(last).spec.check, last.published.branch) == ("sh tests.sh", first.published.branch)
+    assert "tests.sh" in texts_of(server, first.published.branch)
+
+
+@pytest.mark.node
+def test_an_update_of_a_pull_request_takes_neither_an_older_nor_an_unpushed_check(jobs, server):
+    commit(jobs.repo, NEW_SCRIPT)
+    first = jobs.run("call a", check="sh tests.sh", pull_request=PullRequestSpec())
+    commit(jobs.repo, {"convoy.toml": b'check = "false"\n'})
+    push_as_a_colleague(server, {"theirs": b"theirs\n"})
+    assert succeeded(jobs.update(first)).spec.check == "sh tests.sh"
+
+
 def test_the_settings_are_those_of_the_worktree_that_has_the_branch_now(jobs, tmp_path):
     first = jobs.run("call a", check="", given=GivenSettings())
     git(jobs.repo, "switch", "-c", "other")

@@ -3,9 +3,14 @@
 As for `convoy run`, that is the file in the working tree, with its uncommitted edits. If the branch is not
 checked out, it is the committed one. The result's own copy is never read, since agents can edit it. Without
 any file, as after `git clean`, the job's settings stay. A job's directory follows a rename.
+
+A pull request gets only some of the user's commits, and those of the remote's base. So it takes the file from
+the last of these that has changed it.
 """
 
 import asyncio
+import os
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -22,9 +27,13 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
 from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.forge.base_branch import fetch_base
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.remotes import branch_on_server, find_remotes
 from codeconvoy.workers.git.renamed_folders import present_folder
-from codeconvoy.workers.git.source import Local, Source, open_source, ref_name
+from codeconvoy.workers.git.source import Local, Source, open_source, ref_name, ref_tip
 from codeconvoy.workers.result.identity import RepositoryIdentity
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
 
 
 def held_to(spec: JobSpec, base: Base) -> JobSpec:
@@ -57,8 +66,6 @@ def with_settings_at(root: Path, repo: pygit2.Repository, head: str, job: JobSta
 async def with_current_settings(job: JobState, successor: JobSpec, cache: Path) -> JobSpec:
     """Return a job that continues `job` with the settings of its ref.
 
-    A pull request keeps its own: it follows the remote's base, which may lack the user's commits.
-
     Raises:
         BadInput: the ref's convoy.toml is invalid.
     """
@@ -73,9 +80,74 @@ async def with_current_settings(job: JobState, successor: JobSpec, cache: Path) 
         defaults = None if _ignores_file(successor) else _defaults_of_ref(source, ref, directory)
         return replace(_below_options(defaults, source.repo, job, successor), directory=directory)
 
-    if successor.pull_request is not None or (_ignores_file(successor) and not successor.directory):
+    if _ignores_file(successor) and not successor.directory:
         return successor
     return await asyncio.to_thread(read)
+
+
+async def with_merged_settings(
+    workspaces: Workspaces, job: JobState, successor: JobSpec, cache: Path
+) -> JobSpec:
+    """Return a job that continues `job` with the settings of the commits that its pull request will have.
+
+    Raises:
+        BadInput: their convoy.toml is invalid.
+    """
+    if job.spec is None or job.imported is None or _ignores_file(successor):
+        return successor
+    if (view := await workspaces.view(job.spec.workspace)) is None:
+        return successor
+    changes = await workspaces.changes(view.name)
+    # A commit on the pull request's own branch has the agents' copy of the file.
+    taken = [change.commit for change in changes if change.taken_from == view.base.ref]
+    commits = [job.imported.commit, *taken]
+
+    def read() -> JobSpec:
+        try:
+            source = open_source(successor.repository, "HEAD", cache)
+        except (BadInput, Unavailable):  # perhaps only the workers can read the repository
+            return successor
+        with suppress(BadInput, Unavailable):  # the same may be true of its server
+            commits.extend(_fetch_incoming(source, view.base.ref, successor))
+        defaults = _changed_defaults(source.repo, commits, successor.directory)
+        return _below_options(defaults, source.repo, job, successor)
+
+    return await asyncio.to_thread(read)
+
+
+def _fetch_incoming(source: Source, ref: str, spec: JobSpec) -> list[str]:
+    """Return the commit, if any, that `enter_for_pull_request` will merge for a job."""
+    wanted = spec.pull_request
+    assert wanted is not None, "the job has a pull request"
+    if wanted.feedback and not spec.retry.is_update:
+        return []
+    if isinstance(source.location, Local):
+        wanted = find_remotes(source.repo, ref, wanted)
+    named = branch_on_server(source.repo, ref)
+    if not wanted.base or (spec.group and not spec.retry.is_update and ref_tip(source, ref) != ref):
+        wanted = replace(wanted, base=named)
+    base = fetch_base(source, wanted, os.environ, follows_user=True).source.commit
+    own = ref_tip(source, ref)
+    if own is None or spec.group or (spec.retry.is_update and spec.workspace):
+        return [base]
+    is_behind = isinstance(source.location, Local) and contains(source.repo, base, own)
+    return [base if is_behind else own]
+
+
+def _changed_defaults(repo: pygit2.Repository, commits: Sequence[str], directory: str) -> JobDefaults | None:
+    """Return the defaults of the last commit that changes them if it is merged into those before it."""
+    earlier = [pygit2.Oid(hex=commit) for commit in commits if commit in repo]
+    while len(earlier) > 1:
+        commit = earlier.pop()
+        fork = repo.merge_base_many([commit, *earlier])
+        if fork == commit:
+            continue
+        defaults = committed_defaults(repo, str(commit), directory)
+        with suppress(BadInput):  # the commit has corrected an invalid file
+            if fork is not None and committed_defaults(repo, str(fork), directory) == defaults:
+                continue
+        return defaults
+    return None
 
 
 def _directory_at(repo: pygit2.Repository, head: str, job: JobState, spec: JobSpec) -> str:

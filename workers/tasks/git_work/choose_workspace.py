@@ -17,6 +17,7 @@ import msgspec
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_spec import workspace_for, workspace_of_owner
+from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.proposals import WorkspaceAdopted
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, Task
 from codeconvoy.schemas.workspace.state import Base
@@ -204,12 +205,20 @@ async def _continue(
         )
     if not over and work.follows_ref and not merges:
         over = why_surplus(ledger, is_update=work.is_update)
-    if reason := over or why_unfit(view.base, asked):
-        return reason
+    if not over and not (merges and _brings_settings(work, view.base, asked)):
+        over = why_unfit(view.base, asked)
+    if over:
+        return over
     try:
         return await enter_workspace(access, task, work, source, asked, is_replaceable=not merges)
     except RefConflict as conflict:  # with work that is not on the branch yet
         return conflict.reason
+
+
+def _brings_settings(work: ImportWork, base: Base, asked: Base) -> bool:
+    """Return whether a job continues earlier goals, and differs only by what convoy.toml has now."""
+    keeps_check = bool(work.earlier_workspace) and is_same_check(asked.check, base.check)
+    return (work.replaces_check or keeps_check) and asked.directory == base.directory
 
 
 async def _find_candidates(

@@ -8,7 +8,11 @@ from typing import TYPE_CHECKING
 
 import pygit2
 
-from codeconvoy.orchestrator.actions.project.current_settings import held_to, with_settings_at
+from codeconvoy.orchestrator.actions.project.current_settings import (
+    held_to,
+    other_directories,
+    with_settings_at,
+)
 from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, FILE_NAME
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
@@ -87,14 +91,21 @@ class ApplyCheck:
         """
         spec = checked_spec(changes, target)
         notes = list(self._judge_by(spec, changes, target, tree, what)) if spec else []
-        for other in _other_directories(changes, target, spec):
+        if (last := spec or changes.latest.spec) is None:
+            return ()
+        for job, earlier in other_directories(target.repo, target.head, changes.origins, last.directory):
+            other = with_settings_at(target.root, target.repo, target.head, job, earlier)
+            if not other.check:
+                continue
             place = f"In {other.directory or 'the top directory'}"
             try:
                 verdict = self._judge_by(other, JobChanges(changes.origins), target, tree, what)
-            except MergeRefused as refused:  # an update runs only the check of the latest job
+            except MergeRefused as refused:
+                reason = f"{place}, {refused.reason}"
+                if not (last.branch or last.pull_request):  # the work can move to a workspace with that check
+                    raise MergeRefused(job.job_id, reason, _SKIP) from refused
                 advice = 'Name the failure to the goal that has worked there: convoy tell GOAL "…"'
-                remedy = f"Nothing was changed. {advice}. {_SKIP}"
-                raise BadInput("check", f"{place}, {refused.reason}", remedy) from refused
+                raise BadInput("check", reason, f"Nothing was changed. {advice}. {_SKIP}") from refused
             notes += (f"{place}: {note}" for note in verdict)
         return tuple(notes)
 
@@ -161,17 +172,6 @@ def checked_spec(changes: JobChanges, target: MergeTarget) -> JobSpec | None:
     if spec.check:
         return spec
     return None
-
-
-def _other_directories(changes: JobChanges, target: MergeTarget, checked: JobSpec | None) -> list[JobSpec]:
-    """Return the present settings of each further directory in which a carried goal had a check."""
-    latest = {job.spec.directory: (job, job.spec) for job in changes.origins if job.spec and job.spec.check}
-    specs = (with_settings_at(target.root, target.repo, target.head, *pair) for pair in latest.values())
-    present = {spec.directory: spec for spec in specs}
-    if (last := checked or changes.latest.spec) is not None:
-        present.pop(last.directory, None)
-    tree = target.repo[target.head].peel(pygit2.Tree)
-    return [spec for folder, spec in present.items() if spec.check and (not folder or folder in tree)]
 
 
 def _refusal(changes: JobChanges, spec: JobSpec, reason: str) -> BadInput:

@@ -10,7 +10,8 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.deleted_branch import deleted_branch_advice
-from codeconvoy.orchestrator.actions.project.current_settings import held_to
+from codeconvoy.orchestrator.actions.project.current_settings import held_to, other_directories
+from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS
 from codeconvoy.orchestrator.actions.record_applied import record_applied
 from codeconvoy.orchestrator.actions.submit import CHOICE_SECONDS
 from codeconvoy.orchestrator.actions.successor import plan_successor
@@ -28,6 +29,7 @@ from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.result.goals import origins_of
 from codeconvoy.workers.result.identity import read_followed, redirect
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.lifetime import why_surplus
@@ -45,13 +47,14 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
 
     Args:
         fleet: the connected fleet.
-        job: any job of that result.
+        job: any job of that result. If `apply` takes a further directory's check from it, that one is run.
         usd: the budget for authors whose changes no longer fit; None: that of the result's last job.
 
     Raises:
         BadInput: the job has no result, its result was deleted, or its repository or its ref is gone.
     """
     jobs = await jobs_around(fleet.jobs(), job)
+    named = job.job_id
     job = current_job(job, jobs)
     inbox = await record_applied(fleet, job)
     name = job.spec.workspace if job.spec and job.imported else ""
@@ -75,6 +78,12 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
         raise BadInput("ref", f"the result follows {view.base.ref}, which was deleted", advice)
     planned = plan_update(view, on_result, jobs)
     spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd)
+    if not (spec.workspace or spec.branch or spec.pull_request):  # another check needs another workspace
+        origins = origins_of(view.name, jobs)
+        if origin := await asyncio.to_thread(_find_elsewhere, named, origins, spec, fleet.cache):
+            settings = {key: getattr(origin.spec, key) for key in (*CHECK_SETTINGS, "directory", "given")}
+            other = await plan_successor(fleet, origin, replace(planned, **settings), usd)
+            spec = other if other.check else spec
     # `convoy apply` checks exactly the commits that have not passed, so it can refuse no others.
     commit = view.published.commit if view.published else ""
     has_passed = not spec.check or commit in passed_commits(view, on_result, spec)
@@ -86,6 +95,18 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     ):
         return Continuation(latest)
     return Continuation(latest, successor=spec)
+
+
+def _find_elsewhere(job_id: str, origins: Sequence[JobState], spec: JobSpec, cache: Path) -> JobState | None:
+    """Return a job if `convoy apply` runs its check besides that of `spec`."""
+    if all(job.job_id != job_id for job in origins):
+        return None
+    try:
+        source = open_source(spec.repository, spec.ref, cache)
+    except (BadInput, Unavailable):  # perhaps only the workers can read the repository
+        return None
+    others = other_directories(source.repo, source.commit, origins, spec.directory)
+    return next((job for job, _ in others if job.job_id == job_id), None)
 
 
 def _is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:

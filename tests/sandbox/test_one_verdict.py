@@ -249,8 +249,24 @@ def test_each_directory_of_a_result_is_judged_by_its_own_check(jobs):
     first = jobs.run("call web/a", directory="web", check="[ ! -e a.call ] || cmp a.call ../api")
     second = jobs.run("write server/b", directory="server", check="test -e main")
     commit(jobs.repo, RENAMED)
-    with pytest.raises(BadInput, match="convoy tell GOAL"):
+    with pytest.raises(MergeRefused, match="In web, "):
         apply(jobs, second)
     told = succeeded(jobs.tell(goal_ids(first)["call web/a"], "write web/page"))
     files = apply(jobs, told)
     assert (files["web/a.call"], files["server/b"]) == ("sum\n", "server/b\n")
+
+
+def test_the_update_that_apply_names_runs_the_check_that_has_failed(jobs):
+    folders = ("web", "docs", "server")
+    commit(jobs.repo, {f"{folder}/main": b"main\n" for folder in folders})
+    for folder in folders:
+        last = jobs.run(f"call {folder}/a", directory=folder, check="[ ! -e a.call ] || cmp a.call ../api")
+    commit(jobs.repo, RENAMED)
+    jobs.rounds.clear()
+    for _ in folders:
+        with pytest.raises(MergeRefused) as refused:
+            apply(jobs, last)
+        last = succeeded(jobs.update(jobs.wait(jobs.fleet.jobs().job(refused.value.job_id))))
+    files = apply(jobs, last)
+    assert [files[f"{folder}/a.call"] for folder in folders] == ["sum\n"] * 3
+    assert len(jobs.rounds) == 3

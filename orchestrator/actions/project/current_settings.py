@@ -63,6 +63,19 @@ def with_settings_at(root: Path, repo: pygit2.Repository, head: str, job: JobSta
     return replace(_below_options(defaults, repo, job, spec), directory=directory)
 
 
+def other_directories(
+    repo: pygit2.Repository, head: str, origins: Sequence[JobState], checked: str
+) -> list[tuple[JobState, JobSpec]]:
+    """Return the latest job with a check of each directory that a commit has, except the `checked` one.
+
+    `origins` are the jobs whose goals were carried into a result, the oldest first.
+    """
+    named = {job.spec.directory: (job, job.spec) for job in origins if job.spec and job.spec.check}
+    present = {_directory_at(repo, head, *pair): pair for pair in named.values()}
+    tree = repo[head].peel(pygit2.Tree)
+    return [pair for folder, pair in present.items() if folder != checked and (not folder or folder in tree)]
+
+
 async def with_current_settings(job: JobState, successor: JobSpec, cache: Path) -> JobSpec:
     """Return a job that continues `job` with the settings of its ref.
 

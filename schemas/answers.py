@@ -87,3 +87,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """See `CheckFailed.is_free`."""
     is_head_red: bool = False
     """See `CheckFailed.is_head_red`."""
+    ceiling: str = ""
+    """See `Void.ceiling`."""

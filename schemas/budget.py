@@ -21,8 +21,6 @@ Above this limit, the oldest call counts as spent, because its process must have
 """
 GRACE_SECONDS = 30
 """The seconds after its deadline in which a call may still report its cost."""
-RAISE_CEILING = "The operator can raise"
-"""Begins the remedy for a call that a ceiling has refused. No budget of the job lifts that limit."""
 
 
 class Amounts(msgspec.Struct, frozen=True, kw_only=True, gc=False):

@@ -226,6 +226,13 @@ class MergeNotConfirmed(FilesNotMerged):
 class OverBudget(AgentError):
     """The rest of the job's budget can never cover the next model call."""
 
+    def __init__(
+        self, reason: str, *, retryable: bool = False, is_answer: bool = False, ceiling: str = ""
+    ) -> None:
+        super().__init__(reason, retryable=retryable, is_answer=is_answer)
+        self.ceiling = ceiling
+        """The operator's setting that has refused the call; empty if a budget has."""
+
 
 class Unencodable(ConvoyError):
     """A record was not written, because no reader would accept it."""

@@ -307,6 +307,8 @@ class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     """The tests that fail, or the first error, if the round has failed because of the check."""
     failed_tests: FailedTests | None = None
     """The tests that `check_cause` names, if any."""
+    ceiling: str = ""
+    """The operator's setting because of which the round `is_over_budget`; empty if a budget is the cause."""
 
 
 class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Close"):

@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.views.as_json import goal_json
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.goals import GoalView, ResultState, goals_of, progress
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
-from codeconvoy.orchestrator.views.left_work import has_work_left
+from codeconvoy.orchestrator.views.left_work import before_retry, has_work_left
 from codeconvoy.orchestrator.views.owners import result_owners
 from codeconvoy.orchestrator.views.result_goals import InboxGoal, follow_goals
 from codeconvoy.orchestrator.views.titles import first_line, reason_of
@@ -182,16 +182,27 @@ class BranchInbox:
             return (
                 f"convoy {'retry' if self.is_idle else 'watch'} {self.open_views[-1].job.job_id[:SHORT_ID]}"
             )
+        if (job := self._job_to_continue) is not None:
+            return self._continue(job)
+        return self._apply_command()
+
+    @property
+    def before_next(self) -> str:
+        """What the user must do before `next_command` can help; empty if nothing."""
+        if self.open_views or self._request_command() or (job := self._job_to_continue) is None:
+            return ""
+        return before_retry(job)
+
+    @property
+    def _job_to_continue(self) -> JobState | None:
         stopped = [goal for goal in self.goals if goal.state is ResultState.STOPPED]
         has_stopped = bool(self.problem) or any(goal.job is self.job for goal in stopped)
         if has_stopped and self.job.refusal is None:  # a refused job has left nothing to continue
-            return self._continue(self.job)
+            return self.job
         # A goal that has stopped in an earlier job does not hold back the work that came after it.
-        if command := self._apply_command():
-            return command
-        if stopped:
-            return self._continue(stopped[-1].job)
-        return ""
+        if stopped and not self._apply_command():
+            return stopped[-1].job
+        return None
 
     def _continue(self, job: JobState) -> str:
         """Return the command that continues an ended job. If it has finished, only its branch lacks work."""
@@ -296,6 +307,7 @@ def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
         "goals": [goal_json(goal.view) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
         "problem": inbox.problem,
         "next": inbox.next_command,
+        "before_next": inbox.before_next,
     }
 
 

@@ -74,6 +74,8 @@ class JobReport:
     """Weakened tests, undone work of others, a check that failed from the start, and causes of delays."""
     undone: str = ""
     """`undone` or `partly undone` if `convoy undo` has taken back changes of the job."""
+    ceiling: str = ""
+    """The operator's setting at whose limit the job has ended, if any. No budget lifts that."""
 
     @property
     def has_succeeded(self) -> bool:
@@ -139,6 +141,7 @@ def report_of(view: JobView, now: int) -> JobReport:
         campaign=view.campaign,
         warnings=tuple(_warnings(view)),
         undone=undo_status,
+        ceiling=job.closing.ceiling,
     )
 
 

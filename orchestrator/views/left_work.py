@@ -8,7 +8,6 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.schemas.budget import RAISE_CEILING
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
@@ -38,9 +37,11 @@ def is_fruitless_follow_up(job: JobState) -> bool:
     return is_follow_up and job.ended and has_stopped and not job.tally.changes
 
 
-def needs_budget(status: JobStatus, reason: str) -> bool:
-    """Return whether a job has ended at a limit that `--budget` raises, and not at a ceiling."""
-    return status is JobStatus.BUDGET_EXHAUSTED and RAISE_CEILING not in reason
+def before_retry(job: JobState) -> str:
+    """Return what the user must do so that a retry does not end in the same way; empty if nothing."""
+    if job.closing.ceiling and has_work_left(job):
+        return f"have the fleet's operator raise {job.closing.ceiling}, or a retry ends there again"
+    return ""
 
 
 def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
@@ -51,7 +52,8 @@ def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
     if (author := _author_to_repair(job)) is not None:
         yield "repair", f'convoy tell {author.task.goal_id[:SHORT_ID]} "Make the check pass"'
     if has_work_left(job):
-        budget = " --budget DOLLARS" if needs_budget(job.status, job.reason) else ""
+        needs_budget = job.status is JobStatus.BUDGET_EXHAUSTED and not job.closing.ceiling
+        budget = " --budget DOLLARS" if needs_budget else ""
         yield "continue", f"convoy retry {short}{budget}"
     publishing = [state for state in job.tasks.values() if kind_of(state.task.work).result is Published]
     last = max(publishing, key=lambda state: state.number, default=None)

@@ -207,6 +207,7 @@ def _void(workspace: Workspace, void: Void) -> Answer:
         answer,
         is_retryable=void.is_retryable,
         is_over_budget=void.is_over_budget,
+        ceiling=void.ceiling[:MAX_REASON_CHARS],
         refusal=void.refusal,
         check_cause=void.check_cause[:MAX_REASON_CHARS],
         failed_tests=void.failed_tests,

@@ -478,6 +478,7 @@ class BranchResult(Shape):
     goals: list[ResultGoal] = "The goals that are pending, and the others of the latest workspace."
     problem: str = "Why the latest job has not succeeded, if none of its goals shows that."
     next: str = "The command that comes next; empty if nothing is left to do."
+    before_next: str = "What a person must do before that command can help, such as raising a ceiling."
 
 
 class Goal(Shape):

@@ -15,7 +15,6 @@ from codeconvoy.orchestrator.views.history.history import Causes
 from codeconvoy.orchestrator.views.inbox import BranchInbox
 from codeconvoy.orchestrator.views.job_report import JobReport, OpenQuestion
 from codeconvoy.orchestrator.views.job_result import JobDiff
-from codeconvoy.orchestrator.views.left_work import needs_budget
 from codeconvoy.orchestrator.views.result_goals import most_urgent
 from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.errors import BadInput, ConvoyError
@@ -97,6 +96,8 @@ class ToolResults:
         ]
         data = {"result": inbox and self._inbox(inbox, cut), "not_started": others, "jobs": jobs}
         own = {"jobs": len(reports), "next_command": inbox and inbox.next_command, "cut": cut}
+        if inbox and inbox.before_next:
+            own["before_next"] = self._text(inbox.before_next)
         return _result(own, data)
 
     def _inbox(self, inbox: BranchInbox, cut: list[str]) -> Json:
@@ -325,9 +326,9 @@ def _next_steps(report: JobReport, goals: Sequence[GoalView]) -> Iterator[str]:
     elif report.has_succeeded or (ResultState.DROPPED in states and states <= _SETTLED):
         yield "Read the diff. Report any warnings, and its notes, which name what is left undone."
         yield f"If the user wants it merged: `convoy apply {short}`."
-    elif needs_budget(report.status, report.reason):
-        yield f"Work is left. Only the user can allow more: `convoy retry {short} --budget DOLLARS`."
-    elif report.status is JobStatus.BUDGET_EXHAUSTED:
+    elif report.ceiling:
         yield "Work is left, so tell the user. A retry helps only once the operator has raised the ceiling."
+    elif report.status is JobStatus.BUDGET_EXHAUSTED:
+        yield f"Work is left. Only the user can allow more: `convoy retry {short} --budget DOLLARS`."
     else:
         yield "Work is left, so tell the user. diff shows what is ready, and retry continues the rest."

@@ -179,6 +179,8 @@ class Closing(Part, frozen=True, kw_only=True):
     """Nothing of the job lands any more."""
     remarks: tuple[str, ...] | None = None
     """The parts of the job's reason that follow the summary of its goals. None if it has no summary."""
+    ceiling: str = ""
+    """The operator's setting at whose limit the job ends, if any."""
 
 
 # Parts of a task ----------------------------------------------------------------------------------

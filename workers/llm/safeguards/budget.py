@@ -339,7 +339,7 @@ class Budgets:
         if fits_another_day(scope, held.worst + held.worst):
             return ceiling_reached(scope, self._source.now())
         reason = f"the rest paid for {tokens:,} tokens of a longer reply"
-        return OverBudget(f"{scope.title} is used up: {reason}. {scope.remedy}")
+        return scope.over_budget(f"used up: {reason}")
 
     async def check_start(self, origin: Origin) -> None:
         """Raise `CeilingReached` if a coding agent would get a slot and a checkout only to be refused."""

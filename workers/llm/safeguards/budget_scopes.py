@@ -8,7 +8,7 @@ import math
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from codeconvoy.schemas.budget import RAISE_CEILING, Amounts, Ceilings, dollars, exceeds, has_cap, of_budget
+from codeconvoy.schemas.budget import Amounts, Ceilings, dollars, exceeds, has_cap, of_budget
 from codeconvoy.schemas.errors import CeilingReached, OverBudget
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Origin
@@ -33,6 +33,11 @@ class Scope:
     """The owner and the name, if the scope is a group."""
     account: str = ""
     """The first job, if the scope is an account."""
+    ceiling: str = ""
+    """The operator's setting, if the cap is a ceiling. No budget lifts that."""
+
+    def over_budget(self, state: str) -> OverBudget:
+        return OverBudget(f"{self.title} is {state}. {self.remedy}", ceiling=self.ceiling)
 
 
 def day_of(timestamp: int) -> int:
@@ -69,7 +74,8 @@ def day_scopes(ceilings: Ceilings, owner: str, day: int) -> list[Scope]:
             name=name,
             budget=Budget(usd=usd),
             title=f"the daily ceiling of {dollars(usd)} for {subject}",
-            remedy=f"{RAISE_CEILING} {setting}",
+            remedy=f"The operator can raise {setting}",
+            ceiling=setting,
             day=day,
         )
         for name, usd, subject, setting in entries
@@ -98,14 +104,18 @@ def _account_scope(origin: Origin) -> Scope:
     """Return the ceiling for a job, or the budget that the jobs of its account share if that is less."""
     usd = origin.ceilings.job_usd
     title = f"the ceiling of {dollars(usd)} for a job with its retries and follow-ups"
-    remedy = f"{RAISE_CEILING} CONVOY_CEILING_JOB_USD"
+    ceiling = "CONVOY_CEILING_JOB_USD"
+    remedy = f"The operator can raise {ceiling}"
     if 0 < origin.account_usd < (usd or math.inf):
         usd = origin.account_usd
+        ceiling = ""
         title = "the budget of the job with its retries and follow-ups"
         remedy = f"Allow more: convoy retry {origin.job_id[:8]} --budget DOLLARS"
     account = origin.account or origin.job_id
     name = f"{account}:account"  # `convoy forget` erases the states whose names begin with a job's id
-    return Scope(name=name, budget=Budget(usd=usd), title=title, remedy=remedy, account=account)
+    return Scope(
+        name=name, budget=Budget(usd=usd), title=title, remedy=remedy, account=account, ceiling=ceiling
+    )
 
 
 def ceiling_reached(scope: Scope, now: int) -> CeilingReached:
@@ -127,14 +137,13 @@ def refusal(scope: Scope, spent: Amounts, need: Amounts, now: int) -> OverBudget
         return ceiling_reached(scope, now)
     caps = scope.budget
     if need == ANYTHING:
-        return OverBudget(f"{scope.title} is used up: {of_budget(spent, caps)} spent. {scope.remedy}")
+        return scope.over_budget(f"used up: {of_budget(spent, caps)} spent")
     state = "used up" if spent.tokens and scope.day is None else "too small"
     next_one = (
         *((dollars(need.usd),) if caps.usd else ()),
         *((f"{need.tokens:,} tokens",) if caps.tokens else ()),
         *((f"{need.ms / 1000:,.0f} s",) if caps.seconds else ()),
     )
-    return OverBudget(
-        f"{scope.title} is {state}: {of_budget(spent, caps)} spent, and the next call may cost up to "
-        f"{', '.join(next_one)}. {scope.remedy}"
+    return scope.over_budget(
+        f"{state}: {of_budget(spent, caps)} spent, and the next call may cost up to {', '.join(next_one)}"
     )

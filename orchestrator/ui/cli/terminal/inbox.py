@@ -73,7 +73,10 @@ def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Itera
 
     If `among` is given, only the stopped goals with these ids count.
     """
-    if inbox.next_command:
+    if inbox.before_next:
+        yield "next", one_line(inbox.before_next)
+        yield "then", inbox.next_command
+    elif inbox.next_command:
         yield "next", inbox.next_command
     stopped = [
         goal for goal in inbox.goals if goal.view.is_unfinished and (among is None or goal.goal_id in among)
@@ -95,7 +98,7 @@ def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, width: int) -
         repository = f"{inbox.repository.rstrip('/').rpartition('/')[2]}:" if has_many_repositories else ""
         name = fitted(one_line(repository + inbox.branch), width // 4).rstrip()
         owner = "" if inbox.is_own else inbox.owner or "no owner"
-        parts = (name, owner, inbox.progress, inbox.next_command)
+        parts = (name, owner, inbox.progress, inbox.before_next or inbox.next_command)
         yield named_row("also", " · ".join(filter(None, parts)))
     if (more := len(pending) - OTHERS_SHOWN) > 0:
         yield named_row("also", f"{counted(more, 'more result')}: convoy jobs")

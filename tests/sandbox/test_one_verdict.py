@@ -156,13 +156,22 @@ def test_a_pull_request_gets_the_check_that_its_base_has_now(jobs, server, comma
     push_as_a_colleague(server, NEW_SCRIPT | {"tests.sh": b"cmp a.call api"})
     if command == "update":
         succeeded(jobs.update(first))
-        commit(jobs.repo, {"mine": b"The clone still has the old file.\n"})
     if command == "retry":
         last = jobs.finish(jobs.wait(plan_retry(jobs.fleet, first)))
     else:
         last = jobs.tell(goal_ids(first)["call a"], "write b")
     assert (succeeded(last).spec.check, last.published.branch) == ("sh tests.sh", first.published.branch)
     assert "tests.sh" in texts_of(server, first.published.branch)
+
+
+@pytest.mark.node
+@pytest.mark.parametrize("workspace", ["", "named"])
+def test_a_clone_that_lacks_the_base_of_its_pull_request_gets_a_check_that_runs(jobs, server, workspace):
+    first = jobs.run("call a", check="sh all.sh", workspace=workspace, pull_request=PullRequestSpec())
+    push_as_a_colleague(server, NEW_SCRIPT)
+    succeeded(jobs.update(first))
+    commit(jobs.repo, {"mine": b"mine\n"})
+    succeeded(jobs.tell(goal_ids(first)["call a"], "write b"))
 
 
 @pytest.mark.node

@@ -113,15 +113,21 @@ async def with_merged_settings(
     changes = await workspaces.changes(view.name)
     # A commit on the pull request's own branch has the agents' copy of the file.
     taken = [change.commit for change in changes if change.taken_from == view.base.ref]
-    commits = [job.imported.commit, *taken]
+    start = job.imported.commit
 
     def read() -> JobSpec:
         try:
             source = open_source(successor.repository, "HEAD", cache)
         except (BadInput, Unavailable):  # perhaps only the workers can read the repository
             return successor
+        incoming: list[str] = []
         with suppress(BadInput, Unavailable):  # the same may be true of its server
-            commits.extend(_fetch_incoming(source, view.base.ref, successor))
+            incoming = _fetch_incoming(source, view.base.ref, successor)
+        kept = taken
+        if incoming and not (successor.workspace or successor.branch):
+            # The fleet chooses another workspace if the job's commit lacks any of them.
+            kept = [commit for commit in taken if contains(source.repo, incoming[0], commit)]
+        commits = [start, *kept, *incoming]
         defaults = _changed_defaults(source.repo, commits, successor.directory)
         return _below_options(defaults, source.repo, job, successor)
 

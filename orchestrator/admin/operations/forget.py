@@ -172,7 +172,7 @@ async def _open_groups(projection: StoredJobs, jobs: Sequence[JobState]) -> tupl
 async def _costs_to_hand_on(
     projection: StoredJobs, jobs: Sequence[JobState], workspace: str
 ) -> dict[str, CostsForgotten]:
-    facts = {}
+    facts: dict[str, CostsForgotten] = {}
     for account in set(map(account_of, jobs)):
         sharing = await projection.on_account(account)
         costs = costs_by_job([job for job in sharing if _is_in(job, workspace)])

@@ -31,6 +31,8 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """The goal's earlier changes that this one has revised. Their net change is carried."""
     commits: str = ""
     """A line for conflict markers that names those of the commits which have edited `paths`."""
+    revisions: tuple[int, ...] = ()
+    """The changes by which later jobs have revised this one. They join it only if it does not fit alone."""
 
     @property
     def numbers(self) -> tuple[int, ...]:

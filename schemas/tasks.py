@@ -401,6 +401,11 @@ class Task(_Part, frozen=True, kw_only=True):
         return self.task_id
 
     @property
+    def origin_job_id(self) -> str:
+        """The job whose work the task does or carries."""
+        return self.carried.job_id if self.carried else self.job_id
+
+    @property
     def rescue_id(self) -> str:
         """The task id under which a person lands the task's draft. That change belongs to no job."""
         return ids.derived("rescue", self.task_id, self.round)

@@ -105,12 +105,14 @@ async def _undo_job(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undo
     if not (job.ended and holder.spec and holder.following.wave):
         return await _revert(fleet, job, paths)
     tasks = (state.task for other in jobs for state in other.tasks.values())
-    own = [task for task in tasks if (task.carried.job_id if task.carried else task.job_id) == job.job_id]
+    own = [task for task in tasks if task.origin_job_id == job.job_id]
     names = {name for task in own for name in (task.task_id, task.rescue_id)}
     changes = await fleet.workspaces().changes(holder.spec.workspace)
     if not (landed := [change.task_id for change in changes if change.task_id in names]):
         reason = f"the work of {job.job_id[:SHORT_ID]} is now a part of other jobs' goals"
-        raise BadInput("job", reason, "Undo one of those: convoy undo GOAL")
+        raise BadInput(
+            "job", reason, 'Undo one of those: convoy undo GOAL. Or ask its agent: convoy tell GOAL "…"'
+        )
     return await _revert(fleet, holder, paths, tuple(dict.fromkeys(landed)))
 
 

@@ -5,6 +5,7 @@ A job that is cancelled, or a worker that dies, forgets no goal: the next import
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import groupby
 
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
@@ -24,6 +25,8 @@ class KeptChange:
     paths: frozenset[str]
     earlier: tuple[Change, ...] = ()
     """The goal's earlier changes that this one has revised, and that are carried with it."""
+    revisions: tuple[Change, ...] = ()
+    """The changes by which later jobs have revised this one."""
 
     @property
     def workspace(self) -> str:
@@ -113,7 +116,7 @@ def _files_of(changes: Iterable[CarriedChange | None]) -> set[FileOfChange]:
 
 
 def net_changes(changes: Iterable[KeptChange], authors: Mapping[str, TaskState]) -> list[KeptChange]:
-    """Join the changes of a goal that revise each other, so that no author adapts a version that is gone."""
+    """Join the changes of a goal that revise each other."""
     net: list[KeptChange] = []
     places: dict[tuple[str, str], int] = {}
     for kept in changes:
@@ -126,6 +129,20 @@ def net_changes(changes: Iterable[KeptChange], authors: Mapping[str, TaskState])
             places[goal] = len(net)
             net.append(kept)
     return net
+
+
+def split_by_job(net: KeptChange, authors: Mapping[str, TaskState]) -> Iterator[KeptChange]:
+    """Yield each job's part of a net change, so that the job can still be undone after it was carried."""
+
+    def job_of(change: Change) -> str:
+        author = authors.get(change.task_id)
+        return author.task.origin_job_id if author else change.job_id
+
+    changes = (*net.earlier, net.change)
+    for _, of_job in groupby(changes, job_of):
+        *earlier, last = of_job
+        revisions = tuple(change for change in changes if change.number > last.number)
+        yield replace(net, change=last, earlier=tuple(earlier), revisions=revisions)
 
 
 def _can_join(before: KeptChange, later: KeptChange) -> bool:

@@ -3,6 +3,9 @@
 Each change is a task, and each goal a unit. The git worker merges the change, and the gate checks it. Only if
 one of the two fails, the task goes to the change's author. Changes of different goals and files form a wave,
 which the gate can check in one run.
+
+A goal and its follow-up stay two changes, so that each can be undone. If the first does not fit alone, the
+git worker tries their net change before the author is called.
 """
 
 from collections.abc import Iterator, Sequence
@@ -29,7 +32,7 @@ _TITLE_CHARS = 60
 def start_wave(step: Step) -> None:
     """Dispatch the next changes. The later changes of a goal that could not be carried are left out."""
     following = step.job.following
-    pending = [change for change in following.pending if not _has_failed(step, change)]
+    pending = [change for change in following.pending if _is_left(step, change)]
     wave = list(_first_wave(pending))
     task_ids = tuple(_start(step, change) for change in wave) or following.wave
     step.change(following=following.updated(pending=tuple(pending[len(wave) :]), wave=task_ids))
@@ -50,9 +53,30 @@ def _unit_id(step: Step, change: CarriedChange) -> str:
     return f"carried {change.goal_key} to {step.spec.workspace}"
 
 
-def _has_failed(step: Step, change: CarriedChange) -> bool:
+def _is_left(step: Step, change: CarriedChange) -> bool:
+    """Return False if a change's goal has failed, or if the change has landed with the one before it."""
     unit = step.units.get(_unit_id(step, change))
-    return unit is not None and unit.stage is Stage.FAILED
+    if unit is None:
+        return True
+    last = step.tasks[unit.authors[-1]].task.carried
+    is_joined = last is not None and _revises(change, last) and change.change in last.numbers
+    return unit.stage is not Stage.FAILED and not is_joined
+
+
+def _revises(later: CarriedChange, change: CarriedChange) -> bool:
+    return later.workspace == change.workspace and later.change in change.revisions
+
+
+def _next_version(step: Step, change: CarriedChange) -> CarriedChange | None:
+    """Return what git tries after a change has failed: the change with its next revision, and then alone."""
+    for later in step.job.following.pending:
+        if _revises(later, change) and later.change > change.change:
+            return replace(change, change=later.change, earlier=(*change.numbers, *later.earlier))
+    if change.change not in change.revisions:
+        return None
+    # Its author needs the failure of this version, not that of the net change.
+    *earlier, last = (number for number in change.numbers if number not in change.revisions)
+    return replace(change, change=last, earlier=tuple(earlier), revisions=())
 
 
 def _start(step: Step, change: CarriedChange) -> str:
@@ -114,7 +138,7 @@ def needs_author(step: Step, state: TaskState, answer: Answer) -> bool:
 
 
 def hand_to_author(step: Step, state: TaskState, answer: Answer) -> None:
-    """Give a change to its author, unless it may only lack an earlier change that is still on its way."""
+    """Give a change to its author, unless it may only lack a revision, or a change that is on its way."""
     task = state.task
     change = task.carried
     assert change is not None, "the task carries a change"
@@ -123,6 +147,10 @@ def hand_to_author(step: Step, state: TaskState, answer: Answer) -> None:
         step.send_again(state.with_free_round(), reason)
         step.take_dispatched(lambda dispatched: dispatched.task_id == task.task_id)
         step.suspend(step.tasks[task.task_id], TaskEvent.BLOCKED)
+        return
+    if (version := _next_version(step, change)) is not None:
+        state = replace(state, task=replace(task, work=CarryWork(carried=version)))
+        step.send_again(state.with_free_round(), reason)
         return
     task = replace(
         task,

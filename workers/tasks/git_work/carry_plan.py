@@ -16,7 +16,7 @@ from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.git.new_commits import describe_new_commits, name_new_commits
 from codeconvoy.workers.git.source import Source
-from codeconvoy.workers.result.carrying import KeptChange, files_in_flight, net_changes, without
+from codeconvoy.workers.result.carrying import KeptChange, files_in_flight, net_changes, split_by_job, without
 from codeconvoy.workers.result.goals import GoalRecord, authors_of_changes, goal_records
 from codeconvoy.workers.result.merges import is_displacement
 from codeconvoy.workers.result.passes import awaits_verdict
@@ -76,7 +76,8 @@ async def add_carry_plan(
     jobs = await read_jobs(access, task, view.name)
     kept = await read_kept_changes(access, view, source, jobs)
     planner = _Planner(source, view.base.ref, goal_records(jobs), authors_of_changes(jobs))
-    lacking = net_changes(without(kept.lacking, files_in_flight(jobs, view.name)), planner.authors)
+    joined = net_changes(without(kept.lacking, files_in_flight(jobs, view.name)), planner.authors)
+    lacking = [part for net in joined for part in split_by_job(net, planner.authors)]
     carried = await asyncio.to_thread(lambda: [planner.carry(change) for change in lacking])
     if is_mended and not carried:
         carried = await asyncio.to_thread(planner.mend, kept.pending, work.check_failure)
@@ -127,13 +128,13 @@ class _Planner:
             author=TaskSpec(role=self._last_role(kept), goal=change.message or change.summary),
             cause=cause,
             earlier=tuple(revised.number for revised in kept.earlier),
+            revisions=tuple(revision.number for revision in kept.revisions),
             commits=name_new_commits(
                 self.source.repo, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
             ),
         )
         if (made := self.authors.get(kept.first.task_id)) is None:
             return carried
-        job_id = made.task.carried.job_id if made.task.carried else made.task.job_id
         finished = self.goals[made.task.task_id].finished
         latest = finished.state.task if finished else made.task
         author = latest.carried.author if latest.carried else _spec_of(latest)
@@ -142,7 +143,7 @@ class _Planner:
         carried_messages = latest.carried.messages if latest.carried else ()
         return msgspec.structs.replace(
             carried,
-            job_id=job_id,
+            job_id=made.task.origin_job_id,
             author=author,
             continues=(latest.task_id, *latest.continues),
             messages=latest.messages or carried_messages,

@@ -142,6 +142,37 @@ def test_no_author_adapts_a_version_that_its_follow_up_has_replaced(repo, jobs):
     assert jobs.update(job) is None
 
 
+@pytest.mark.parametrize("names", ["names:", "names: ann"])
+def test_a_follow_up_can_be_undone_after_it_was_carried(repo, jobs, names):
+    commit(repo, {"mine": b"mine\n"})
+    job = jobs.run("sign bob")
+    follow_up = jobs.tell(goal_ids(job)["sign bob"], "sign cay")
+    for text in (b"amended\n", b"amended again\n"):
+        git(repo, "reset", "--soft", "HEAD~")
+        commit(repo, {"mine": text, "list": f"{names}\n".encode()})
+        assert texts_of(repo, jobs.update(job).published.branch)["list"] == f"{names} bob cay\n"
+    assert len(jobs.rounds) == (2 if names == "names:" else 4)
+    jobs.undo(follow_up.job_id)
+    jobs.apply()
+    assert texts_of(repo, "HEAD")["list"] == f"{names} bob\n"
+
+
+def test_only_the_follow_up_that_a_goal_needs_is_joined_with_it(repo, jobs):
+    job = jobs.run("sign bob")
+    needed = jobs.tell(goal_ids(job)["sign bob"], "unsign bob")
+    last = jobs.tell(goal_ids(job)["sign bob"], "write bob")
+    commit(repo, {"list": b"names: ann\n"})
+    git(repo, "rebase", "--signoff", "--root")
+    assert texts_of(repo, jobs.update(job).published.branch)["bob"] == "bob\n"
+    assert len(jobs.rounds) == 3
+    jobs.undo(last.job_id)
+    with pytest.raises(BadInput, match="convoy tell"):
+        jobs.undo(needed.job_id)
+    jobs.apply()
+    assert texts_of(repo, "HEAD")["bob"] == "moved\n"
+    assert jobs.audit().clean
+
+
 def test_a_goal_of_which_its_author_keeps_nothing_is_done(repo, jobs):
     job = jobs.run("sign bob")
     commit(repo, {"list": b"names: ann bob\n"})

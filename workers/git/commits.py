@@ -22,9 +22,9 @@ from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.command import GitFailed, git, raise_if_full, scratch_repository
 from codeconvoy.workers.git.identity import Identity
 from codeconvoy.workers.git.incoming import Differences
+from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.git.signing import recommit
-from codeconvoy.workers.git.source import common_directory
 from codeconvoy.workers.git.trees import GIT_MODES, entry_at
 from codeconvoy.workers.runtime.projection.protocol import Change
 
@@ -108,7 +108,7 @@ def write_commits(
     if not landed:
         return parent
     writer = _Writer(repo, workspace, parent, rules)
-    objects = common_directory(repo) / "objects"
+    objects = common_directory(repo.path) / "objects"
     aimed = {"GIT_OBJECT_DIRECTORY": str(objects), **_KEEP_MEMORY}
     try:
         stream = b"".join(

@@ -20,7 +20,7 @@ import pygit2
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git, raise_if_full
-from codeconvoy.workers.git.source import common_directory
+from codeconvoy.workers.git.linked_worktrees import common_directory
 
 MAX_BYTES = 10 * 1024**3
 """Size of all copies above which the least recently used ones are removed."""
@@ -45,7 +45,7 @@ def keep_history(repo: pygit2.Repository, commit: str, cache: Path) -> Path:
         BadInput: neither the repository nor the cache has the commit and its tree.
         Unavailable: the cache can't be written.
     """
-    source = common_directory(repo)
+    source = common_directory(repo.path)
     kept = cache / "history" / f"{commit}-{_completeness(source)}"
     if not _has_own(repo, commit):
         kept = find_history(commit, cache) or kept
@@ -71,7 +71,7 @@ def find_history(commit: str, cache: Path) -> Path | None:
 
 def _has_own(repo: pygit2.Repository, commit: str) -> bool:
     """Return whether the repository on disk has a commit, apart from the objects that `repo` has borrowed."""
-    return commit in pygit2.Odb(str(common_directory(repo) / "objects"))
+    return commit in pygit2.Odb(str(common_directory(repo.path) / "objects"))
 
 
 def init_bare(directory: Path) -> None:

@@ -9,9 +9,9 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git
 
 
-def shared_directory(worktree: Path) -> Path:
-    """Return the git directory with the branches of a worktree or of a bare repository."""
-    own = _git_directory(worktree)
+def common_directory(path: Path | str) -> Path:
+    """Return the git directory with the objects and branches, given a worktree or its own git directory."""
+    own = _git_directory(Path(path))
     return _path_in(own / "commondir") or own
 
 
@@ -30,7 +30,7 @@ def main_worktree(worktree: Path) -> Path:
 
 def all_worktrees(worktree: Path) -> list[Path]:
     """Return the worktrees of a repository, the main one first. Some may have been deleted by hand."""
-    links = map(_path_in, sorted(shared_directory(worktree).glob("worktrees/*/gitdir")))
+    links = map(_path_in, sorted(common_directory(worktree).glob("worktrees/*/gitdir")))
     return [main_worktree(worktree), *(link.parent for link in links if link is not None)]
 
 

@@ -15,8 +15,8 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.command import raise_if_full
 from codeconvoy.workers.git.history_cache import find_history, keep_history, shallow_commits
-from codeconvoy.workers.git.linked_worktrees import existing_worktree
-from codeconvoy.workers.git.source import Local, Source, borrow_objects, common_directory, open_source
+from codeconvoy.workers.git.linked_worktrees import common_directory, existing_worktree
+from codeconvoy.workers.git.source import Local, Source, borrow_objects, open_source
 
 logger = logging.getLogger(__name__)
 
@@ -55,7 +55,7 @@ def restore(source: Source, commits: Iterable[str], cache: Path) -> None:
         BadInput: a shallow clone has lost the commit at which its history ended.
         Unavailable: the repository can't be written.
     """
-    objects = pygit2.Odb(str(common_directory(source.repo) / "objects"))
+    objects = pygit2.Odb(str(common_directory(source.repo.path) / "objects"))
     for commit in commits:
         if commit in objects or (kept := find_history(commit, cache)) is None:
             continue

@@ -12,8 +12,9 @@ import pygit2
 
 from codeconvoy.schemas.errors import BadInput, CheckedOut
 from codeconvoy.workers.git.command import raise_if_full
+from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.push import push
-from codeconvoy.workers.git.source import Remote, Source, common_directory, refresh, remote_refs_of
+from codeconvoy.workers.git.source import Remote, Source, refresh, remote_refs_of
 from codeconvoy.workers.git.trailers import parse, text_of
 
 _MAX_LINKS = 5
@@ -154,7 +155,7 @@ def check_not_checked_out(source: Source, branch: str) -> None:
 
 def _checked_out(repo: pygit2.Repository) -> Iterator[tuple[str, str]]:
     """Yield each work tree of the repository, also of a bare one, with the branches that it is on."""
-    main = common_directory(repo)
+    main = common_directory(repo.path)
     # A bare repository with an index is used with a work tree elsewhere (`git --work-tree`).
     if not pygit2.Repository(str(main)).is_bare or (main / "index").exists():
         yield from ((str(main).removesuffix("/.git"), used) for used in _branches_of(main))

@@ -31,6 +31,7 @@ from codeconvoy.workers.git.command import (
     init_bare,
     remote_refs,
 )
+from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 MAX_CHARS = 4_096
@@ -164,7 +165,7 @@ def open_source(repository: str, ref: str, cache: Path, *, spare: Path | None = 
     if isinstance(location, Local):
         opened = _open_local(location.path)
         repo = opened
-        common = common_directory(opened)
+        common = common_directory(opened.path)
         if common != Path(opened.path) and (common / "shallow").exists():
             repo = _open_local(common)
         commit = _resolve(opened, ref)
@@ -177,16 +178,6 @@ def open_source(repository: str, ref: str, cache: Path, *, spare: Path | None = 
     if commit is None:
         raise BadInput("ref", f"{ref!r} is not a commit of this repository", _similar(repo, ref))
     return Source(repo, commit, location, opened)
-
-
-def common_directory(repo: pygit2.Repository) -> Path:
-    """Return the git directory with a repository's objects. A linked work tree shares that of its main
-    one."""
-    own = Path(repo.path)
-    shared = own / "commondir"
-    if shared.exists():
-        return (own / shared.read_text().strip()).resolve()
-    return own
 
 
 def borrow_objects(repo: pygit2.Repository, lender: Path) -> None:

@@ -17,10 +17,11 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
 from codeconvoy.workers.git.history_cache import is_partial
+from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.push import dry_run_arguments, is_outage, push_arguments
 from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
-from codeconvoy.workers.git.source import FETCH, Source, common_directory
+from codeconvoy.workers.git.source import FETCH, Source
 from codeconvoy.workers.redact import Redactor, url_secrets
 from codeconvoy.workers.token_command import RenewedToken
 
@@ -98,7 +99,7 @@ class GitServer:
             self._git(source, "reading", ["fetch", *FETCH, "--", self.url, f"refs/heads/{branch}"])
         if tip not in source.repo:
             raise Unavailable("git remote", f"{branch!a} was rewritten while it was read", "Try again")
-        if is_partial(common_directory(source.repo)):
+        if is_partial(common_directory(source.repo.path)):
             self._fetch_files(source, tip)
 
     def _fetch_files(self, source: Source, commit: str) -> None:
@@ -203,7 +204,7 @@ class GitServer:
 
 def _objects_of(source: Source) -> dict[str, str]:
     """Return the variables with which git reads and writes the objects of the source."""
-    return {"GIT_OBJECT_DIRECTORY": str(common_directory(source.repo) / "objects")}
+    return {"GIT_OBJECT_DIRECTORY": str(common_directory(source.repo.path) / "objects")}
 
 
 def _missing_objects(source: Source, commit: str) -> list[str]:
@@ -221,6 +222,6 @@ def _borrowing(source: Source) -> Iterator[Path]:
     """Yield an empty repository that knows the source's commit, so that a fetch gets only newer ones."""
     with scratch_repository() as scratch:
         (scratch / "refs" / "heads" / "known").write_text(f"{source.commit}\n")
-        if (shallow := common_directory(source.repo) / "shallow").exists():
+        if (shallow := common_directory(source.repo.path) / "shallow").exists():
             shutil.copy(shallow, scratch)
         yield scratch

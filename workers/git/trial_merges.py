@@ -17,7 +17,8 @@ from pygit2.enums import MergeFavor, RepositoryOpenFlag
 
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.contents import read_blob
-from codeconvoy.workers.git.source import borrowed_objects, common_directory
+from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.source import borrowed_objects
 from codeconvoy.workers.git.trees import changed_files, entry_at, has_folder
 from codeconvoy.workers.merge.folder_renames import SideChanges, find_moves
 
@@ -103,7 +104,7 @@ def _directory_renames(repo: pygit2.Repository) -> bool | None:
 def _without_index(repo: pygit2.Repository) -> Iterator[pygit2.Repository]:
     with TemporaryDirectory(prefix="convoy-merge-") as name:
         directory = Path(name)
-        common = common_directory(repo)
+        common = common_directory(repo.path)
         for folder in ("refs", "info"):
             (directory / folder).mkdir()
         (directory / "HEAD").write_text("ref: refs/heads/main\n")

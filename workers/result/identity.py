@@ -29,9 +29,9 @@ from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.linked_worktrees import (
     all_worktrees,
+    common_directory,
     existing_worktree,
     main_worktree,
-    shared_directory,
 )
 from codeconvoy.workers.git.renamed_branches import Rename, read_reflog, read_renames
 from codeconvoy.workers.git.source import Local, locate
@@ -120,7 +120,7 @@ class RepositoryIdentity:
 
     def _was_at(self, ref: str, commit: str) -> bool:
         assert self._path is not None, "only a local repository has renames"
-        return commit in read_reflog(shared_directory(self._path), ref.removeprefix(_HEADS))
+        return commit in read_reflog(common_directory(self._path), ref.removeprefix(_HEADS))
 
     def _renames_from(self, ref: str) -> list[Rename]:
         return [rename for rename in self._renames if rename.old_name == ref.removeprefix(_HEADS)]
@@ -129,7 +129,7 @@ class RepositoryIdentity:
     def _renames(self) -> Sequence[Rename]:
         if self._path is None:
             return ()
-        return read_renames(shared_directory(self._path))
+        return read_renames(common_directory(self._path))
 
 
 class BranchFinder:

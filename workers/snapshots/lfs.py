@@ -14,7 +14,8 @@ from pygit2.enums import FileMode
 
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.history_cache import init_bare
-from codeconvoy.workers.git.source import Remote, Source, common_directory
+from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.source import Remote, Source
 
 MAX_LFS_BYTES = 1024**3
 """The size limit of a workspace's LFS content, which checkouts hold in memory. Other files stay pointers."""
@@ -68,7 +69,7 @@ class LfsContents:
         wanted = sorted({pointer for pointer in pointers if pointer.text not in self._files})
         configured = list(source.repo.config.get_multivar("lfs.storage"))
         storage = configured[-1] if configured else ""
-        directory = common_directory(source.repo) / (storage or "lfs")
+        directory = common_directory(source.repo.path) / (storage or "lfs")
         absent = "the repository lacks its LFS content. Run `git lfs pull` there"
         if isinstance(source.location, Remote):
             absent = self._download(source.location.url, wanted, directory) or absent

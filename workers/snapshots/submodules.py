@@ -15,7 +15,8 @@ import pygit2
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.command import GitFailed, git
-from codeconvoy.workers.git.source import Local, Remote, Source, common_directory, locate, open_source
+from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.source import Local, Remote, Source, locate, open_source
 
 FILE_NAME = ".gitmodules"
 _URL = re.compile(
@@ -95,7 +96,7 @@ def _clones(parent: Source, declared: Declared) -> list[Path]:
     if not isinstance(parent.location, Local):
         return []
     repo = parent.opened
-    common = common_directory(parent.repo)
+    common = common_directory(parent.repo.path)
     work_trees = (repo.workdir, pygit2.Repository(str(common)).workdir)
     places = [(Path(tree), declared.path) for tree in work_trees if tree]
     places += [(Path(directory, "modules"), declared.name) for directory in (repo.path, common)]

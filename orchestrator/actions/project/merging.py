@@ -41,8 +41,9 @@ from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.command import GitFailed, git, read_config
 from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.picks import picked_trees, scratch_commit
-from codeconvoy.workers.git.source import FETCH, common_directory, open_source
+from codeconvoy.workers.git.source import FETCH, open_source
 from codeconvoy.workers.git.trees import changed_files, files_of
 
 _NAMED = 10
@@ -102,7 +103,7 @@ class MergeTarget:
         self._unwritten: list[TrialMerge] | None = None
         self.branch = "" if source.opened.head_is_detached else source.opened.head.shorthand
         self._git_directory = Path(source.opened.path)
-        self._common_directory = common_directory(source.opened)
+        self._common_directory = common_directory(source.opened.path)
 
     def check_idle(self) -> None:
         # The user may have gone on working during a question or a check.

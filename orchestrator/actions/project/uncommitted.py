@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.actions.project.git_programs import (
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.git.command import ConfigEntry, GitFailed, git, nul_terminated, read_config
+from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import EMPTY_TREE
@@ -80,15 +81,12 @@ class WorkingTree:
         if is_opened or self._has_opened_ref():
             # In the user's tree, a filter would find another version of its file, and LFS trusts its size.
             settings = self._settings | self._overrides
-            self._overrides |= started_in(self.common_directory(), settings, is_git_directory=True)
+            self._overrides |= started_in(common_directory(root.absolute()), settings, is_git_directory=True)
             self._variables = NO_FETCH
 
     def _has_opened_ref(self) -> bool:
         ref = f"{OPENED_REFS}/{self._root.resolve().name}"
         return (self._root / ".git").is_file() and bool(self.git("for-each-ref", ref))
-
-    def common_directory(self) -> Path:
-        return Path(self.git("rev-parse", "--path-format=absolute", "--git-common-dir").removesuffix("\n"))
 
     def fetch_missing(self, commit: str, *, is_sparse: bool) -> None:
         """Fetch what a partial clone lacks to check out a commit: all of it, or as sparsely as here."""

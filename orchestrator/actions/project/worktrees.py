@@ -18,6 +18,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.command import read_config
+from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.trees import changed_files, files_of
 from codeconvoy.workers.git.trial_merges import merge_trees
 
@@ -177,7 +178,7 @@ class Worktree:
         return _commit(repo, index.write_tree(repo), [version.head], _FILES)
 
     def remove(self) -> None:
-        common = self._tree().common_directory()
+        common = common_directory(self.path)
         # With `safe.bareRepository`, git refuses to start in a git directory.
         main = WorkingTree(Path(pygit2.Repository(str(common)).workdir or common), "worktree")
         main.git("worktree", "remove", "--force", "--", str(self.path))

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import DATA_NAME
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git
-from codeconvoy.workers.git.linked_worktrees import shared_directory
+from codeconvoy.workers.git.linked_worktrees import common_directory
 
 logger = logging.getLogger(__name__)
 
@@ -68,7 +68,7 @@ def _protect_from_git_clean(data: Path) -> None:
 
     git does not read the `.gitignore` of a nested repository, so the outer one has to exclude it first.
     """
-    exclude = shared_directory(data.parent) / "info" / "exclude"
+    exclude = common_directory(data.parent) / "info" / "exclude"
     exclude.parent.mkdir(exist_ok=True)
     if not exclude.exists() or _EXCLUDED not in exclude.read_bytes().splitlines():
         with exclude.open("ab") as file:

@@ -330,7 +330,7 @@ class PendingApply:
         if merge.tree == repo[self.target.head].peel(pygit2.Tree).id:
             return self._result(ApplyOutcome.ALREADY_APPLIED, f"{self.branch} already has {what}")
         verdict = self._approve(merge, what, options, can_update=False)  # an update covers the whole result
-        conflicts = self.target.squash(merge, _squash_message(self._title, commits))
+        conflicts = self.target.squash(merge, _squash_message(self._title, commits), commits)
         return self._finish(ApplyOutcome.SQUASHED, what, len(commits), conflicts, *verdict)
 
     def _approve(
@@ -374,7 +374,7 @@ class PendingApply:
         message = _squash_message(self._title, plan.contributing)
         if not plan.left_out:  # this trailer stands for all ancestors of the commit
             message += f"Convoy-Squashed: {plan.commit}\n"
-        return ApplyOutcome.SQUASHED, self.target.squash(merge, message)
+        return ApplyOutcome.SQUASHED, self.target.squash(merge, message, plan.new)
 
     def _finish(
         self, outcome: ApplyOutcome, what: str, commits: int, conflicts: Sequence[str], *notes: str
@@ -382,7 +382,7 @@ class PendingApply:
         if conflicts:
             abort = "git reset --merge" if outcome is ApplyOutcome.SQUASHED else "git merge --abort"
             advice = f"Resolve the conflicts, then run `git add` and `git commit`. To give up: {abort}"
-            if outcome is ApplyOutcome.SQUASHED:
+            if outcome is ApplyOutcome.SQUASHED and not self.target.branch:  # git writes no reflog entry then
                 notes = (
                     *notes,
                     "Keep the `Convoy-` lines of the prepared message, or the goals stay pending",

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.schemas import ids
+from codeconvoy.workers.git.reflogs import read_reflog
 
-_ENTRY = re.compile(
-    r"> (?P<time>\d+) \S+\t[Bb]ranch: (?P<action>renamed|copied) "
-    r"refs/heads/(?P<old>\S+) to refs/heads/(?P<new>\S+)"
+_MESSAGE = re.compile(
+    r"[Bb]ranch: (?P<action>renamed|copied) refs/heads/(?P<old>\S+) to refs/heads/(?P<new>\S+)"
 )
 _ID_CHARS = 12
 
@@ -33,21 +33,16 @@ def read_renames(git_directory: Path) -> list[Rename]:
     with suppress(FileNotFoundError):  # git removes empty folders at any time
         for path in sorted(folder.rglob("*")):
             branch = path.relative_to(folder).as_posix()
-            renames += _renames_in(read_reflog(git_directory, branch), branch)
+            renames += _renames_of(git_directory, branch)
     return sorted(renames, key=lambda rename: rename.time)
 
 
-def read_reflog(git_directory: Path, branch: str) -> str:
-    try:
-        return (git_directory / "logs/refs/heads" / branch).read_text("utf-8", "replace")
-    except OSError:
-        return ""
-
-
-def _renames_in(reflog: str, branch: str) -> Iterator[Rename]:
-    for entry in reversed(list(_ENTRY.finditer(reflog))):
-        if entry["old"] == entry["new"]:
+def _renames_of(git_directory: Path, branch: str) -> Iterator[Rename]:
+    for entry in reversed(read_reflog(git_directory, f"refs/heads/{branch}", containing=" renamed ")):
+        moved = _MESSAGE.match(entry.message)
+        if moved is None or moved["old"] == moved["new"]:
             continue
-        if entry["action"] == "copied":  # the earlier entries are those of the original
+        if moved["action"] == "copied":  # the earlier entries are those of the original
             return
-        yield Rename(ids.sha256(entry[0].encode())[:_ID_CHARS], int(entry["time"]), entry["old"], branch)
+        text = f"> {entry.time} {entry.zone}\t{moved[0]}"  # logs store the id, so this form must stay
+        yield Rename(ids.sha256(text.encode())[:_ID_CHARS], entry.time, moved["old"], branch)

@@ -63,6 +63,8 @@ def compare_result(
     head: str,
     recorded: AppliedChanges = NOTHING_APPLIED,
     former_heads: Sequence[str] = (),
+    *,
+    squashed: Collection[pygit2.Oid] = (),
 ) -> Comparison:
     """Compare a result with a branch.
 
@@ -74,9 +76,10 @@ def compare_result(
         head: the tip of the user's branch.
         recorded: the changes that count as applied, whatever the branch has now.
         former_heads: earlier tips of the user's branch. The changes that they name count as applied, too.
+        squashed: the commits that the branch has received by a squash that does not name them.
     """
     absent = [commit for commit in walk(repo, result, [head]) if len(commit.parent_ids) == 1][::-1]
-    copies = _Branch(repo, base, head).find_copies(result, absent)
+    copies = _Branch(repo, base, head).find_copies(result, absent).union(squashed)
     copies |= _rewritten_away(repo, absent, head, former_heads)
     copies |= _recorded_commits(repo, workspace, absent, head, recorded)
     lacking = [commit for commit in absent if commit.id not in copies]

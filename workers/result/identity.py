@@ -33,7 +33,8 @@ from codeconvoy.workers.git.linked_worktrees import (
     existing_worktree,
     main_worktree,
 )
-from codeconvoy.workers.git.renamed_branches import Rename, read_reflog, read_renames
+from codeconvoy.workers.git.reflogs import read_reflog
+from codeconvoy.workers.git.renamed_branches import Rename, read_renames
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
 
@@ -120,7 +121,7 @@ class RepositoryIdentity:
 
     def _was_at(self, ref: str, commit: str) -> bool:
         assert self._path is not None, "only a local repository has renames"
-        return commit in read_reflog(common_directory(self._path), ref.removeprefix(_HEADS))
+        return bool(read_reflog(common_directory(self._path), _full_name(ref), containing=commit))
 
     def _renames_from(self, ref: str) -> list[Rename]:
         return [rename for rename in self._renames if rename.old_name == ref.removeprefix(_HEADS)]

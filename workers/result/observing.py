@@ -2,14 +2,17 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from itertools import islice
+from pathlib import Path
 from typing import NamedTuple
 
 import pygit2
 
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.reflogs import read_reflog
 from codeconvoy.workers.result.comparison import Comparison, change_of, compare_result, squashed_tips
+from codeconvoy.workers.result.squashes import ResolvedSquash, read_squashes, squashed_commits
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 _REFLOG_ENTRIES = 100
@@ -31,6 +34,7 @@ class ResultBranch(NamedTuple):
     """Recent tips of the user's branch. They show a merge that was rewritten before it was recorded."""
     checked_out: tuple[str, ...] = ()
     """Recent commits of `HEAD`. They show a branch on which the result was edited before its squash."""
+    squashes: tuple[ResolvedSquash, ...] = ()
 
     @classmethod
     def of(cls, repo: pygit2.Repository, view: WorkspaceView, tip: str | None) -> "ResultBranch":
@@ -40,8 +44,11 @@ class ResultBranch(NamedTuple):
         if view.has_pull_request:
             return result
         branch = f"refs/heads/{view.base.ref.removeprefix('refs/heads/')}"
+        common = common_directory(repo.path)
         return result._replace(
-            former_heads=_read_reflog(repo, branch), checked_out=_read_reflog(repo, "HEAD")
+            former_heads=_recent_commits(common, branch),
+            checked_out=_recent_commits(Path(repo.path), "HEAD"),
+            squashes=tuple(read_squashes(common)),
         )
 
 
@@ -93,14 +100,15 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObse
 
 def _compare(repo: pygit2.Repository, result: ResultBranch, commit: str, head: str) -> Comparison:
     received = (*result.former_heads, *squashed_tips(repo, commit, head, result.checked_out))
-    return compare_result(repo, result.workspace, result.base, commit, head, result.applied, received)
+    squashed = squashed_commits(repo, result.squashes, head, received)
+    return compare_result(
+        repo, result.workspace, result.base, commit, head, result.applied, received, squashed=squashed
+    )
 
 
-def _read_reflog(repo: pygit2.Repository, name: str) -> tuple[str, ...]:
-    if not pygit2.reference_is_valid_name(name) or name not in repo.references:
-        return ()
-    entries = islice(repo.references[name].log(), _REFLOG_ENTRIES)
-    return tuple(dict.fromkeys(str(entry.oid_new) for entry in entries if entry.oid_new))
+def _recent_commits(git_directory: Path, ref: str) -> tuple[str, ...]:
+    entries = read_reflog(git_directory, ref)[-_REFLOG_ENTRIES:]
+    return tuple(dict.fromkeys(entry.commit for entry in reversed(entries) if entry.commit))
 
 
 def _is_recorded(result: ResultBranch, commit: str) -> bool:

@@ -45,6 +45,7 @@ from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.picks import picked_trees, scratch_commit
 from codeconvoy.workers.git.source import FETCH, open_source
 from codeconvoy.workers.git.trees import changed_files, files_of
+from codeconvoy.workers.result.squashes import reflog_messages
 
 _NAMED = 10
 _UNCHANGED = "Nothing was changed. Correct that, and apply it again"
@@ -173,10 +174,12 @@ class MergeTarget:
             self._advance(merge, self._merge_commit(merge, text))
         return merge.conflicts
 
-    def squash(self, merge: TrialMerge, message: str) -> list[str]:
-        """Do what `merge` does, as one commit with a single parent."""
+    def squash(self, merge: TrialMerge, message: str, commits: Sequence[pygit2.Commit] = ()) -> list[str]:
+        """Do what `merge` does, as one commit with a single parent that stands for `commits`."""
         if merge.conflicts:
             self._leave_conflicts(merge, {"SQUASH_MSG": message.encode()})
+            for entry in reflog_messages(commits):
+                self._git("update-ref", "--create-reflog", "-m", entry, "HEAD", self.head, self.head)
         else:
             self._advance(merge, self._commit(merge.state.tree, [self.head], message.encode()))
         return merge.conflicts

@@ -367,13 +367,31 @@ def test_a_rewritten_job_that_conflicts_names_its_follow_up(repo, jobs):
     assert texts_of(repo, "HEAD")["list"] == "names: Bob cay\n"
 
 
-def test_a_squash_that_is_resolved_as_advised_is_applied(repo, jobs):
-    jobs.run("sign bob")
+@pytest.mark.parametrize("place", ["main worktree", "linked worktree"])
+def test_a_resolved_squash_is_applied_without_its_trailers(repo, jobs, place):
+    jobs.run("sign bob", "write b")
     commit(repo, {"list": b"names: ann\n"})
-    assert any("prepared message" in note for note in jobs.apply(squash=True).notes)
-    (repo / "list").write_text("names: ann bob\n")
-    git(repo, "commit", "--all", "--no-edit")
-    assert shown(jobs) == ({"sign bob": "applied"}, "")
+    if place == "linked worktree":
+        git(repo, "switch", "-c", "other")
+        jobs.repo = repo.parent / "linked"
+        git(repo, "worktree", "add", str(jobs.repo), "main")
+    assert jobs.apply(squash=True, check=None).outcome == "conflicts"
+    commit(jobs.repo, {"list": b"names: Ann, Bob\n", "b": None}, "In my own words")
+    assert shown(jobs) == ({"sign bob": "applied", "write b": "applied"}, "")
+    assert jobs.apply().outcome == "already_applied"
+    git(repo, "reflog", "expire", "--expire=all", "--all")
+    assert added(repo, jobs.run("write c").published.branch) == {"c"}
+    assert len(jobs.rounds) == 3
+
+
+@pytest.mark.parametrize(("command", "path"), [("reset --merge", "list"), ("restore -SW .", "mine")])
+def test_a_squash_that_was_given_up_stays_pending(repo, jobs, command, path):
+    jobs.run("sign bob", "write b")
+    commit(repo, {"list": b"names: ann\n"})
+    jobs.apply(squash=True, check=None)
+    git(repo, *command.split())
+    commit(repo, {path: b"names: ann cay\n"})
+    assert shown(jobs) == ({"sign bob": "conflicts", "write b": "ready"}, "convoy update")
 
 
 def test_goals_that_were_edited_on_another_branch_are_applied_by_its_squash(repo, jobs):

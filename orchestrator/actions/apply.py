@@ -48,6 +48,7 @@ from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Local, Source, borrow_objects, locate, ref_tip
 from codeconvoy.workers.result.goals import authors_of_changes, origins_of
 from codeconvoy.workers.result.identity import RepositoryIdentity
+from codeconvoy.workers.result.included_work import has_outdated_base
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
@@ -173,7 +174,8 @@ def _plan(
         # The job's own branch has no common history either, after its first commit was amended.
         if not is_own_ref and repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
             raise BadInput("repository", "HEAD shares no history with the job", "Switch to its branch first")
-        plan = plan_apply(changes, repo, head, commit, recorded)
+        is_outdated = has_outdated_base(source.repo, view.base)
+        plan = plan_apply(changes, repo, head, commit, recorded, is_base_outdated=is_outdated)
         is_pending = any(change.number not in view.applied and not is_undo(change) for change in changes.own)
         return replace(plan, can_update=is_own_ref and is_pending), notes
     except pygit2.NotFoundError as error:

@@ -84,6 +84,7 @@ def plan_apply(
     recorded: AppliedChanges,
     *,
     with_foreign: bool = False,
+    is_base_outdated: bool = False,
 ) -> ApplyPlan:
     """Return what the result in `commit` would bring to `head`.
 
@@ -91,7 +92,9 @@ def plan_apply(
     """
     workspace = changes.workspace
     assert workspace is not None, "the job has changes"
-    compared = compare_result(repo, workspace.name, workspace.base.commit, commit, head, recorded)
+    compared = compare_result(
+        repo, workspace.name, workspace.base.commit, commit, head, recorded, is_base_outdated=is_base_outdated
+    )
     if compared.is_applied:
         absorbed = _own_among(changes, [_identify(changes, one) for one in compared.absorbed])
         return ApplyPlan(commit, None, (), [item.commit for item in absorbed], (), is_applied=True)

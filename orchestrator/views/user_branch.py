@@ -20,10 +20,9 @@ from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Local, locate
-from codeconvoy.workers.git.trailers import text_of
 from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity
+from codeconvoy.workers.result.included_work import is_uncommitted_work
 from codeconvoy.workers.result.observing import GitObservation, ResultBranch, observe
 from codeconvoy.workers.runtime.projection.job_index import by_ref
 from codeconvoy.workers.runtime.projection.job_search import with_workspaces
@@ -79,7 +78,7 @@ class UserRepository:
         start = self._commit(ref)
         head = self._commit("HEAD")
         if start is not None and head is not None:
-            is_uncommitted = text_of(self._repo[start].peel(pygit2.Commit)).strip() == UNCOMMITTED_MESSAGE
+            is_uncommitted = is_uncommitted_work(self._repo[start].peel(pygit2.Commit))
             if is_uncommitted or contains(self._repo, head, start):
                 return self.current_branch()
         return UserBranch(self._name, name[:_COMMIT_CHARS] if name == start else name)

@@ -15,10 +15,10 @@ from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
-from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.picks import base_without, merge_change
 from codeconvoy.workers.git.trees import changed_paths
 from codeconvoy.workers.git.trial_merges import merge_commits
+from codeconvoy.workers.result.included_work import is_uncommitted_work
 
 _SQUASHED = re.compile(r"^(?:commit|Convoy-Squashed:) ([0-9a-f]{40})$", re.MULTILINE)
 """Finds the commits that the message of a squash names: ours, or that of `git merge --squash`."""
@@ -65,6 +65,7 @@ def compare_result(
     former_heads: Sequence[str] = (),
     *,
     squashed: Collection[pygit2.Oid] = (),
+    is_base_outdated: bool = False,
 ) -> Comparison:
     """Compare a result with a branch.
 
@@ -77,6 +78,7 @@ def compare_result(
         recorded: the changes that count as applied, whatever the branch has now.
         former_heads: earlier tips of the user's branch. The changes that they name count as applied, too.
         squashed: the commits that the branch has received by a squash that does not name them.
+        is_base_outdated: `base` holds uncommitted work that the user has since replaced or deleted.
     """
     absent = [commit for commit in walk(repo, result, [head]) if len(commit.parent_ids) == 1][::-1]
     copies = _Branch(repo, base, head).find_copies(result, absent).union(squashed)
@@ -84,6 +86,8 @@ def compare_result(
     copies |= _recorded_commits(repo, workspace, absent, head, recorded)
     lacking = [commit for commit in absent if commit.id not in copies]
     own = _own_commits(repo, workspace, base, result, {commit.id for commit in lacking})
+    if is_base_outdated:
+        own.discard(pygit2.Oid(hex=base))
     pending = [commit for commit in lacking if commit.id in own]
     foreign = [commit for commit in lacking if commit.id not in own]
     copied = [commit for commit in absent if commit.id in copies]
@@ -191,7 +195,7 @@ def _own_commits(
         if follows_own or commit.id in own:
             after_own.add(commit.id)
     start = repo[base].peel(pygit2.Commit)
-    if start.id in lacking and trailers.text_of(start).strip() == UNCOMMITTED_MESSAGE:
+    if start.id in lacking and is_uncommitted_work(start):
         own.add(start.id)  # the user has asked for it, and no branch has ever had it
     return own
 

@@ -12,6 +12,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.reflogs import read_reflog
 from codeconvoy.workers.result.comparison import Comparison, change_of, compare_result, squashed_tips
+from codeconvoy.workers.result.included_work import has_outdated_base
 from codeconvoy.workers.result.squashes import ResolvedSquash, read_squashes, squashed_commits
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
@@ -35,6 +36,7 @@ class ResultBranch(NamedTuple):
     checked_out: tuple[str, ...] = ()
     """Recent commits of `HEAD`. They show a branch on which the result was edited before its squash."""
     squashes: tuple[ResolvedSquash, ...] = ()
+    is_base_outdated: bool = False
 
     @classmethod
     def of(cls, repo: pygit2.Repository, view: WorkspaceView, tip: str | None) -> "ResultBranch":
@@ -49,6 +51,7 @@ class ResultBranch(NamedTuple):
             former_heads=_recent_commits(common, branch),
             checked_out=_recent_commits(Path(repo.path), "HEAD"),
             squashes=tuple(read_squashes(common)),
+            is_base_outdated=has_outdated_base(repo, view.base),
         )
 
 
@@ -102,7 +105,15 @@ def _compare(repo: pygit2.Repository, result: ResultBranch, commit: str, head: s
     received = (*result.former_heads, *squashed_tips(repo, commit, head, result.checked_out))
     squashed = squashed_commits(repo, result.squashes, head, received)
     return compare_result(
-        repo, result.workspace, result.base, commit, head, result.applied, received, squashed=squashed
+        repo,
+        result.workspace,
+        result.base,
+        commit,
+        head,
+        result.applied,
+        received,
+        squashed=squashed,
+        is_base_outdated=result.is_base_outdated,
     )
 
 

@@ -13,9 +13,8 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.merged import touched_paths
-from codeconvoy.workers.git.picks import base_without
 from codeconvoy.workers.git.trees import changed_paths, entry_at
-from codeconvoy.workers.result.comparison import change_of, compare_result
+from codeconvoy.workers.result.comparison import change_of, compare_result, merge_base_without
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.undoes import is_undo
@@ -106,7 +105,7 @@ def plan_apply(
         if is_related and not compared.copied:
             base = None
         else:
-            base = base_without(repo, commit, head, compared.copied)
+            base = merge_base_without(repo, commit, head, (), compared.copied)
     wanted = {one.id for one in (*compared.pending, *compared.foreign)} - {one.id for one in left_out}
     new = [candidate for candidate in walk(repo, commit, [head]) if candidate.id in wanted][::-1]
     lacking = [_identify(changes, candidate) for candidate in new]

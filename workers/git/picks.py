@@ -40,18 +40,25 @@ def without_files(repo: pygit2.Repository, commit: pygit2.Commit, paths: Collect
     """Return a copy of a commit that leaves these files as its parent has them."""
     if not paths:
         return commit
-    before = pygit2.Index()
-    before.read_tree(commit.parents[0].tree)
-    files = pygit2.Index()
-    files.read_tree(commit.tree)
-    for path in paths:
-        if path in before:
-            files.add(before[path])
-        elif path in files:
-            files.remove(path)
-    tree = files.write_tree(repo)
+    tree = with_files_of(repo, commit.tree, commit.parents[0].tree, paths)
     copy = repo.create_commit(None, commit.author, commit.committer, text_of(commit), tree, commit.parent_ids)
     return repo[copy].peel(pygit2.Commit)
+
+
+def with_files_of(
+    repo: pygit2.Repository, tree: pygit2.Tree, other: pygit2.Tree, paths: Collection[str]
+) -> pygit2.Oid:
+    """Return a tree in which these files are as another tree has them."""
+    wanted = pygit2.Index()
+    wanted.read_tree(other)
+    files = pygit2.Index()
+    files.read_tree(tree)
+    for path in paths:
+        if path in wanted:
+            files.add(wanted[path])
+        elif path in files:
+            files.remove(path)
+    return files.write_tree(repo)
 
 
 def base_without(repo: pygit2.Repository, result: str, head: str, left_out: Sequence[pygit2.Commit]) -> str:

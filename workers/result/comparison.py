@@ -13,12 +13,13 @@ import pygit2
 
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.workers.git import trailers
-from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
-from codeconvoy.workers.git.picks import base_without, merge_change
-from codeconvoy.workers.git.trees import changed_paths
+from codeconvoy.workers.git.picks import base_without, merge_change, scratch_commit, with_files_of
+from codeconvoy.workers.git.trees import changed_paths, entry_at, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.included_work import is_uncommitted_work
+from codeconvoy.workers.result.merges import is_restoration
 
 _SQUASHED = re.compile(r"^(?:commit|Convoy-Squashed:) ([0-9a-f]{40})$", re.MULTILINE)
 """Finds the commits that the message of a squash names: ours, or that of `git merge --squash`."""
@@ -80,7 +81,8 @@ def compare_result(
         squashed: the commits that the branch has received by a squash that does not name them.
         is_base_outdated: `base` holds uncommitted work that the user has since replaced or deleted.
     """
-    absent = [commit for commit in walk(repo, result, [head]) if len(commit.parent_ids) == 1][::-1]
+    singles = [commit for commit in walk(repo, result, [head]) if len(commit.parent_ids) == 1][::-1]
+    absent = [commit for commit in singles if not _restores(commit)]
     copies = _Branch(repo, base, head).find_copies(result, absent).union(squashed)
     copies |= _rewritten_away(repo, absent, head, former_heads)
     copies |= _recorded_commits(repo, workspace, absent, head, recorded)
@@ -100,7 +102,7 @@ def compare_result(
         return Comparison(of_workspace, (), foreign, copied)
     merge_base = None
     if foreign or copied or _has_foreign_merge(repo, workspace, result, head, own):
-        merge_base = base_without(repo, result, head, [*foreign, *copied])
+        merge_base = merge_base_without(repo, result, head, foreign, copied)
         merged = merge_on(repo, merge_base, head, result)
         is_absorbed = _changes_nothing(merged, repo[head].peel(pygit2.Tree))
     else:
@@ -112,6 +114,44 @@ def compare_result(
     conflicts = tuple(conflicts_of(merged))
     conflicting = _find_conflicting(repo, pending, head, conflicts)
     return Comparison(applied, pending, foreign, copied, merge_base, conflicting, conflicts)
+
+
+def merge_base_without(
+    repo: pygit2.Repository,
+    result: str,
+    head: str,
+    foreign: Sequence[pygit2.Commit],
+    copied: Sequence[pygit2.Commit],
+) -> str:
+    """Return the base of a merge that brings neither the foreign commits nor the copied ones.
+
+    If the result has restored the user's version of a file, it has already left out the copies before that.
+    """
+    base = base_without(repo, result, head, [*foreign, *copied])
+    copied_paths = set[str]().union(*map(changed_paths, copied))
+    for restoring in reversed(list(walk(repo, result, [head]))):
+        if not (paths := _restored_paths(repo, restoring, head, copied_paths)):
+            continue
+        later = [commit for commit in copied if not repo.descendant_of(restoring.id, commit.id)]
+        restored = repo[base_without(repo, result, head, [*foreign, *later])].peel(pygit2.Tree)
+        tree = with_files_of(repo, repo[base].peel(pygit2.Tree), restored, paths)
+        base = scratch_commit(repo, tree, [base])
+    return base
+
+
+def _restored_paths(repo: pygit2.Repository, commit: pygit2.Commit, head: str, paths: set[str]) -> set[str]:
+    """Return those of the files that a commit of a result has replaced with the user's version."""
+    if _restores(commit):
+        return paths & changed_paths(commit)
+    if len(commit.parent_ids) != 2 or not contains(repo, head, taken := str(commit.parent_ids[1])):
+        return set()
+    changed = filter(is_utf8, paths & changed_paths(commit))
+    return {path for path in changed if entry_at(repo, str(commit.id), path) == entry_at(repo, taken, path)}
+
+
+def _restores(commit: pygit2.Commit) -> bool:
+    named = trailers.parse(trailers.text_of(commit))
+    return named is not None and is_restoration(named.task)
 
 
 def change_of(workspace: str, commit: pygit2.Commit) -> int:

@@ -78,6 +78,16 @@ class ResultLedger:
         return self.view.applied | self.seen.applied
 
     @property
+    def applied_paths(self) -> set[str]:
+        """The files that still have applied edits, which the user's own version has not displaced."""
+        return {
+            path
+            for change in filter(self.is_applied, self.changes)
+            for path in self.kept_paths(change)
+            if self.merges.displaced.get(path, 0) < change.number
+        }
+
+    @property
     def needs_record(self) -> bool:
         """Whether the user's branch has received changes that the log does not list as applied.
 

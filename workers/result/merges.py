@@ -11,6 +11,8 @@ from codeconvoy.workers.git.trailers import parse, text_of
 from codeconvoy.workers.git.trees import changed_paths, entry_at
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 
+_RESTORATION = "restore-"
+
 
 @dataclass(frozen=True, slots=True)
 class Merges:
@@ -41,7 +43,18 @@ def displacement_id(workspace: str, commit: str) -> str:
     return ids.derived("displace", workspace, commit)
 
 
+def restoration_id(workspace: str, commit: str, snapshot: int) -> str:
+    """Return the task id of the change that takes out applied work which the user's commit no longer has."""
+    return _RESTORATION + ids.derived("restore", workspace, commit, snapshot)
+
+
+def is_restoration(task_id: str) -> bool:
+    return task_id.startswith(_RESTORATION)
+
+
 def is_displacement(workspace: str, change: Change) -> bool:
+    if is_restoration(change.task_id):
+        return True
     return bool(change.commit) and change.task_id == displacement_id(workspace, change.commit)
 
 

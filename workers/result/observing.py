@@ -10,7 +10,9 @@ import pygit2
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.linked_worktrees import common_directory
+from codeconvoy.workers.git.merged import conflicts_of, merge_on
 from codeconvoy.workers.git.reflogs import read_reflog
+from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.comparison import Comparison, change_of, compare_result, squashed_tips
 from codeconvoy.workers.result.included_work import has_outdated_base
 from codeconvoy.workers.result.squashes import ResolvedSquash, read_squashes, squashed_commits
@@ -99,6 +101,30 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObse
     # If a person's commit on the result branch conflicts, no change can be applied.
     conflicting = _numbers(result, left.conflicting) or _numbers(result, left.pending)
     return replace(seen, conflicting=conflicting, conflicts=left.conflicts)
+
+
+def returning_paths(
+    repo: pygit2.Repository, result: ResultBranch, head: str, paths: Iterable[str]
+) -> list[str]:
+    """Return the files in which a plain merge of the result would bring more than its pending changes."""
+    tip = result.tip or result.published
+    if tip not in repo:
+        return []
+    compared = _compare(repo, result, tip, head)
+    if compared.is_applied:
+        wanted = pygit2.Index()
+        wanted.read_tree(repo[head].peel(pygit2.Tree))
+    elif compared.merge_base:
+        wanted = merge_on(repo, compared.merge_base, head, tip)
+    else:
+        return []
+    plain = merge_commits(repo, head, tip)
+    unequal = _entries_of(plain) ^ _entries_of(wanted)
+    return sorted({path for path, _, _ in unequal}.intersection(paths).difference(conflicts_of(plain)))
+
+
+def _entries_of(files: pygit2.Index) -> set[tuple[str, pygit2.Oid, int]]:
+    return {(entry.path, entry.id, entry.mode) for entry in files}
 
 
 def _compare(repo: pygit2.Repository, result: ResultBranch, commit: str, head: str) -> Comparison:

@@ -32,6 +32,7 @@ from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.result.merges import displacement_id
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
+from codeconvoy.workers.tasks.git_work.removed_work import take_out_removed_work
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import STILL_MERGING, WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -89,6 +90,9 @@ async def enter_workspace(
     conflict = await take_in_branch(access, task, view, source, tip)
     displaces = work.follows_ref and not is_replaceable
     await take_in_ref(access, await access.view(name), source, asked.ref, displaces=displaces)
+    # A pull request is merged on its forge, so trying its goals in a clone does not apply them.
+    if displaces and view.published and not view.has_pull_request and asked.ref == view.base.ref != branch:
+        await take_out_removed_work(access, name, source)
     start = _describe_start(before, work, branch, asked.ref)
     if work.gate is not None and view.base.gate is None:
         start += "; its workspace was opened without a gate, so the check runs only at the end"

@@ -197,13 +197,13 @@ class WorkspaceAccess:
             part_id = ids.derived(task_id, *(edit.path for edit in part))
             part_origin = "" if held else origin
             proposed = self.proposed(source, lineage, held or tip, tip, part, part_origin)
-            reason = await self._propose(lineage.workspace, part_id, proposed)
+            reason = await self.propose(lineage.workspace, part_id, proposed)
             if reason:
                 return reason
         proposed = self.proposed(source, lineage, tip, tip, last, origin)
-        return await self._propose(lineage.workspace, task_id, proposed)
+        return await self.propose(lineage.workspace, task_id, proposed)
 
-    async def _propose(self, workspace: str, task_id: str, proposed: Proposed) -> str:
+    async def propose(self, workspace: str, task_id: str, proposed: Proposed) -> str:
         record = self.writer.ownerless(workspace, task_id, proposed)
         return _reason(await self.writer.answer(record, MERGE_SECONDS))
 

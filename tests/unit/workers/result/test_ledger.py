@@ -55,7 +55,8 @@ def diff(jobs):
 
 
 def pick(repo, job, path):
-    git(repo, "cherry-pick", git(repo, "log", "-1", "--format=%H", job.published.branch, "--", path))
+    # Without `-x`, a pick within the same second could be the very same commit.
+    git(repo, "cherry-pick", "-x", git(repo, "log", "-1", "--format=%H", job.published.branch, "--", path))
 
 
 @pytest.mark.smoke
@@ -456,3 +457,57 @@ def test_included_work_that_was_only_stashed_comes_with_the_result(repo, jobs):
     git(repo, "stash", "--include-untracked")
     jobs.apply()
     assert texts_of(repo, "HEAD")["draft"] == "old\n"
+
+
+@pytest.mark.parametrize("named", [{"workspace": "mine"}, {"branch": "work"}])
+@pytest.mark.parametrize("removal", ["revert --no-edit HEAD", "reset --hard HEAD~"])
+@pytest.mark.parametrize("others", [(), ("write b",)])
+def test_a_named_result_loses_a_removed_goal_and_only_grows(repo, jobs, named, removal, others):
+    first = jobs.run("sign bob", *others, **named)
+    pick(repo, first, "list")
+    git(repo, *removal.split())
+    branch = jobs.run("sign cay", **named).published.branch
+    assert texts_of(repo, branch)["list"] == "names: cay\n"
+    git(repo, "merge-base", "--is-ancestor", first.published.commit, branch)
+    jobs.run("write c", **named)
+    assert git(repo, "log", "--format=%s", branch).count("Take out") == 1
+    assert jobs.apply().outcome == "merged"
+    assert texts_of(repo, "HEAD") == texts_of(repo, branch)
+    assert len(jobs.rounds) == 3 + len(others)
+    assert shown(jobs)[1] == ""
+    assert jobs.audit().clean
+
+
+def test_a_goal_that_builds_on_a_removed_one_is_adapted_in_a_named_result(repo, jobs):
+    first = jobs.run("sign bob", workspace="mine")
+    second = jobs.run("sign cay", workspace="mine")
+    git(repo, "cherry-pick", "-x", first.published.commit)
+    git(repo, "revert", "--no-edit", "HEAD")
+    assert shown(jobs)[1] == "convoy update"
+    jobs.update(second)
+    assert shown(jobs) == ({"sign bob": "applied", "sign cay": "ready"}, "convoy apply")
+    jobs.apply()
+    assert texts_of(repo, "HEAD")["list"] == "names: cay\n"
+
+
+@pytest.mark.parametrize("was_removed", [False, True])
+def test_a_named_result_does_not_take_out_a_goal_that_the_user_has(repo, jobs, was_removed):
+    first = jobs.run("write a", "write b", workspace="mine")
+    pick(repo, first, "a")
+    if was_removed:
+        git(repo, "reset", "--hard", "HEAD~")
+    branch = jobs.run("write c", workspace="mine").published.branch
+    assert ("a" not in added(repo, branch)) == was_removed
+    jobs.apply(goal_ids(first)["write a"])
+    jobs.apply()
+    assert added(repo) == {"a", "b", "c"}
+    assert added(repo, jobs.run("write d", workspace="mine").published.branch) == {"a", "b", "c", "d"}
+
+
+def test_a_named_result_loses_a_picked_goal_that_is_removed_after_another_job(repo, jobs):
+    pick(repo, jobs.run("sign bob", "write b", workspace="mine"), "list")
+    jobs.run("write c", workspace="mine")
+    git(repo, "revert", "--no-edit", "HEAD")
+    assert texts_of(repo, jobs.run("sign cay", workspace="mine").published.branch)["list"] == "names: cay\n"
+    jobs.apply()
+    assert texts_of(repo, "HEAD")["list"] == "names: cay\n"

@@ -2,12 +2,14 @@
 
 from redis import RedisError
 
-from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name
+from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.proposals import ChangesApplied
+from codeconvoy.schemas.proposals import ChangesApplied, ProposalRecord
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 
 
 async def record_applied(fleet: Fleet, job: JobState) -> BranchInbox | None:
@@ -20,20 +22,23 @@ async def record_applied(fleet: Fleet, job: JobState) -> BranchInbox | None:
     ledgers = [ledger for ledger in inbox.workspaces.values() if ledger.needs_record] if inbox else []
     if not ledgers:
         return inbox
-    await fleet.bus.partition_counts([])  # reports an unreachable broker long before a write times out
-    writer = fleet.writer(f"{SOURCE}/{user_name()}")
-    try:
-        await writer.append_all(
-            [
-                writer.ownerless(ledger.view.name, "", ChangesApplied(applied=ledger.applied))
-                for ledger in ledgers
-            ]
-        )
-    finally:
-        await writer.producer.close()
+    await write(fleet, [_outgoing(fleet, ledger) for ledger in ledgers])
     for ledger in ledgers:
         await fleet.workspaces().catch_up(ledger.view.name)
     return inbox
+
+
+def _outgoing(fleet: Fleet, ledger: ResultLedger) -> Outgoing:
+    record = ProposalRecord(
+        workspace=ledger.view.name,
+        job_id="",
+        task_id="",
+        round=1,
+        source=f"{SOURCE}/{user_name()}",
+        timestamp=fleet.now(),
+        payload=ChangesApplied(applied=ledger.applied),
+    )
+    return Outgoing(fleet.topics.proposals, record.workspace, fleet.codec.encode(record))
 
 
 async def after_apply(fleet: Fleet, job: JobState) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from codeconvoy.schemas.workspace.state import Workspace
 from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces
 
 
-def net_changes(changes: Iterable[Change]) -> dict[str, Changed]:
+def touched_files(changes: Iterable[Change]) -> dict[str, Changed]:
     """Return each file that the changes touch, as it was before the first and is after the last."""
     files: dict[str, Changed] = {}
     for change in changes:

@@ -19,7 +19,7 @@ from codeconvoy.workers.git.incoming import Differences, Lineage
 from codeconvoy.workers.git.trees import entry_at, has_folder
 from codeconvoy.workers.merge.folder_renames import SideChanges, compared_files, find_moves
 from codeconvoy.workers.runtime.projection.protocol import SeenFile, Workspaces
-from codeconvoy.workers.snapshots.folder_sizes import net_changes, read_folder_sizes
+from codeconvoy.workers.snapshots.folder_sizes import read_folder_sizes, touched_files
 
 
 class FollowedCommit(NamedTuple):
@@ -85,7 +85,7 @@ async def _workspace_side(
             return file._replace(before=differences[file.path][0])
         return file._replace(before=entry_at(repo, tip, file.path))
 
-    touched = net_changes((*published, *lineage.changes)).values()
+    touched = touched_files((*published, *lineage.changes)).values()
     files = await asyncio.to_thread(
         list, (since_merge_base(file) for file in touched if is_normal(file.path))
     )

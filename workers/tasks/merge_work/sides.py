@@ -14,7 +14,7 @@ from codeconvoy.workers.merge.folder_renames import FolderMoves, SideChanges, co
 from codeconvoy.workers.merge.object_store import Tree
 from codeconvoy.workers.merge.three_way import MergedTree, merge_trees, needed_contents
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Snapshot
-from codeconvoy.workers.snapshots.folder_sizes import net_changes, read_folder_sizes
+from codeconvoy.workers.snapshots.folder_sizes import read_folder_sizes, touched_files
 
 MAX_RENAMES = 200
 """The most added or deleted files among which renames are detected by similarity."""
@@ -75,7 +75,7 @@ async def _find_moves(files: FileReader, workspace: str, proposed: Proposed, hea
     edited = [Changed(edit.path, edit.base, edit.result) for edit in proposed.edits]
     if all(file.before for file in edited):  # neither a new file nor a rename
         return FolderMoves()
-    landed = net_changes(await files.workspaces.changes(workspace, proposed.last_seen, head)).values()
+    landed = touched_files(await files.workspaces.changes(workspace, proposed.last_seen, head)).values()
     deleted = (file.path for file in (*edited, *landed) if file.after is None)
     sizes = await read_folder_sizes(files.workspaces, workspace, deleted, head)
     proposed_sizes = Counter(sizes)
@@ -130,7 +130,7 @@ def possible_renames(
     git has to see both: else it takes a file for the new name of one that is merely similar. Only files that
     were moved as they are can be left out, as git would pair them first.
     """
-    others = [file for file in net_changes(changes).values() if file.path not in paths]
+    others = [file for file in touched_files(changes).values() if file.path not in paths]
     added = {path: new for path, old, new in others if new is not None and old is None}
     deleted = {path: old for path, old, new in others if old is not None and new is None}
     own = {entry.blob for entry in base.values()}

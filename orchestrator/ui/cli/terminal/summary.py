@@ -157,7 +157,10 @@ def _results(view: JobView) -> Iterator[tuple[str, str]]:
     changed = view.files_changed
     roles = ", ".join(f"{role} {len(paths)}" for role, paths in changed.items())
     total = len(set().union(*changed.values()))
-    yield "changed", f"{total} file{'' if total == 1 else 's'}" + (f": {roles}" if roles else "")
+    if not total and job.spec is not None and job.spec.retry.is_update:
+        yield "changed", "no goal was adapted by its agent"
+    else:
+        yield "changed", f"{total} file{'' if total == 1 else 's'}" + (f": {roles}" if roles else "")
     yield from _files(view)
     if resolved := job.tally.resolved:
         merged = sorted(resolved.items(), key=lambda item: -item[1])

@@ -6,7 +6,9 @@ from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree
 from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.schemas.errors import BadInput
 from tests.support.agents.shop_agent import FILES, ShopAgent
@@ -511,3 +513,10 @@ def test_a_named_result_loses_a_picked_goal_that_is_removed_after_another_job(re
     assert texts_of(repo, jobs.run("sign cay", workspace="mine").published.branch)["list"] == "names: cay\n"
     jobs.apply()
     assert texts_of(repo, "HEAD")["list"] == "names: cay\n"
+
+
+def test_an_update_without_agents_counts_no_files(repo, jobs):
+    job = jobs.run("write a")
+    commit(repo, {"mine": b"mine\n"})
+    rows = dict(summary(JobView(jobs.update(job)), jobs.fleet.now()))
+    assert rows["changed"] == "no goal was adapted by its agent"

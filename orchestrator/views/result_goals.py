@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.result.carrying import carried_files
+from codeconvoy.workers.result.goals import repeated_goals
 from codeconvoy.workers.result.ledger import ChangeState, ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change
 
@@ -101,33 +102,15 @@ def follow_goals(
 
 
 def _attempts_by_goal(views: Sequence[JobView]) -> Sequence[Sequence[_Attempt]]:
-    """Group the attempts by goal id. A new goal with the wording of a stopped one joins its group."""
-    groups: list[list[_Attempt]] = []
-    by_id: dict[str, list[_Attempt]] = {}
-    by_wording: dict[tuple[str, str], list[_Attempt]] = {}
+    first_ids = repeated_goals(view.job for view in views)
+    groups: dict[str, list[_Attempt]] = {}
     for view in views:
-        for goal in goals_of(view):
-            if not goal.authors and view.job.ended:
-                continue
-            group = by_id.get(goal.goal_id)
-            if group is None:
-                group = by_wording.get(_wording(goal))
-                if group is None or not _has_stopped_before(group[-1], view):
-                    groups.append(group := [])
-            group.append((view, goal))
+        for index, goal in enumerate(goals_of(view)):
             if goal.authors:
-                by_id[goal.goal_id] = group
-                by_wording[_wording(goal)] = group
-    return groups
-
-
-def _has_stopped_before(attempt: _Attempt, later: JobView) -> bool:
-    view, goal = attempt
-    return view is not later and goal.result is ResultState.STOPPED
-
-
-def _wording(goal: GoalView) -> tuple[str, str]:
-    return goal.title, goal.authors[0].state.task.goal if goal.authors else ""
+                groups.setdefault(first_ids.get(goal.goal_id, goal.goal_id), []).append((view, goal))
+            elif not view.job.ended:  # it has no task yet, and so no record
+                groups[f"{view.job.job_id}/{index}"] = [(view, goal)]
+    return list(groups.values())
 
 
 def _settle(attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger], branch: str) -> InboxGoal:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 
 
@@ -49,6 +49,25 @@ class GoalRecord:
                 return job
         return None
 
+    @property
+    def wording(self) -> tuple[bool, str, str] | None:
+        """Whether the user has asked for tests, the file, and the text. None for a task that serves another."""
+        job, state = self.tasks[0]
+        unit = job.units.get(state.unit)
+        if unit is None or state.task.task_id != next(iter(unit.authors), unit.tester):
+            return None
+        return unit.is_test, unit.path, state.task.goal
+
+    def has_stopped_before(self, later: JobState) -> bool:
+        """Return whether the goal's last try before a job is unfinished, and was not given up."""
+        tries = [task for task in self.tasks if task.job.submitted_at <= later.submitted_at]
+        if not tries or tries[-1].job is later:
+            return False
+        job, state = tries[-1]
+        stage = job.units[state.unit].stage
+        is_over = job.ended or stage is Stage.FAILED or state.status.is_unfinished
+        return is_over and stage is not Stage.DONE and not state.is_dropped
+
     def _last_author(self, continued: Sequence[str]) -> GoalTask | None:
         authors = {
             task.state.task.task_id: task
@@ -69,6 +88,20 @@ def goal_records(jobs: Iterable[JobState]) -> Mapping[str, GoalRecord]:
         task_ids = (task_id for _, state in tasks for task_id in (state.task.task_id, *state.task.continues))
         records |= dict.fromkeys(task_ids, GoalRecord(goal_id, tasks))
     return records
+
+
+def repeated_goals(jobs: Iterable[JobState]) -> Mapping[str, str]:
+    """Map each goal that the user has typed again after it had stopped to the id that it first had."""
+    first_ids: dict[str, str] = {}
+    latest: dict[tuple[bool, str, str], GoalRecord] = {}
+    for task_id, goal in goal_records(jobs).items():
+        if task_id != goal.goal_id or (wording := goal.wording) is None:
+            continue
+        earlier = latest.get(wording)
+        if earlier is not None and earlier.has_stopped_before(goal.tasks[0].job):
+            first_ids[goal.goal_id] = first_ids.get(earlier.goal_id, earlier.goal_id)
+        latest[wording] = goal
+    return first_ids
 
 
 def latest_tasks(jobs: Iterable[JobState]) -> Mapping[str, GoalTask]:

@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import AgentError, BadInput
 from tests.support.agents.shop_agent import FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
@@ -20,8 +20,10 @@ pytestmark = pytest.mark.slow
 
 
 def agent(task, request, files):
-    """Besides the shop's goals, `unsign X` moves a name from the list into a file."""
+    """Besides the shop's goals, `unsign X` moves a name from the list into a file, and `need X` fails without X."""
     verb, name = request.split()
+    if verb == "need" and name not in files:
+        raise AgentError(f"{name} is missing")
     if verb == "unsign":
         return {"list": files["list"].replace(f" {name}", ""), name: "moved\n"}
     if verb == "sign" and name in files["list"]:
@@ -520,3 +522,13 @@ def test_an_update_without_agents_counts_no_files(repo, jobs):
     commit(repo, {"mine": b"mine\n"})
     rows = dict(summary(JobView(jobs.update(job)), jobs.fleet.now()))
     assert rows["changed"] == "no goal was adapted by its agent"
+
+
+def test_a_goal_that_is_typed_again_replaces_only_a_stopped_one(repo, jobs):
+    jobs.run("need a")
+    jobs.run("need a")
+    commit(repo, {"a": b"mine\n"})
+    jobs.run("need a")
+    jobs.run("need a")
+    goals = jobs.wait(read_inbox(jobs.fleet, repo)).history
+    assert [(goal.state, len(goal.jobs)) for goal in goals] == [("ready", 3), ("done", 1)]

@@ -51,7 +51,7 @@ class GoalRecord:
 
     @property
     def wording(self) -> tuple[bool, str, str] | None:
-        """Whether the user has asked for tests, the file, and the text. None for a task that serves another."""
+        """Whether the goal asks for tests, its file and its text; None for a task that serves another."""
         job, state = self.tasks[0]
         unit = job.units.get(state.unit)
         if unit is None or state.task.task_id != next(iter(unit.authors), unit.tester):

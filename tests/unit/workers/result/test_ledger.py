@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.schemas.errors import AgentError, BadInput
-from tests.support.agents.shop_agent import FILES, ShopAgent
+from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
@@ -20,10 +20,12 @@ pytestmark = pytest.mark.slow
 
 
 def agent(task, request, files):
-    """Besides the shop's goals, `unsign X` moves a name from the list into a file, and `need X` fails without X."""
+    """Further goals: `unsign X` and `uncall X` move a name into a file, and `need X` fails without X."""
     verb, name = request.split()
     if verb == "need" and name not in files:
         raise AgentError(f"{name} is missing")
+    if verb == "uncall":
+        return {f"{name}.call": None, name: "moved\n"}
     if verb == "unsign":
         return {"list": files["list"].replace(f" {name}", ""), name: "moved\n"}
     if verb == "sign" and name in files["list"]:
@@ -177,6 +179,16 @@ def test_only_the_follow_up_that_a_goal_needs_is_joined_with_it(repo, jobs):
     jobs.apply()
     assert texts_of(repo, "HEAD")["bob"] == "moved\n"
     assert jobs.audit().clean
+
+
+@pytest.mark.sandbox
+def test_no_author_mends_a_failure_that_its_follow_up_has_removed(repo, jobs):
+    job = jobs.run("call bob", check=CHECK)
+    jobs.tell(goal_ids(job)["call bob"], "uncall bob")
+    commit(repo, {"api": b"sum\n"})
+    git(repo, "rebase", "--signoff", "--root")
+    assert added(repo, jobs.update(job).published.branch) == {"bob"}
+    assert len(jobs.rounds) == 2
 
 
 def test_a_goal_of_which_its_author_keeps_nothing_is_done(repo, jobs):

@@ -328,15 +328,18 @@ class _Branch:
         return _is_among(commit, self._changes)
 
     def _has_edits_of(self, commit: pygit2.Commit) -> bool:
-        """Return whether one commit here has made all the edits that this one makes."""
+        """Return whether the commits here have made all the edits of this one, at once or bit by bit."""
         paths = changed_paths(commit)
-        return any(
-            paths and paths <= edited and self._is_copy(other, commit) for other, edited in self._edits
-        )
-
-    def _is_copy(self, other: pygit2.Commit, commit: pygit2.Commit) -> bool:
-        if self._precedes(other, commit):
+        related = [
+            (other, edited)
+            for other, edited in self._edits
+            if not (paths.isdisjoint(edited) or self._precedes(other, commit))
+        ]
+        if paths.difference(*(edited for _, edited in related)):
             return False
+        return any(self._completes(other, commit) for other, _ in related)
+
+    def _completes(self, other: pygit2.Commit, commit: pygit2.Commit) -> bool:
         # Another task may have made the same edit earlier, which this one repeats after an undo.
         head = self._repo[self._head].peel(pygit2.Commit)
         if _TASK.search(trailers.text_of(other)) and not self._holds(head, commit):

@@ -146,3 +146,15 @@ def test_commits_of_another_branch_are_foreign_and_those_on_the_result_are_its_o
     compared = compare(repo)
     assert subjects(compared.foreign) == ["Mine", "Taken in"]
     assert subjects(compared.pending) == ["Goal", "Goal", "Goal", "Fix by hand"]
+
+
+@pytest.mark.parametrize(("taken", "applied"), [(["code"], set()), (["code", "test"], {"t4"})])
+def test_a_goal_that_is_taken_file_by_file_is_applied_with_its_last_file(repo, taken, applied):
+    git(repo, "switch", "result")
+    land(repo, 4, {"code": b"4\n", "test": b"4\n"})
+    git(repo, "switch", "main")
+    for path in taken:
+        git(repo, "checkout", "result", "--", path)
+        commit(repo, {})
+    commit(repo, {"code": None, "test": b"mine\n"})
+    assert tasks_of(compare(repo).applied) == applied

@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.ui.cli.notifications import Notifier, notifications
 from codeconvoy.orchestrator.views.left_work import job_commands
 from codeconvoy.schemas.budget import Amounts, Ceilings
 from codeconvoy.schemas.job.state import JobState, Tally, TaskState, TaskStatus
+from codeconvoy.schemas.job.state_parts.features import Closing
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import Budget, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion
@@ -103,8 +104,10 @@ def test_each_end_names_the_commands_for_its_work(status, publishing, commands):
 @pytest.mark.parametrize(("ceiling", "option"), [(5, ""), (0, " --budget DOLLARS")])
 def test_a_larger_budget_is_advised_only_if_it_helps(ceiling, option):
     origin = Origin("w", "j", "t", 1, Budget(usd=20), ceilings=Ceilings(job_usd=ceiling))
-    reason = refusal(scopes_of(origin, 0)[0], Amounts(), ANYTHING, 0).reason
-    job = replace(job_with(TaskStatus.DONE, PublishWork()), status=JobStatus.BUDGET_EXHAUSTED, reason=reason)
+    closing = Closing(ceiling=refusal(scopes_of(origin, 0)[0], Amounts(), ANYTHING, 0).ceiling)
+    job = replace(
+        job_with(TaskStatus.DONE, PublishWork()), status=JobStatus.BUDGET_EXHAUSTED, closing=closing
+    )
     assert list(job_commands(job)) == [("continue", f"convoy retry j{option}")]
 
 

@@ -14,6 +14,7 @@ from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.events import Strategy, Tried, Usage
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.proposals import MergeTry
+from codeconvoy.schemas.pull_records import PullReport, Upkeep
 from codeconvoy.schemas.results import PullRequestLink, Result
 
 
@@ -403,7 +404,7 @@ class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     unusable: dict[str, str] | None = None
     """The targets that have got no job, with the reasons; None: unchanged. `at` does not apply to them."""
     pull_request: PullRequestLink | None = None
-    """The pull request that `convoy publish` has opened after the job's end; None: unchanged."""
+    """The pull request that `convoy publish` has opened. Only old logs have it: see `PullLinked`."""
 
 
 class RefMoved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RefMoved"):
@@ -418,6 +419,31 @@ class CostsForgotten(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="c
     usd_by_job: dict[str, float]
 
 
+class PullLinked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PullLinked"):
+    """`convoy publish` has opened the job's pull request, or pushed to it, after the job's end."""
+
+    link: PullRequestLink
+
+
+class UpkeepAsked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.UpkeepAsked"):
+    """A user asks the fleet to look after the job's pull request."""
+
+    upkeep: Upkeep
+
+
+class UpkeepEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.UpkeepEnded"):
+    """A user takes back such requests, on whichever job of the pull request they were made."""
+
+    upkeeps: tuple[str, ...]
+
+
+class PullReported(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PullReported"):
+    """A git worker has seen a change of the job's pull request."""
+
+    report: PullReport
+
+
+PullFact = PullLinked | UpkeepAsked | UpkeepEnded | PullReported
 FactPayload = (
     JobSubmitted
     | CancelRequested
@@ -443,6 +469,7 @@ FactPayload = (
     | GroupChanged
     | RefMoved
     | CostsForgotten
+    | PullFact
 )
 
 

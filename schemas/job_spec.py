@@ -232,6 +232,10 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """No call of this job takes the cost of all those jobs above this amount; 0: only the ceiling applies."""
     replaces_check: bool = False
     """The job's check is the one that convoy.toml has now. It replaces that of the job's workspace."""
+    upkeep: str = ""
+    """The id of the upkeep for which the fleet has started this job. It counts against its limits."""
+    cause: str = ""
+    """The cause of an update that the fleet has started. No second one is started for it."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):
@@ -247,6 +251,21 @@ class SentFeedback(_Spec, frozen=True, kw_only=True):
 
     key: str
     task_id: str
+    title: str = ""
+    """One line that names it in the reply."""
+
+
+class CiSpec(_Spec, frozen=True, kw_only=True):
+    """CI is the last check, and the fleet looks after the pull request until it is merged or closed."""
+
+    checks: tuple[str, ...] = ()
+    """The names of the required checks. Default: those that the forge requires, or else all that report."""
+    deadline_seconds: int = 3_600
+    """The wait for the verdict on one commit. After it, a person is asked to look."""
+    rounds: int = 5
+    """The most jobs that the fleet starts for conflicts, red checks and comments."""
+    trust: tuple[str, ...] = ()
+    """Logins whose comments start work, besides the users with write access."""
 
 
 class PullRequestSpec(_Spec, frozen=True, kw_only=True):
@@ -267,7 +286,9 @@ class PullRequestSpec(_Spec, frozen=True, kw_only=True):
     allow_uncommitted: bool = False
     """Push also if the branch holds the commit that `--include-uncommitted` has made."""
     feedback: tuple[SentFeedback, ...] = ()
-    """The review comments and CI failures that the job is to fix. Filled in by `convoy pr fix`."""
+    """The review comments and CI failures that the job is to fix. Filled in by the fleet."""
+    ci: CiSpec | None = None
+    """Keep the pull request a draft until CI has passed, and let the fleet fix it."""
 
 
 class GroupSpec(_Spec, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ import msgspec
 
 from codeconvoy.schemas.commands import TaskCommand
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.pull_records import PullReport, PullStage
 
 
 class _Update(msgspec.Struct, frozen=True, kw_only=True, tag_field="event"):
@@ -65,7 +66,7 @@ class GoalsListed(_Update, frozen=True, kw_only=True, tag="goals"):
 
 
 class JobEnded(_Update, frozen=True, kw_only=True, tag="ended"):
-    """A job has ended. This is its last update."""
+    """A job has ended. This is its last update, unless it has asked for CI as the last check."""
 
     status: JobStatus
     reason: str
@@ -84,4 +85,37 @@ class JobEnded(_Update, frozen=True, kw_only=True, tag="ended"):
     goals: tuple[GoalOutcome, ...]
 
 
-JobUpdate = PersonNeeded | GoalsListed | JobEnded
+class PullOutcome(StrEnum):
+    """The state of a pull request whose last check is CI."""
+
+    WAITING_FOR_CI = "waiting_for_ci"
+    GREEN = "green"
+    NEEDS_PERSON = "needs_person"
+    MERGED = "merged"
+    CLOSED = "closed"
+
+    @classmethod
+    def of(cls, report: PullReport) -> "PullOutcome | None":
+        """Return what a report means for the submitter; None while the forge does not answer."""
+        match report.stage:
+            case PullStage.MERGED | PullStage.CLOSED:
+                return cls(report.stage.value)
+            case PullStage.UNKNOWN if not report.is_refused:
+                return None
+            case PullStage.UNKNOWN | PullStage.PERSON:
+                return cls.NEEDS_PERSON
+            case PullStage.CHANGES_REQUESTED | PullStage.REVIEW | PullStage.MERGE if report.is_green:
+                return cls.GREEN
+        return cls.WAITING_FOR_CI
+
+
+class PullChanged(_Update, frozen=True, kw_only=True, tag="pull_request"):
+    """The pull request of a job with `pull_request.ci` has another state or head."""
+
+    state: PullOutcome
+    commit: str
+    """The head that the state is about."""
+    detail: str
+
+
+JobUpdate = PersonNeeded | GoalsListed | JobEnded | PullChanged

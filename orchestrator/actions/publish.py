@@ -10,7 +10,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import GroupChanged
+from codeconvoy.schemas.job_facts import PullLinked
 from codeconvoy.schemas.job_spec import TASK_SECONDS, PullRequestSpec
 from codeconvoy.schemas.tasks import CheckWork, PublishWork
 
@@ -41,12 +41,11 @@ async def publish_work_of(fleet: Fleet, job: JobState, pull_request: PullRequest
         raise BadInput("job", f"{job.job_id} has changed nothing", "`convoy jobs` lists the others")
     group = job.spec.group.name if job.spec.group else ""
     outcome = await publish(fleet, job.spec.workspace, job.change, pull_request, group=group)
-    if job.spec.group and pull_request:  # a group knows only what is on the logs of its jobs
+    if pull_request:  # its record and its group know only what is on the logs of their jobs
         view = await fleet.workspaces().view(job.spec.workspace)
         link = view.published.pull_request if view and view.published else None
         if link and link.number:
-            fact = GroupChanged(group=job.spec.group, at=0, pull_request=link)
-            await write_fact(fleet, job.job_id, fact, uuid.uuid4().hex)
+            await write_fact(fleet, job.job_id, PullLinked(link=link), uuid.uuid4().hex)
     return outcome
 
 

@@ -16,7 +16,16 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.job_updates import GoalOutcome, GoalsListed, JobEnded, JobUpdate, PersonNeeded
+from codeconvoy.schemas.job_updates import (
+    GoalOutcome,
+    GoalsListed,
+    JobEnded,
+    JobUpdate,
+    PersonNeeded,
+    PullChanged,
+    PullOutcome,
+)
+from codeconvoy.schemas.pull_records import PullReport
 
 MAX_GOALS_BYTES = 700_000
 """The size of the goals in one record, which stays below Kafka's default limit with the other fields."""
@@ -25,8 +34,14 @@ MAX_LINE_CHARS = 500
 
 
 def updates_between(before: JobState, after: JobState) -> Iterator[JobUpdate]:
-    """Yield the new requests to a person, and then the job's end. A migrated job has no updates."""
-    if before.spec is None or after.spec is None or before.ended:
+    """Yield the new requests to a person, the job's end, and then the changes of its pull request.
+
+    A migrated job has no updates.
+    """
+    if before.spec is None or after.spec is None:
+        return
+    if before.ended:
+        yield from _updates_of_pull_request(before.pull.report, after, after.spec)
         return
     for request in _new_requests(before, after):
         yield PersonNeeded(
@@ -83,6 +98,20 @@ def _updates_of_end(job: JobState, spec: JobSpec) -> Iterator[JobUpdate]:
         goal_count=len(goals),
         goals=last,
     )
+
+
+def _updates_of_pull_request(earlier: PullReport | None, job: JobState, spec: JobSpec) -> Iterator[JobUpdate]:
+    report = job.pull.report
+    if report is None or not (spec.pull_request and spec.pull_request.ci) or spec.retry.follow_up:
+        return
+    state = PullOutcome.of(report)
+    is_known = earlier is not None and (PullOutcome.of(earlier), earlier.memory.head) == (
+        state,
+        report.memory.head,
+    )
+    if state is not None and not is_known:
+        fields = _common_fields(job, spec, f"pull/{report.number}") | {"timestamp": report.at}
+        yield PullChanged(**fields, state=state, commit=report.memory.head, detail=report.detail)
 
 
 def _outcome(job: JobState, goal: GoalView) -> GoalOutcome:

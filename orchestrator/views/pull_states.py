@@ -8,9 +8,9 @@ from cachetools import LRUCache
 
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.scheduling.group import MemberPull
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.workers.git.forge.api import MAX_WAIT_SECONDS, SERVICE
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
-from codeconvoy.workers.git.forge.protocol import PullRequestState
 
 FRESH_SECONDS = 30.0
 SECONDS_PER_PULL = 4.0

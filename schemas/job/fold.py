@@ -16,6 +16,7 @@ reader of the log decides the same.
 from collections.abc import Callable
 
 from codeconvoy.schemas import budget
+from codeconvoy.schemas.job.branch import pull_notes
 from codeconvoy.schemas.job.branch.gate import on_queued, publish_landed
 from codeconvoy.schemas.job.campaign.tasks import has_slow_cause, run_campaign
 from codeconvoy.schemas.job.life_cycle.beginning import on_admitted, on_submitted
@@ -64,6 +65,7 @@ from codeconvoy.schemas.job_facts import (
     JobRestored,
     JobSubmitted,
     MergeBegun,
+    PullFact,
     Queued,
     RefMoved,
     RoundAnswered,
@@ -89,7 +91,7 @@ PASSES: tuple[Callable[[Step], None], ...] = (
     end_if_over,  # last: it needs the final number of open tasks and units
 )
 """The passes that follow each fact about a running job, with the reasons for their order."""
-_WithoutPasses = TaskDropped | GroupChanged | JobAdmitted | RefMoved | CostsForgotten
+_WithoutPasses = TaskDropped | GroupChanged | JobAdmitted | RefMoved | CostsForgotten | PullFact
 
 
 def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
@@ -139,6 +141,8 @@ def _on_fact_without_passes(step: Step, payload: _WithoutPasses) -> None:
             on_admitted(step, payload)
         case CostsForgotten():
             step.change(forgotten_usd={**step.job.forgotten_usd, **payload.usd_by_job})
+        case _:
+            step.change(pull=pull_notes.with_fact(step.job.pull, payload, step.timestamp))
 
 
 def _on_heartbeat(step: Step, beat: Heartbeat) -> tuple[JobState, tuple[Command, ...]]:

@@ -452,6 +452,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     closing: features.Closing = features.Closing()
     campaign: Campaign = Campaign()
     membership: features.Membership = features.Membership()
+    pull: features.PullNotes = features.PullNotes()
 
     @property
     def waits_for_group(self) -> bool:

@@ -30,10 +30,10 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job import state
 from codeconvoy.schemas.job.reviews.written_tests import KeptTests
 from codeconvoy.schemas.job.state_parts import campaign_progress as progress
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.schemas.workspace import state as workspace_state
-from codeconvoy.workers.git.forge.protocol import PullRequestState
 from codeconvoy.workers.llm import prompt_store, provider
 
 SHAPES = []

@@ -1,6 +1,6 @@
 """Plans the follow-up that fixes feedback, and words the replies from its result.
 
-The follow-up's spec names its feedback. So a command that was interrupted replies later, and pays only once.
+The follow-up's spec names its feedback. So a worker that was killed replies later, and pays only once.
 """
 
 import re
@@ -19,9 +19,8 @@ from codeconvoy.orchestrator.views.history.branches import change_on_branch
 from codeconvoy.orchestrator.views.history.history import causes_of
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.state import JobState, Stage
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 from codeconvoy.schemas.results import PullRequestLink
@@ -39,7 +38,6 @@ _SEPARATOR = "\n\n---\n\n"
 _ANSWER_CHARS = 4_000
 _LINE_CHARS = 200
 _CHANGES_NAMED = 10
-_STOPPED = (JobStatus.CANCELLED, JobStatus.BUDGET_EXHAUSTED, JobStatus.TIMED_OUT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,24 +111,20 @@ class PullRequestWork:
         published = self.view.published
         return not self.link.problem and published is not None and published.commit == self.link.commit
 
-    def attempt_at(self, item: Feedback) -> tuple[JobState, TaskState] | None:
-        """Return the task that got some feedback, or its last retry; None if no agent has got it."""
-        attempt = None
-        for job in self.jobs:
-            sent = job.spec.pull_request.feedback if job.spec and job.spec.pull_request else ()
-            task_id = next((feedback.task_id for feedback in sent if feedback.key == item.key), None)
-            # `convoy tell` copies the field to later jobs, which are about something else.
-            if attempt is None or (job.spec and job.spec.retry.job == attempt[0].job_id):
-                states = (state for state in job.tasks.values() if task_id in task_ids(state.task))
-                attempt = next(((job, state) for state in states), attempt)
-        return attempt
-
-    def reply_to(self, item: Feedback, job: JobState, state: TaskState) -> str | None:
-        """Return the reply to feedback that a task has worked on; None if its job was stopped."""
+    def reply_to(self, item: Feedback, job_id: str, task_id: str) -> str:
+        """Return the reply to the feedback that a job has taken to the agent of a task."""
+        # A retry repeats only the tasks that had not finished.
+        by_id = {job.job_id: job for job in self.jobs}
+        job = by_id[job_id]
+        while not (states := [state for state in job.tasks.values() if task_id in task_ids(state.task)]):
+            if job.spec is None or job.spec.retry.job not in by_id:
+                return "\n\n".join(
+                    ("No agent could work on this:", block(job.reason, _ANSWER_CHARS), reply_marker(item))
+                )
+            job = by_id[job.spec.retry.job]
+        state = states[0]
         role = inline(state.task.role, _LINE_CHARS)
         unit = job.units[state.unit]
-        if unit.stage is not Stage.DONE and job.status in _STOPPED:
-            return None
         own = [change for change in self.changes if change.task_id == state.task.task_id]
         published = self.view.published.change if self.view.published else 0
         if unit.stage is not Stage.DONE:
@@ -222,7 +216,7 @@ async def plan_fix(
         joined = _SEPARATOR.join(filter(None, (texts.get(task_id), _as_message(item.text))))
         if len(joined.encode()) <= MAX_MESSAGE_BYTES:
             texts[task_id] = joined
-            sent.append(SentFeedback(key=item.key, task_id=task_id))
+            sent.append(SentFeedback(key=item.key, task_id=task_id, title=item.title))
     spec = plan_follow_up(await jobs_around(fleet.jobs(), workspaces=[work.view.name]), texts, by, usd)
     wanted = work.link.settings
     spec = redirect(spec, work.view.base)

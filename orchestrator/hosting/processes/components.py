@@ -184,6 +184,8 @@ class ComponentMaker:
 
     async def _start_worker(self, role: str, declared: Role | None, health: Health) -> Engine:
         # A process that has only folds never loads the agents and their sandboxes.
+        from codeconvoy.orchestrator.actions.pull_requests.fleet_work import FleetPullWork
+        from codeconvoy.orchestrator.actions.pull_requests.poller import PullPoller
         from codeconvoy.orchestrator.service.admissions import Admissions
         from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
         from codeconvoy.orchestrator.views.pull_states import PullStates
@@ -210,6 +212,8 @@ class ComponentMaker:
         pool = self._pool(role, handler, slots, health, pause)
         loops: list[Engine] = [pool, chain.watch, partial(announce, fleet, role)]
         if role == GIT_ROLE:
+            poller = PullPoller(fleet, FleetPullWork(fleet, os.environ))
+            loops.append(partial(_run_until_stopped, poller.run))
             loops.append(partial(_run_until_stopped, Admissions(fleet, PullStates(os.environ)).run))
         return partial(run_all, loops)
 

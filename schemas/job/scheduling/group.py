@@ -80,7 +80,7 @@ def member_of(job: JobState) -> GroupMember | None:
     if job.spec is None or job.membership.group is None:
         return None
     link = job.published.pull_request if job.published else None
-    link = job.membership.pull_request or link
+    link = job.pull.link or job.membership.pull_request or link
     problems_left = job.campaign.left if job.campaign.curve else None
     branch = job.published.branch if job.published and job.published.commits else ""
     pull = MemberPull(link.repository, link.number, link.url) if link and link.number else None

@@ -14,6 +14,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
+from codeconvoy.schemas.pull_records import PullReport, Upkeep
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
 
@@ -146,6 +147,19 @@ class Membership(Part, frozen=True, kw_only=True):
     """The group's targets that have got no job, with the reasons. One job holds them for the group."""
     pull_request: PullRequestLink | None = None
     """The pull request that was opened after the job's end."""
+
+
+class PullNotes(Part, frozen=True, kw_only=True):
+    """The facts about a pull request that are on this job's log. The rules are in `pull_notes`."""
+
+    link: PullRequestLink | None = None
+    """The link after the latest `convoy publish`."""
+    linked_at: int = 0
+    upkeeps: tuple[Upkeep, ...] = ()
+    ended_upkeeps: tuple[str, ...] = ()
+    report: PullReport | None = None
+    is_over: bool = False
+    """The pull request has ended, and nothing was asked for since."""
 
 
 class WorkPause(Part, frozen=True, kw_only=True):

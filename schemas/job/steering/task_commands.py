@@ -18,7 +18,7 @@ from codeconvoy.schemas.job.steering.conversations import on_message, on_rule, w
 from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job.steering.resuming import resume_task
 from codeconvoy.schemas.job.steering.stopping import author_of, on_stop_requested
-from codeconvoy.schemas.job.step import AnswerSubmission, StartFollowUp, Step
+from codeconvoy.schemas.job.step import AnswerSubmission, Say, StartFollowUp, Step
 from codeconvoy.schemas.job_facts import (
     CancelRequested,
     CommandSubmitted,
@@ -29,6 +29,7 @@ from codeconvoy.schemas.job_facts import (
     ResumeRequested,
     RuleAdded,
     StopRequested,
+    UpkeepEnded,
     VoteCast,
 )
 
@@ -91,6 +92,8 @@ def _apply_to_job(step: Step, action: RuleAdded | GoalAdded | PilotApproved | Ca
         case PilotApproved() if step.job.campaign.pilot is not Pilot.APPROVED:
             _check_running(step.job, "Continue it with `convoy retry`")
             approve_pilot(step)
+        case CancelRequested() if step.job.ended and step.spec.pull_request and step.spec.pull_request.ci:
+            step.commands.append(Say(UpkeepEnded(upkeeps=(step.spec.retry.upkeep or step.job.job_id,))))
         case CancelRequested() if not step.job.is_cancel_requested:
             if step.job.ended:
                 raise BadInput("job_id", "the job has ended", "To take its work back, use `convoy undo`")

@@ -23,7 +23,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
 from codeconvoy.workers.git.forge.protocol import (
     CodeLocation,
     CommentKind,
-    FailedCheck,
+    ForgeCheck,
     ForgeComment,
     PullRequest,
     RepositoryName,
@@ -172,19 +172,19 @@ class GiteaForge(RestForge):
         return comments
 
     @override
-    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
+    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
         path = f"{self._path}/commits/{pull.commit}/status?{_LIMIT}"
         statuses = []
         with skipping("commit statuses", skipped):
             statuses = await self._pages(path, _Statuses, lambda page: page.statuses or [])
         return [
-            FailedCheck(status.context, pull.commit, status.target_url, status.description)
+            ForgeCheck(status.context, pull.commit, status.target_url, status.description)
             for status in statuses
             if status.status in ("failure", "error")
         ]
 
     @override
-    async def output_of(self, check: FailedCheck) -> str:
+    async def output_of(self, check: ForgeCheck) -> str:
         return ""
 
     @override

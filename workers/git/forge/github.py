@@ -23,7 +23,7 @@ from codeconvoy.workers.git.forge.github_checks import GitHubChecks
 from codeconvoy.workers.git.forge.protocol import (
     CodeLocation,
     CommentKind,
-    FailedCheck,
+    ForgeCheck,
     ForgeComment,
     PullRequest,
     RepositoryName,
@@ -115,11 +115,11 @@ class GitHubForge(RestForge):
         return comments
 
     @override
-    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
+    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
         return await GitHubChecks(self._api, self._path).failed(pull.commit, skipped)
 
     @override
-    async def output_of(self, check: FailedCheck) -> str:
+    async def output_of(self, check: ForgeCheck) -> str:
         return await GitHubChecks(self._api, self._path).output_of(check)
 
     @override

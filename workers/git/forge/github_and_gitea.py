@@ -9,6 +9,7 @@ import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal
 from codeconvoy.workers.git.forge.protocol import (
     CommentKind,
@@ -16,7 +17,6 @@ from codeconvoy.workers.git.forge.protocol import (
     ForgeComment,
     ForgeIssue,
     PullRequest,
-    PullRequestState,
     RepositoryName,
 )
 

@@ -9,7 +9,7 @@ import msgspec
 
 from codeconvoy.schemas.excerpts import last_lines, without_colours
 from codeconvoy.workers.git.forge.api import LOG_CHARS, ForgeApi, skipping
-from codeconvoy.workers.git.forge.protocol import FailedCheck
+from codeconvoy.workers.git.forge.protocol import ForgeCheck
 
 _ACTIONS = "github-actions"
 _FAILED = ("failure", "timed_out")
@@ -103,12 +103,12 @@ class GitHubChecks:
     api: ForgeApi
     path: str
 
-    async def failed(self, commit: str, skipped: list[str]) -> list[FailedCheck]:
+    async def failed(self, commit: str, skipped: list[str]) -> list[ForgeCheck]:
         failures = []
         with skipping("commit statuses", skipped):
             statuses = await self.api.read_pages(f"{self.path}/commits/{commit}/status", _Status, "statuses")
             failures += [
-                FailedCheck(status.context, commit, status.target_url or "", status.description or "")
+                ForgeCheck(status.context, commit, status.target_url or "", status.description or "")
                 for status in statuses
                 if status.state in ("failure", "error")
             ]
@@ -118,7 +118,7 @@ class GitHubChecks:
             failures += await self._failed_jobs(commit, skipped)
         return failures
 
-    async def output_of(self, check: FailedCheck) -> str:
+    async def output_of(self, check: ForgeCheck) -> str:
         """Return the annotations of a check run, and the end of a job's log."""
         lines: list[str] = []
         if check.run:
@@ -132,7 +132,7 @@ class GitHubChecks:
             lines.append(_up_to_last_error(await self.api.read_log(check.log)))
         return "\n".join(lines).strip()
 
-    async def _failed_check_runs(self, commit: str, skipped: list[str]) -> list[FailedCheck]:
+    async def _failed_check_runs(self, commit: str, skipped: list[str]) -> list[ForgeCheck]:
         # The filter holds only within a check suite, and each run of a workflow has a suite of its own.
         path = f"{self.path}/commits/{commit}/check-runs?filter=latest"
         runs = await self.api.read_pages(path, _CheckRun, "check_runs")
@@ -148,7 +148,7 @@ class GitHubChecks:
         for run in _failed_among(still_red, late, skipped):
             output = "\n".join(filter(None, (run.output.title, run.output.summary, run.output.text)))
             log_path = self._log_of(run) if run.slug == _ACTIONS else ""
-            checks.append(FailedCheck(run.name, commit, run.html_url or "", output, run.id, log_path))
+            checks.append(ForgeCheck(run.name, commit, run.html_url or "", output, run.id, log_path))
         return checks
 
     async def _has_run_out_of_time(self, run: _CheckRun, skipped: list[str]) -> bool:
@@ -163,7 +163,7 @@ class GitHubChecks:
     async def _annotations(self, run: int) -> Sequence[_Annotation]:
         return await self.api.read_pages(f"{self.path}/check-runs/{run}/annotations", _Annotation)
 
-    async def _failed_jobs(self, commit: str, skipped: list[str]) -> list[FailedCheck]:
+    async def _failed_jobs(self, commit: str, skipped: list[str]) -> list[ForgeCheck]:
         runs = await self._workflow_runs(commit)
         jobs = list[tuple[Hashable, int, _Job]]()
         suspects = {run.workflow for run in runs if run.conclusion not in ("success", "skipped")}
@@ -172,7 +172,7 @@ class GitHubChecks:
                 path = f"{self.path}/actions/runs/{run.id}/jobs?filter=latest"
                 jobs += [(run.workflow, run.id, job) for job in await self.api.read_pages(path, _Job, "jobs")]
         return [
-            FailedCheck(job.name, commit, job.html_url or "", "", log=self._log_of(job))
+            ForgeCheck(job.name, commit, job.html_url or "", "", log=self._log_of(job))
             for job in _failed_among(_still_red(jobs), (), skipped)
         ]
 

@@ -10,18 +10,18 @@ import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
 from codeconvoy.workers.git.forge.gitlab_pipelines import PipelineJson, PipelineReader, script_output
 from codeconvoy.workers.git.forge.protocol import (
     CodeLocation,
     CommentKind,
-    FailedCheck,
     Forge,
+    ForgeCheck,
     ForgeComment,
     ForgeIssue,
     PullRequest,
-    PullRequestState,
     RepositoryName,
 )
 
@@ -318,7 +318,7 @@ class GitLabForge(Forge):
         return "\n".join((*(f" {line}" for line in before), sign + last))
 
     @override
-    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
+    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
         pipeline = (await self._api.read(self._path_to(pull.number), _MergeRequest)).head_pipeline
         if pipeline is msgspec.UNSET:
             skipped.append("pipelines, which are turned off or hidden from the token")
@@ -327,7 +327,7 @@ class GitLabForge(Forge):
         return await PipelineReader(self._api, pull.commit, skipped).failed(pipeline)
 
     @override
-    async def output_of(self, check: FailedCheck) -> str:
+    async def output_of(self, check: ForgeCheck) -> str:
         if check.log:
             return script_output(await self._api.read_log(check.log))
         return ""

@@ -7,7 +7,7 @@ import msgspec
 
 from codeconvoy.schemas.excerpts import last_lines, without_colours
 from codeconvoy.workers.git.forge.api import LOG_CHARS, ForgeApi, skipping
-from codeconvoy.workers.git.forge.protocol import FailedCheck
+from codeconvoy.workers.git.forge.protocol import ForgeCheck
 
 _MAX_DEPTH = 2
 """GitLab's own limit for the nesting of child pipelines."""
@@ -65,7 +65,7 @@ class PipelineReader:
     commit: str
     skipped: list[str]
 
-    async def failed(self, pipeline: PipelineJson) -> list[FailedCheck]:
+    async def failed(self, pipeline: PipelineJson) -> list[ForgeCheck]:
         """List what has failed in a merge request's latest pipeline, unless that is of an older commit."""
         with skipping("jobs of the pipeline", self.skipped):
             if await self._is_current(pipeline):
@@ -81,11 +81,11 @@ class PipelineReader:
             pipeline.ref.endswith("/merge") and self.commit in (await self.api.read(path, _Commit)).parent_ids
         )
 
-    async def _failed_in(self, pipeline: PipelineJson, prefix: str, depth: int) -> list[FailedCheck]:
+    async def _failed_in(self, pipeline: PipelineJson, prefix: str, depth: int) -> list[ForgeCheck]:
         project = f"/projects/{pipeline.project_id}"
         read = self.api.read_pages
         if pipeline.yaml_errors:
-            return [FailedCheck(f"{prefix}pipeline", self.commit, pipeline.web_url, pipeline.yaml_errors)]
+            return [ForgeCheck(f"{prefix}pipeline", self.commit, pipeline.web_url, pipeline.yaml_errors)]
         statuses = []
         if depth == 0:
             with skipping("statuses of external CI", self.skipped):
@@ -117,9 +117,9 @@ class PipelineReader:
         }
         return failures + [self._check(status, prefix) for status in latest.values() if status.is_red]
 
-    def _check(self, job: _Job, prefix: str, log: str = "") -> FailedCheck:
+    def _check(self, job: _Job, prefix: str, log: str = "") -> ForgeCheck:
         summary = job.description or job.failure_reason or ""
-        return FailedCheck(
+        return ForgeCheck(
             prefix + job.name, self.commit, job.web_url or job.target_url or "", summary, log=log
         )
 

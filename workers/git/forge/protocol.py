@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
+from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewState
+
 
 class RepositoryName(NamedTuple):
     """A repository on a forge."""
@@ -15,14 +17,6 @@ class RepositoryName(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.owner}/{self.name}"
-
-
-class PullRequestState(StrEnum):
-    """Whether a pull request can still take commits."""
-
-    OPEN = "open"
-    MERGED = "merged"
-    CLOSED = "closed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +35,11 @@ class PullRequest:
     node_id: str = ""
     """The id in GitHub's GraphQL API."""
     needs_update: bool = False
-    """The forge reports that it can't be merged without the new commits of its base."""
+    """The forge suggests that it needs the new commits of its base. git has to confirm that."""
+    must_be_current: bool = False
+    """The forge requires those commits even if they don't conflict."""
+    version: str = ""
+    """Changes with each comment and review, and with the base's tip if the forge tells that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,8 +96,8 @@ class ForgeComment:
 
 
 @dataclass(frozen=True, slots=True)
-class FailedCheck:
-    """A CI result that is red."""
+class ForgeCheck:
+    """The latest run of a CI check on one commit."""
 
     name: str
     commit: str
@@ -109,6 +107,9 @@ class FailedCheck:
     """The id of GitHub's check run, which has annotations."""
     log: str = ""
     """The path of its log in the API."""
+    outcome: CiOutcome = CiOutcome.FAILED
+    attempt: str = ""
+    """Differs from one run of the check to the next."""
 
 
 class Forge(Protocol):
@@ -157,11 +158,27 @@ class Forge(Protocol):
         """Return the part of the diff that ends with the line of a comment that `comments` has listed."""
         ...
 
-    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
-        """List the CI results of the tip whose latest run has failed. `skipped` is as for `comments`."""
+    async def checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
+        """List all checks of exactly `pull.commit`. `skipped` is as for `comments`."""
         ...
 
-    async def output_of(self, check: FailedCheck) -> str:
+    async def base_checks(self, base: str, commit: str) -> Sequence[ForgeCheck]:
+        """List the readable checks of the base's tip, under the names that they have on a pull request."""
+        ...
+
+    async def required_checks(
+        self, base: str, checks: Sequence[ForgeCheck], skipped: list[str]
+    ) -> Sequence[str]:
+        """Name the checks that a branch requires. A pattern stands for the `checks` it matches."""
+        ...
+
+    async def review_state(self, pull: PullRequest) -> ReviewState: ...
+
+    async def repeat(self, checks: Sequence[ForgeCheck]) -> Sequence[ForgeCheck]:
+        """Run failed checks again. Return those for which the forge and the token allow that."""
+        ...
+
+    async def output_of(self, check: ForgeCheck) -> str:
         """Return what the forge has of a check's output, such as annotations and the end of its log."""
         ...
 

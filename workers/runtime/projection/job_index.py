@@ -9,6 +9,8 @@
     ~m:ACCOUNT JOB          it shares the ceiling of this earlier job
     ~g:NAME OWNER JOB       it is in this group; holds its `GroupMember`
     ~q:NAME OWNER JOB       it waits for its turn in this group
+    ~p:WORKSPACE JOB        it has worked for the workspace's pull request; holds its `PullJob`
+    ~o:WORKSPACE JOB        it has not heard of the end of that pull request
 
 The entries are in the partition of their job. The latest job has the lowest rank. `~a:` is the archive's.
 """
@@ -21,10 +23,12 @@ import msgspec
 from codeconvoy.schemas import decoding, ids
 from codeconvoy.schemas.job.scheduling.group import GroupMember, member_of
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.pull_request.record import PullJob, pull_job_of
 from codeconvoy.workers.runtime.store.partition_state import INDEX
 
 SUMMARY = f"{INDEX}j:"
 WAITING = f"{INDEX}q:"
+OPEN_PULL = f"{INDEX}o:"
 _END = "\x1f"
 _ID_CHARS = 8
 _COMMIT = re.compile("[0-9a-f]{40}")
@@ -78,6 +82,18 @@ def by_group(owner: str, name: str) -> str:
     return f"{INDEX}g:{name}{_END}{owner}{_END}"
 
 
+def by_pull_request(workspace: str) -> str:
+    return f"{INDEX}p:{workspace}{_END}"
+
+
+def pull_job_in(raw: bytes) -> PullJob:
+    return decoding.from_msgpack(raw, type=PullJob)
+
+
+def workspace_of(open_pull_entry: str) -> str:
+    return open_pull_entry.removeprefix(OPEN_PULL).partition(_END)[0]
+
+
 def member_in(raw: bytes) -> GroupMember:
     return decoding.from_msgpack(raw, type=GroupMember)
 
@@ -126,8 +142,8 @@ def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
     if was.spec is None or was.spec is not after.spec:
         old = _of_job(was)
         new = _of_job(after)
-    old |= _of_member(was)
-    new |= _of_member(after)
+    old |= _of_member(was) | _of_pull_request(was)
+    new |= _of_member(after) | _of_pull_request(after)
     for earlier, state in after.tasks.changed_since(was.tasks).values():
         old |= dict.fromkeys(_of_task(was, earlier), b"")
         new |= dict.fromkeys(_of_task(after, state), b"")
@@ -160,6 +176,15 @@ def _of_member(job: JobState) -> dict[str, bytes]:
     entries = {by_group(job.owner, member.group.name) + job.job_id: msgspec.msgpack.encode(member)}
     if member.is_waiting:
         entries[WAITING + _END.join((member.group.name, job.owner, job.job_id))] = b""
+    return entries
+
+
+def _of_pull_request(job: JobState) -> dict[str, bytes]:
+    if (part := pull_job_of(job)) is None:
+        return {}
+    entries = {by_pull_request(part.workspace) + job.job_id: msgspec.msgpack.encode(part)}
+    if part.needs_polls:
+        entries[OPEN_PULL + part.workspace + _END + job.job_id] = b""
     return entries
 
 

@@ -13,6 +13,7 @@ from codeconvoy.schemas.job.scheduling.group import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.runtime.projection import job_index
@@ -85,6 +86,24 @@ class StoredJobs(Jobs):
     async def on_account(self, first_job: str) -> Sequence[JobState]:
         """Return a job and all that share its ceiling."""
         return await self.load({first_job, *await self.find([job_index.by_account(first_job)])})
+
+    @override
+    async def pull_requests(
+        self, workspaces: Iterable[str], ends: Sequence[int] = ()
+    ) -> Mapping[str, PullRecord]:
+        if not (prefixes := [*map(job_index.by_pull_request, workspaces)]):
+            return {}
+        await self._reach(ends)
+        jobs = map(job_index.pull_job_in, (await self.fields.find(self.partitions, prefixes)).values())
+        by_workspace: dict[str, list[PullJob]] = {}
+        for job in sorted(jobs, key=lambda job: (job.submitted_at, job.job_id)):
+            by_workspace.setdefault(job.workspace, []).append(job)
+        return {workspace: PullRecord(own) for workspace, own in by_workspace.items()}
+
+    @override
+    async def open_pull_requests(self) -> Mapping[str, PullRecord]:
+        entries = await self.fields.find(self.partitions, [job_index.OPEN_PULL])
+        return await self.pull_requests(set(map(job_index.workspace_of, entries)))
 
     async def _reach(self, ends: Sequence[int]) -> None:
         async def reach(partition: int, end: int) -> None:

@@ -20,6 +20,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import IN_GIT, UNKNOWN_START, ProposalRecord, StoredResult
+from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.results import Imported, Published
 from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys
 from codeconvoy.schemas.workspace.state import NEW_GATE, Base, GateState, Round, Workspace
@@ -261,6 +262,16 @@ class Jobs(Protocol):
 
     async def account(self, first_job: str, ends: Sequence[int]) -> Ledger:
         """Return the spending of a job and all that continue it, as of these offsets of `jobs` or later."""
+        ...
+
+    async def pull_requests(
+        self, workspaces: Iterable[str], ends: Sequence[int] = ()
+    ) -> Mapping[str, PullRecord]:
+        """Return the records of pull requests by their workspaces. `ends` is as for `group`."""
+        ...
+
+    async def open_pull_requests(self) -> Mapping[str, PullRecord]:
+        """Return the records of all pull requests that are not known to have ended."""
         ...
 
     async def waiting_groups(self) -> set[tuple[str, str]]:

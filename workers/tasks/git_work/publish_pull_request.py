@@ -14,10 +14,11 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.results import Published, PullRequestLink
 from codeconvoy.schemas.tasks import PublishWork, Task
 from codeconvoy.workers.git.forge.markdown import has_sections, new_body, updated_body
-from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullRequestState
+from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.git.outgoing import fork_point
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.trees import changed_files

@@ -7,11 +7,12 @@ from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.errors import BadInput, CheckedOut
 from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.forge.connect import open_forge
 from codeconvoy.workers.git.forge.hosts import find_host
 from codeconvoy.workers.git.forge.markdown import marker
-from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullRequestState, RepositoryName
+from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, RepositoryName
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import check_outgoing
 from codeconvoy.workers.git.publish import branch_tip, move_branch

@@ -22,7 +22,6 @@ from codeconvoy.orchestrator.actions.pull_requests.fixes import (
     plan_merge,
     read_work,
 )
-from codeconvoy.orchestrator.actions.pull_requests.lag import fetch_unmerged_tips
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
@@ -47,10 +46,11 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, PullRequestSpec
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.hosts import ForgeHost
-from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullRequestState
+from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 
 WATCH_USD = 10.0
 """The budget of a watch whose job has none."""

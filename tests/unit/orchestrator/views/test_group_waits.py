@@ -12,9 +12,9 @@ from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas.job.scheduling.group import JobGroup, MemberPull, member_of, needs_command
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork
-from codeconvoy.workers.git.forge.protocol import PullRequestState
 from codeconvoy.workers.runner import sandbox_tasks
 from tests.support.samples.submitted import submitted
 from tests.support.waits import WAIT_SECONDS

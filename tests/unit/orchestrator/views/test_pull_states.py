@@ -5,7 +5,7 @@ import asyncio
 from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.scheduling.group import MemberPull
-from codeconvoy.workers.git.forge.protocol import PullRequestState
+from codeconvoy.schemas.pull_records import PullRequestState
 
 PULLS = [MemberPull("repo", number, f"url/{number}") for number in range(100)]
 

@@ -12,7 +12,8 @@ from codeconvoy.orchestrator.ui.cli.commands import pr
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import PullRequestSpec
-from codeconvoy.workers.git.forge.protocol import PullRequest, PullRequestState
+from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.workers.git.forge.protocol import PullRequest
 from tests.support.worlds.job_world import spec
 
 MERGEABLE = PullRequest(1, "url", PullRequestState.OPEN, "", "", is_draft=False, author="bot", commit="tip")

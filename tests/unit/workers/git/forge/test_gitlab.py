@@ -8,9 +8,10 @@ import pytest
 from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
-from codeconvoy.workers.git.forge.protocol import CodeLocation, PullRequestState, RepositoryName
+from codeconvoy.workers.git.forge.protocol import CodeLocation, RepositoryName
 from tests.support.servers.forge_stub import TOKEN, Failure, Reply
 from tests.support.servers.gitlab_stub import PROJECT, gitlab_stub
 

@@ -5,7 +5,7 @@ import os
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions.pull_requests.lag import fetch_unmerged_tips
+from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
 from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
@@ -120,13 +120,15 @@ def test_an_update_that_needs_no_agent_leaves_the_pull_request_ready(jobs, githu
     asked = (view.base, job.published.pull_request.settings, jobs.fleet.cache, os.environ)
     if has_base_moved:
         push_as_a_person(server, "main", {"theirs.txt": b"theirs"})
-        assert fetch_unmerged_tips(*asked) == (job.published.commit, git(server, "rev-parse", "main"))
+        assert fetch_tips(*asked, follows_user=True) == ServerTips(
+            job.published.commit, git(server, "rev-parse", "main"), lacks_base=True
+        )
 
     update = msgspec.json.encode(plan_update(view, [job], [job]))
     jobs.wait(jobs.fleet.write(Outgoing(jobs.fleet.topics.submissions, "update", update)))
     updated = jobs.end_of(ids.job_id(b"update", 0, 0))
     assert updated.status is JobStatus.SUCCEEDED, updated.reason
-    assert fetch_unmerged_tips(*asked) == ()
+    assert not fetch_tips(*asked, follows_user=True).lacks_base
     assert not github.pulls[0]["draft"]
 
 

@@ -1,0 +1,119 @@
+"""Observes a pull request. Its head and its conflicts come from git, since a forge lags behind each push."""
+
+import dataclasses
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.pull_requests.feedback import OpenFeedback, read_feedback
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.schemas.pull_records import CiOutcome, OpenRequest, PullObservation, SeenCheck
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.forge.base_branch import fetch_base
+from codeconvoy.workers.git.forge.protocol import Forge, ForgeCheck, PullRequest
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.merged import conflicting_paths
+from codeconvoy.workers.git.source import open_source
+
+MAX_CHECKS = 1_000
+_MAX_COMMENTS = 100
+"""The open comments in one observation. Later ones follow once these are answered."""
+_NO_FEEDBACK = OpenFeedback((), ())
+
+
+@dataclass(frozen=True, slots=True)
+class ServerTips:
+    """The branch of a pull request and its base, as the git server has them."""
+
+    head: str
+    base: str = ""
+    lacks_base: bool = False
+    conflicts: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Sighting:
+    """An observation, with the forge's answers that acting on it needs."""
+
+    seen: PullObservation
+    pull: PullRequest
+    checks: Sequence[ForgeCheck] = ()
+    feedback: OpenFeedback = _NO_FEEDBACK
+
+
+def fetch_tips(
+    workspace: Base,
+    settings: PullRequestSpec,
+    cache: Path,
+    environment: Mapping[str, str],
+    *,
+    follows_user: bool,
+) -> ServerTips:
+    """Fetch a pull request's branch and its base, and compare them. No ref is written.
+
+    Raises:
+        BadInput: the repository or a branch does not exist, or there is no access to it.
+        Unavailable: a server can't be reached.
+    """
+    source = open_source(workspace.repository, "HEAD", cache)
+    fetched = fetch_base(source, settings, environment, follows_user=follows_user)
+    pushed = replace(fetched.wanted, remote=fetched.wanted.fork, base=workspace.branch)
+    head = fetch_base(source, pushed, environment, follows_user=follows_user).source.commit
+    base = fetched.source.commit
+    if contains(source.repo, head, base):
+        return ServerTips(head, base)
+    return ServerTips(head, base, lacks_base=True, conflicts=bool(conflicting_paths(source.repo, head, base)))
+
+
+async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: ServerTips) -> Sighting:
+    """Read the checks, reviews and comments of an open pull request.
+
+    Raises:
+        BadInput, Unavailable: as the forge's calls.
+    """
+    pull = dataclasses.replace(pull, commit=tips.head)
+    base = record.link.settings.base
+    unreadable: list[str] = []
+    checks = await forge.checks(pull, unreadable)
+    if len(checks) > MAX_CHECKS:
+        raise BadInput("pull_request", f"its head has over {MAX_CHECKS:,} checks", "Follow it on the forge")
+    required = await forge.required_checks(base, checks, unreadable)
+    failed = {check.name for check in checks if check.outcome is CiOutcome.FAILED}
+    of_base = await forge.base_checks(base, tips.base) if failed and tips.base else ()
+    feedback = _NO_FEEDBACK
+    if record.upkeep is not None:
+        feedback = await read_feedback(forge, pull, record.upkeep.trust, record.handled)
+    needs_base = tips.conflicts or (tips.lacks_base and pull.must_be_current)
+    # Otherwise each commit of a busy base would be a new observation.
+    is_base_relevant = tips.lacks_base and (needs_base or bool(failed))
+    seen = PullObservation(
+        state=pull.state,
+        head=pull.commit,
+        is_draft=pull.is_draft,
+        unmerged_base=tips.base if is_base_relevant else "",
+        needs_base=needs_base,
+        review=await forge.review_state(pull),
+        checks=_in_order(checks),
+        required=tuple(sorted(required)),
+        unreadable=tuple(unreadable),
+        base_checks=_in_order([check for check in of_base if check.name in failed]),
+        comments=tuple(
+            OpenRequest(key=item.key, title=item.title) for item in feedback.items[:_MAX_COMMENTS]
+        ),
+        answered=tuple(feedback.answered),
+        ignored=tuple(feedback.ignored[-_MAX_COMMENTS:]),
+        skipped=tuple(feedback.skipped),
+    )
+    return Sighting(seen, pull, checks, feedback)
+
+
+def as_seen(check: ForgeCheck) -> SeenCheck:
+    return SeenCheck(name=check.name, outcome=check.outcome, attempt=check.attempt)
+
+
+def _in_order(checks: Sequence[ForgeCheck]) -> tuple[SeenCheck, ...]:
+    return tuple(sorted(map(as_seen, checks), key=lambda check: (check.name, check.attempt)))

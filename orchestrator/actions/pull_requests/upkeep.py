@@ -1,0 +1,171 @@
+"""One visit to a pull request: observe it, do what `life` decides, and return the report.
+
+Nothing is remembered between visits but the record. A reply has a marker, and a job an id that follows from
+the work it continues, so a visit that is interrupted is simply repeated.
+"""
+
+import dataclasses
+from collections.abc import Callable, Sequence
+from http import HTTPStatus
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, read_failure
+from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, Sighting, as_seen, observe
+from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import SentFeedback
+from codeconvoy.schemas.pull_records import (
+    CiOutcome,
+    OpenRequest,
+    PullObservation,
+    PullReport,
+    PullRequestState,
+    PullStage,
+)
+from codeconvoy.schemas.pull_request.ci_verdict import remember, request_for
+from codeconvoy.schemas.pull_request.life import (
+    EndDraft,
+    PullSituation,
+    PullStep,
+    RepeatChecks,
+    SendReply,
+    StartFix,
+    StartUpdate,
+    next_step,
+)
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.workers.git.forge.api import ForgeRefusal
+from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
+from codeconvoy.workers.redact import Redact
+
+
+class PullWork(Protocol):
+    """What a visit needs of git and of the fleet. Each call may raise `BadInput` or `Unavailable`."""
+
+    async def tips(self, record: PullRecord) -> ServerTips: ...
+
+    async def reply_to(self, record: PullRecord, item: Feedback, sent: SentFeedback) -> str: ...
+
+    async def start_fix(self, record: PullRecord, items: Sequence[Feedback], usd: float) -> None: ...
+
+    async def start_update(self, record: PullRecord, cause: str, usd: float) -> None: ...
+
+
+class PullVisit:
+    """One visit. After an error, `memory` holds what it has done until then."""
+
+    def __init__(self, record: PullRecord, work: PullWork, now: Callable[[], int], redact: Redact) -> None:
+        self._record = record
+        self._work = work
+        self._now = now
+        self._redact = redact
+        self._unsent: dict[str, str] = {}
+        self.memory = record.last_report.memory
+
+    async def run(self, forge: Forge, pull: PullRequest) -> PullReport:
+        """Return the report, without its number and time.
+
+        Raises:
+            BadInput: the forge or git refuses.
+            Unavailable: one of them does not answer.
+        """
+        record = self._record
+        sighting = await self._observe(forge, pull)
+        seen = sighting.seen
+        self.memory = remember(self.memory, record.last_report.seen, seen, self._now())
+        while True:
+            situation = PullSituation(record, seen, self.memory, self._now(), frozenset(self._unsent))
+            step = next_step(situation)
+            match action := step.action:
+                case SendReply():
+                    await self._reply(forge, sighting, action.key)
+                case RepeatChecks():
+                    await self._repeat(forge, sighting, action)
+                case EndDraft():
+                    await forge.set_draft(pull, is_draft=False)
+                    self.memory = replace(self.memory, made_ready=action.head)
+                    seen = replace(seen, is_draft=False)
+                case StartFix() | StartUpdate():
+                    return self._report(situation, await self._start(forge, sighting, step, action))
+                case None:
+                    return self._report(situation, step)
+
+    async def _observe(self, forge: Forge, pull: PullRequest) -> Sighting:
+        record = self._record
+        if pull.state is not PullRequestState.OPEN or record.running:
+            return Sighting(PullObservation(state=pull.state, head=pull.commit), pull)
+        tips = ServerTips(pull.commit)
+        if record.upkeep or record.ci or pull.needs_update or pull.commit != record.link.commit:
+            tips = await self._work.tips(record)
+        return await observe(forge, record, pull, tips)
+
+    def _report(self, situation: PullSituation, step: PullStep) -> PullReport:
+        upkeep = self._record.upkeep
+        is_idle = step.action is None and self._record.running is None
+        if upkeep is not None and not upkeep.is_lasting and is_idle:
+            self.memory = replace(self.memory, served={**self.memory.served, upkeep.id: step.stopped})
+        return PullReport(
+            stage=step.stage,
+            detail=step.detail,
+            is_green=situation.verdict.is_green,
+            stopped=step.stopped,
+            unsent=self._unsent,
+            seen=situation.seen,
+            memory=self.memory,
+        )
+
+    async def _reply(self, forge: Forge, sighting: Sighting, key: str) -> None:
+        sent = next(sent for sent in self._record.attempts[key].feedback if sent.key == key)
+        comment = next((one for one in sighting.feedback.comments if key_of(one) == key), None)
+        item = Feedback(key, sent.title or "feedback", "", comment)
+        text = await self._work.reply_to(self._record, item, sent)
+        try:
+            await forge.reply(sighting.pull, comment, text)
+        except ForgeRefusal as refusal:
+            if refusal.status == HTTPStatus.UNAUTHORIZED:
+                raise
+            self._unsent[key] = (
+                f"The reply to the {item.title} has to wait: {refusal.reason}. {refusal.remedy}"
+            )
+        else:
+            self.memory = replace(self.memory, replied=(*self.memory.replied, key))
+
+    async def _repeat(self, forge: Forge, sighting: Sighting, action: RepeatChecks) -> None:
+        failed = [check for check in sighting.checks if as_seen(check) in action.checks]
+        repeated = await forge.repeat(failed)
+        self.memory = replace(
+            self.memory,
+            checks_at=self._now(),
+            repeated=(*self.memory.repeated, *map(as_seen, repeated)),
+            unrepeatable=(
+                *self.memory.unrepeatable,
+                *(check.name for check in failed if check not in repeated),
+            ),
+        )
+
+    async def _start(
+        self, forge: Forge, sighting: Sighting, step: PullStep, action: StartFix | StartUpdate
+    ) -> PullStep:
+        await forge.check_access(self._record.link.settings.base)  # nobody is paid for a fix without a reply
+        try:
+            if isinstance(action, StartUpdate):
+                await self._work.start_update(self._record, action.cause, action.usd)
+            else:
+                items = [await self._feedback(forge, sighting, request) for request in action.requests]
+                await self._work.start_fix(self._record, items, action.usd)
+        except BadInput as error:
+            reason = f"no agent could start: {error.reason}. {error.remedy}"
+            return PullStep(PullStage.PERSON, reason, stopped=reason)
+        return step
+
+    async def _feedback(self, forge: Forge, sighting: Sighting, request: OpenRequest) -> Feedback:
+        failed = [
+            check
+            for check in sighting.checks
+            if check.outcome is CiOutcome.FAILED and request_for(check.name, sighting.seen.head) == request
+        ]
+        if failed:
+            return dataclasses.replace(await read_failure(forge, failed, self._redact), key=request.key)
+        return next(item for item in sighting.feedback.items if item.key == request.key)

@@ -1,0 +1,172 @@
+"""What is wanted for a pull request, and what was seen of it. Both are facts on the logs of its jobs."""
+
+from enum import StrEnum
+
+import msgspec
+
+from codeconvoy.schemas.job_spec import CiSpec
+
+DEFAULT_UPKEEP_USD = 10.0
+"""The budget of a lasting upkeep whose job has none."""
+
+
+class _PullRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Base of these records: immutable, by keyword only."""
+
+
+class Upkeep(_PullRecord, frozen=True, kw_only=True):
+    """A request that the fleet look after a pull request, with its limits."""
+
+    id: str
+    by: str = ""
+    is_lasting: bool = True
+    """If false, it ends once the present comments and red checks have been answered."""
+    usd: float = 0.0
+    """The budget of all its jobs; 0: no limit."""
+    rounds: int = 5
+    trust: tuple[str, ...] = ()
+    allow_ci_changes: bool = False
+    interval_seconds: float = 0.0
+    """The time between two polls; 0: it grows while nothing changes."""
+    ci: CiSpec | None = None
+    """Makes CI the last check from now on; None: as before."""
+
+
+class PullRequestState(StrEnum):
+    """Whether a pull request can still take commits."""
+
+    OPEN = "open"
+    MERGED = "merged"
+    CLOSED = "closed"
+
+
+class CiOutcome(StrEnum):
+    """The outcome of the latest run of a check. Only the first two are verdicts."""
+
+    SUCCEEDED = "succeeded"
+    FAILED = "failed"
+    RUNNING = "running"
+    SKIPPED = "skipped"
+    CANCELLED = "cancelled"
+    UNAPPROVED = "unapproved"
+    """The run waits until a person allows or starts it."""
+
+
+class SeenCheck(_PullRecord, frozen=True, kw_only=True):
+    """A check of one commit. Several may have the same name."""
+
+    name: str
+    outcome: CiOutcome
+    attempt: str = ""
+    """Differs from one run of the check to the next."""
+
+
+class ReviewState(StrEnum):
+    """What people's reviews mean for the merge."""
+
+    AWAITED = "awaited"
+    CHANGES_REQUESTED = "changes_requested"
+    APPROVED = "approved"
+    NOT_NEEDED = "not_needed"
+
+
+class OpenRequest(_PullRecord, frozen=True, kw_only=True):
+    """A trusted comment or a failed check that asks for work."""
+
+    key: str
+    title: str
+
+
+class PullObservation(_PullRecord, frozen=True, kw_only=True):
+    """A pull request, as its forge and git have shown it."""
+
+    state: PullRequestState
+    head: str = ""
+    is_draft: bool = False
+    unmerged_base: str = ""
+    """The tip of the base branch, if the head is known to lack it."""
+    needs_base: bool = False
+    """The head conflicts with that tip, or the forge requires that it be merged in."""
+    review: ReviewState = ReviewState.AWAITED
+    checks: tuple[SeenCheck, ...] = ()
+    """The checks of `head`."""
+    required: tuple[str, ...] = ()
+    """The names of the checks that the forge requires."""
+    unreadable: tuple[str, ...] = ()
+    """A line for each source of checks that could not be read."""
+    base_checks: tuple[SeenCheck, ...] = ()
+    """The base's runs of the checks that have failed."""
+    comments: tuple[OpenRequest, ...] = ()
+    """Read only during an upkeep, as are the next three fields."""
+    answered: tuple[str, ...] = ()
+    """The keys of the feedback that has a reply on the forge."""
+    ignored: tuple[str, ...] = ()
+    """A line for each comment whose author is not trusted."""
+    skipped: tuple[str, ...] = ()
+    """A line for each source of comments that could not be read."""
+
+
+class PullStage(StrEnum):
+    """What a pull request waits for, or how it has ended."""
+
+    UNKNOWN = "unknown"
+    CI = "ci"
+    FIX = "fix"
+    CONFLICT = "conflict"
+    CHANGES_REQUESTED = "changes_requested"
+    REVIEW = "review"
+    MERGE = "merge"
+    PERSON = "person"
+    MERGED = "merged"
+    CLOSED = "closed"
+
+    @property
+    def has_ended(self) -> bool:
+        return self in (PullStage.MERGED, PullStage.CLOSED)
+
+
+class PullMemory(_PullRecord, frozen=True, kw_only=True):
+    """What the fleet has done or seen earlier, and can't read from the forge again."""
+
+    head: str = ""
+    """The latest head that was seen. The next five fields are about it."""
+    head_at: int = 0
+    checks_at: int = 0
+    """The time when its checks last changed, or one was run again."""
+    repeated: tuple[SeenCheck, ...] = ()
+    """The failed runs that the forge has agreed to repeat."""
+    unrepeatable: tuple[str, ...] = ()
+    red_on_base: tuple[str, ...] = ()
+    """Its failed checks that the base has failed too."""
+    once_red: tuple[str, ...] = ()
+    """The checks that have failed on any head. They must be seen to pass."""
+    made_ready: str = ""
+    """The head at which the fleet has ended the draft. If a person makes it a draft again, it stays one."""
+    replied: tuple[str, ...] = ()
+    """The keys of the feedback that the fleet has replied to."""
+    served: dict[str, str] = {}
+    """The ids of the upkeeps that were not lasting and have ended, each with its `stopped`."""
+
+
+class PullReport(_PullRecord, frozen=True, kw_only=True):
+    """An observation of a pull request, and what the fleet has concluded from it."""
+
+    number: int = 0
+    """Counts the reports on a pull request. The highest applies."""
+    revision: str = ""
+    """The `revision` of the pull request's record before the forge was asked."""
+    at: int = 0
+    """Milliseconds since the epoch. A report that is equal to the previous one is not written."""
+    stage: PullStage = PullStage.UNKNOWN
+    detail: str = ""
+    is_green: bool = False
+    """The observed head has passed CI."""
+    stopped: str = ""
+    """The reason why the upkeep starts no job for work that is left."""
+    is_refused: bool = False
+    """The stage is unknown for a reason that waiting does not remove, such as an invalid token."""
+    unsent: dict[str, str] = {}
+    """The keys of the replies that the forge has refused, with the reasons. Each poll tries them again."""
+    seen: PullObservation | None = None
+    """None if the forge has not answered."""
+    memory: PullMemory = PullMemory()

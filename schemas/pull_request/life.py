@@ -1,0 +1,315 @@
+"""Decides what a pull request waits for, and what the fleet does about it. `TRANSITIONS` is its whole life.
+
+The next stage depends on the record and on the latest observation, and not on the previous stage. So a fleet
+that has missed any number of changes catches up with one look.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import NamedTuple
+
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import CiSpec
+from codeconvoy.schemas.pull_records import (
+    CiOutcome,
+    OpenRequest,
+    PullMemory,
+    PullObservation,
+    PullRequestState,
+    PullStage,
+    ReviewState,
+    SeenCheck,
+    Upkeep,
+)
+from codeconvoy.schemas.pull_request.ci_verdict import CiVerdict, judge_checks, request_for
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord, at_work
+
+RESTART_MS = 600_000
+"""The wait before a job that could not begin is started again."""
+MAX_FALSE_STARTS = 6
+_NAMED = 5
+
+
+class SendReply(NamedTuple):
+    """Answer the feedback that an agent has finished with."""
+
+    key: str
+
+
+class RepeatChecks(NamedTuple):
+    """Ask the forge to run failed checks again."""
+
+    checks: Sequence[SeenCheck]
+
+
+class StartFix(NamedTuple):
+    """Give feedback to its authors. `usd` is the job's budget, or 0 for none."""
+
+    requests: Sequence[OpenRequest]
+    usd: float
+
+
+class StartUpdate(NamedTuple):
+    """Merge the base into the pull request, and push it."""
+
+    cause: str
+    usd: float
+
+
+class EndDraft(NamedTuple):
+    """Mark the pull request as ready for review."""
+
+    head: str
+
+
+PullAction = SendReply | RepeatChecks | StartFix | StartUpdate | EndDraft
+
+
+@dataclass(frozen=True, slots=True)
+class PullStep:
+    """The stage of a pull request, and the one thing to do before deciding again."""
+
+    stage: PullStage
+    detail: str = ""
+    action: PullAction | None = None
+    stopped: str = ""
+    """The reason why no job is started for work that is left."""
+
+
+@dataclass(frozen=True)
+class PullSituation:
+    """All that a decision depends on."""
+
+    record: PullRecord
+    seen: PullObservation
+    memory: PullMemory
+    now: int
+    unsent: frozenset[str] = frozenset()
+    """The keys of the replies that the forge has just refused."""
+
+    @cached_property
+    def verdict(self) -> CiVerdict:
+        return judge_checks(self.seen, self.memory, self.record.ci, self.now)
+
+    @property
+    def lasting_upkeep(self) -> Upkeep | None:
+        upkeep = self.record.upkeep
+        return upkeep if upkeep and upkeep.is_lasting else None
+
+    @property
+    def is_overdue(self) -> bool:
+        return self.now >= self.memory.head_at + 1000 * (self.record.ci or CiSpec()).deadline_seconds
+
+    @cached_property
+    def red_on_base(self) -> set[str]:
+        """The failed checks that the base has failed too, and has not passed since."""
+        outcomes = [(check.name, check.outcome is CiOutcome.SUCCEEDED) for check in self.seen.base_checks]
+        passed = {name for name, _ in outcomes if (name, False) not in outcomes}
+        return {check.name for check in self.verdict.failed if check.name in self.memory.red_on_base} - passed
+
+    @cached_property
+    def to_fix(self) -> list[SeenCheck]:
+        """The failed checks that are for the authors. A single `pr fix` takes all, and waits for nothing."""
+        failed = self.verdict.failed
+        if self.lasting_upkeep is None:
+            return list(failed)
+        if self.verdict.is_running and not self.is_overdue:
+            return []  # one fix gets all the failures of a commit
+        return [check for check in failed if check.name not in self.red_on_base]
+
+    @cached_property
+    def requests(self) -> list[OpenRequest]:
+        """The feedback that no agent has finished with: red checks, and then comments."""
+        red = dict.fromkeys(request_for(check.name, self.seen.head) for check in self.to_fix)
+        done = {*self.record.handled, *self.seen.answered}
+        return [request for request in (*red, *self.seen.comments) if request.key not in done]
+
+
+def next_step(situation: PullSituation) -> PullStep:
+    """Return the stage of the first transition that applies, with the first action of any.
+
+    So a conflict that needs a person does not keep a comment from being answered.
+    """
+    if situation.seen.state is not PullRequestState.OPEN:
+        return PullStep(PullStage(situation.seen.state.value))
+    if job := situation.record.running:
+        return PullStep(PullStage.CONFLICT if job.cause else PullStage.FIX, at_work(job))
+    steps = [step for transition in TRANSITIONS if (step := transition(situation))]
+    stopped = next((step.stopped for step in steps if step.stopped), "")
+    return next((step for step in steps if step.action), replace(steps[0], stopped=stopped))
+
+
+def _push_has_failed(situation: PullSituation) -> PullStep | None:
+    link = situation.record.link
+    if not link.problem:
+        return None
+    upkeep = situation.lasting_upkeep
+    cause = f"push after {link.commit}"
+    if upkeep and not _updates_for(situation, upkeep, cause):
+        step = _round(situation, upkeep, PullStage.FIX, "the push", lambda usd: StartUpdate(cause, usd))
+        if step.action:
+            return step
+    return _stop(link.problem)
+
+
+def _reply_is_due(situation: PullSituation) -> PullStep | None:
+    record = situation.record
+    done = {*situation.seen.answered, *situation.memory.replied, *situation.unsent}
+    due = [key for key in record.handled if key not in done]
+    if due and record.upkeep and not record.link.problem:
+        return PullStep(PullStage.FIX, action=SendReply(due[0]))
+    return None
+
+
+def _needs_its_base(situation: PullSituation) -> PullStep | None:
+    seen = situation.seen
+    upkeep = situation.lasting_upkeep
+    base = situation.record.link.settings.base
+    is_repaired = any(check.name in situation.memory.red_on_base for check in situation.to_fix)
+    if not (seen.needs_base or (upkeep and is_repaired and seen.unmerged_base)):
+        return None
+    if upkeep is None or situation.record.link.problem:
+        advice = f"convoy update {_short(situation.record.jobs[0])}"
+        return PullStep(PullStage.CONFLICT, f"it needs the new commits of {base}: {advice}")
+    work = f"the merge of {base}"
+    # If a merge into this head has failed, each further commit of a busy base would pay for that again.
+    earlier = _updates_for(situation, upkeep, seen.head)
+    cause = f"{seen.head} {seen.unmerged_base}"
+    for job in earlier:
+        if job.status is not JobStatus.SUCCEEDED or job.cause == cause:
+            return _stop(f"{work} ended {job.status}: {job.reason}")
+    return _round(situation, upkeep, PullStage.CONFLICT, work, lambda usd: StartUpdate(cause, usd))
+
+
+def _may_be_flaky(situation: PullSituation) -> PullStep | None:
+    memory = situation.memory
+    tried = {*memory.unrepeatable, *(check.name for check in memory.repeated)}
+    checks = [check for check in situation.to_fix if check.name not in tried]
+    if checks and situation.lasting_upkeep:
+        return PullStep(PullStage.CI, action=RepeatChecks(checks))
+    return None
+
+
+def _has_feedback(situation: PullSituation) -> PullStep | None:
+    record = situation.record
+    if record.upkeep is None or record.link.problem or not situation.requests:
+        return None
+    new = [request for request in situation.requests if request.key not in record.attempts]
+    if not new:
+        job = record.attempts[situation.requests[0].key]
+        return _stop(f"the last fix ended {job.status}. Continue it: convoy retry {_short(job)}")
+    work = _listed(request.title for request in new)
+    return _round(situation, record.upkeep, PullStage.FIX, work, lambda usd: StartFix(new, usd))
+
+
+def _is_red(situation: PullSituation) -> PullStep | None:
+    record = situation.record
+    if not situation.verdict.failed:
+        return None
+    failed = f"{_listed(check.name for check in situation.verdict.failed)} failed"
+    keys = [request_for(check.name, situation.seen.head).key for check in situation.to_fix]
+    if keys and all(key in record.handled for key in keys):
+        advice = "Read the reply, and then push a fix or use `convoy tell`"
+        return PullStep(PullStage.PERSON, f"{failed}, and its fix has changed nothing. {advice}")
+    if situation.red_on_base:
+        stage = PullStage.PERSON if situation.is_overdue else PullStage.CI
+        base = record.link.settings.base
+        return PullStep(stage, f"{base} fails {_listed(sorted(situation.red_on_base))} too: repair it first")
+    if situation.lasting_upkeep:
+        return PullStep(PullStage.CI, f"{failed}; {_listed(situation.verdict.undecided)}")
+    return PullStep(PullStage.FIX, f"{failed}: convoy pr fix {record.link.url}")
+
+
+def _has_no_verdict(situation: PullSituation) -> PullStep | None:
+    verdict = situation.verdict
+    if verdict.is_settling:
+        return PullStep(PullStage.CI, "all checks so far have passed; a late one gets a minute to appear")
+    if not verdict.undecided:
+        return None
+    if not situation.is_overdue:
+        return PullStep(PullStage.CI, _listed(verdict.undecided))
+    advice = "Start them on the forge, or name the required ones: convoy pr fix --ci-check NAME"
+    return PullStep(PullStage.PERSON, f"checks have given no verdict: {_listed(verdict.undecided)}. {advice}")
+
+
+def _is_draft(situation: PullSituation) -> PullStep | None:
+    record = situation.record
+    seen = situation.seen
+    weakening = [job for job in record.jobs if job.weakens_tests and (job.feedback or job.serves)]
+    # A repository may have no drafts, so being ready does not show that a person has looked.
+    if weakening and record.ci and (seen.is_draft or seen.review is not ReviewState.APPROVED):
+        return PullStep(PullStage.PERSON, f"job {_short(weakening[-1])} has weakened tests: review that")
+    if not seen.is_draft:
+        return None
+    if record.link.is_draft:
+        return PullStep(PullStage.PERSON, f"its work is unfinished: convoy retry {_short(record.jobs[-1])}")
+    may_end = record.ci and record.upkeep and not record.link.problem
+    if may_end and situation.verdict.is_green and situation.memory.made_ready != seen.head:
+        return PullStep(PullStage.REVIEW, action=EndDraft(seen.head))
+    return PullStep(PullStage.REVIEW, "it is a draft")
+
+
+def _waits_for_people(situation: PullSituation) -> PullStep:
+    match situation.seen.review:
+        case ReviewState.CHANGES_REQUESTED:
+            return PullStep(PullStage.CHANGES_REQUESTED)
+        case ReviewState.AWAITED:
+            return PullStep(PullStage.REVIEW)
+    return PullStep(PullStage.MERGE, "" if situation.seen.checks else "no check has reported")
+
+
+TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
+    _push_has_failed,  # → fix, or person. First: the forge shows neither the work nor its checks
+    _reply_is_due,  # before the next job, so that a reply names the commit of its own fix
+    _needs_its_base,  # → conflict. Before red checks: the merge starts a new run anyway
+    _may_be_flaky,  # → ci. Another run is cheaper than an agent
+    _has_feedback,  # → fix, or person if the rounds or the money are used up
+    _is_red,  # → person if the fix has changed nothing; ci while the base is red too
+    _has_no_verdict,  # → ci, and person after the deadline. Nobody is paid
+    _is_draft,  # → review, or person if the work is unfinished or has weakened tests
+    _waits_for_people,  # → changes requested, review or merge. People merge
+)
+"""The transitions of an open pull request on which no job works, with the reasons for their order."""
+
+
+def _round(
+    situation: PullSituation,
+    upkeep: Upkeep,
+    stage: PullStage,
+    work: str,
+    start: Callable[[float], PullAction],
+) -> PullStep:
+    """Return the step that starts one more job, if the upkeep's limits allow it."""
+    record = situation.record
+    jobs = record.jobs_of(upkeep)
+    left_usd = upkeep.usd - record.spent_on(upkeep) if upkeep.usd else 0.0
+    renewal = f"Allow more: convoy pr fix {record.link.url} --watch"
+    if record.rounds_of(upkeep) >= upkeep.rounds:
+        return _stop(f"--rounds is used up. Left: {work}", renewal)
+    # A job that runs out leaves a rest, which pays for no further one.
+    has_run_out = any(job.status is JobStatus.BUDGET_EXHAUSTED for job in jobs)
+    if has_run_out or (upkeep.usd and left_usd <= 0):
+        return _stop(f"--budget is used up. Left: {work}", renewal)
+    if jobs and not jobs[-1].has_begun:
+        is_hopeless = len(jobs) - record.rounds_of(upkeep) >= MAX_FALSE_STARTS
+        if is_hopeless or situation.now < jobs[-1].ended_at + RESTART_MS:
+            return _stop(f"no agent could start: {jobs[-1].reason}")
+    return PullStep(stage, work, start(left_usd))
+
+
+def _updates_for(situation: PullSituation, upkeep: Upkeep, cause: str) -> list[PullJob]:
+    return [job for job in situation.record.jobs_of(upkeep) if job.has_begun and job.cause.startswith(cause)]
+
+
+def _stop(reason: str, advice: str = "") -> PullStep:
+    return PullStep(PullStage.PERSON, ". ".join(filter(None, (reason, advice))), stopped=reason)
+
+
+def _listed(phrases: Iterable[str]) -> str:
+    return first_names(list(dict.fromkeys(phrases)), _NAMED)
+
+
+def _short(job: PullJob) -> str:
+    return job.job_id[:8]

@@ -1,0 +1,215 @@
+"""The record of a pull request. Like that of a group, it follows from the logs of its jobs."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.scheduling.group import REASON_CHARS
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state_parts.features import PullNotes
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import CiSpec, JobSpec, SentFeedback
+from codeconvoy.schemas.pull_records import DEFAULT_UPKEEP_USD, PullReport, PullStage, Upkeep
+from codeconvoy.schemas.results import PullRequestLink
+
+_STOPPED = (JobStatus.CANCELLED, JobStatus.BUDGET_EXHAUSTED, JobStatus.TIMED_OUT)
+
+
+class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The part of a job that its pull request needs. The index holds it, also after the job is archived."""
+
+    job_id: str
+    workspace: str
+    submitted_at: int = 0
+    ended_at: int = 0
+    status: JobStatus = JobStatus.RUNNING
+    reason: str = ""
+    has_begun: bool = True
+    """False if it has ended before it could work, as during an outage. It then costs no round."""
+    usd: float = 0.0
+    link: PullRequestLink | None = None
+    own_upkeep: Upkeep | None = None
+    """The upkeep that its submission has asked for."""
+    serves: str = ""
+    """The id of the upkeep for which the fleet has started it."""
+    cause: str = ""
+    retry_of: str = ""
+    feedback: tuple[SentFeedback, ...] = ()
+    weakens_tests: bool = False
+    notes: PullNotes = PullNotes()
+
+    @property
+    def is_stopped(self) -> bool:
+        return self.status in _STOPPED
+
+    @property
+    def needs_polls(self) -> bool:
+        has_number = self.link is not None and self.link.number > 0
+        return (has_number or bool(self.notes.upkeeps)) and not self.notes.is_over
+
+
+def pull_job_of(job: JobState) -> PullJob | None:
+    """Return a job's part in the pull request of its workspace; None if it has none."""
+    spec = job.spec
+    link = job.pull.link or job.membership.pull_request
+    if spec is None or not (spec.pull_request or link):
+        return None
+    if job.imported is None and not spec.retry.upkeep:
+        return None  # its workspace may not be chosen yet
+    running = PullJob(
+        job_id=job.job_id,
+        workspace=spec.workspace,
+        submitted_at=job.submitted_at,
+        own_upkeep=None if job.is_cancel_requested else _upkeep_of(job, spec),
+        serves=spec.retry.upkeep,
+        cause=spec.retry.cause,
+        retry_of=spec.retry.job,
+        feedback=spec.pull_request.feedback if spec.pull_request else (),
+        notes=job.pull,
+    )
+    if not job.ended:
+        return running
+    if link is None and job.published is not None:
+        link = job.published.pull_request
+    return msgspec.structs.replace(
+        running,
+        ended_at=job.updated_at,
+        status=job.status,
+        reason=job.reason[:REASON_CHARS],
+        has_begun=job.imported is not None and (bool(job.units) or spec.retry.is_update),
+        usd=job.ledger.total.usd,
+        link=link,
+        weakens_tests=any(state.weakened_tests for state in job.tasks.values()),
+    )
+
+
+def _upkeep_of(job: JobState, spec: JobSpec) -> Upkeep | None:
+    """Return the upkeep that a job asks for. A follow-up renews no limit, and revives none that has ended."""
+    wanted = spec.pull_request
+    if wanted is None or wanted.ci is None or spec.retry.follow_up:
+        return None
+    own_usd = job.ledger.total.usd if job.ended else 0.0
+    return Upkeep(
+        id=job.job_id,
+        by=spec.owner,
+        usd=spec.budget.usd or own_usd + DEFAULT_UPKEEP_USD,
+        rounds=wanted.ci.rounds,
+        trust=wanted.ci.trust,
+        allow_ci_changes=wanted.allow_ci_changes,
+        ci=wanted.ci,
+    )
+
+
+@dataclass(frozen=True)
+class PullRecord:
+    """The jobs of a workspace with a pull request, the oldest first. There is at least one."""
+
+    jobs: Sequence[PullJob]
+
+    @property
+    def workspace(self) -> str:
+        return self.jobs[0].workspace
+
+    @cached_property
+    def link(self) -> PullRequestLink:
+        """What was pushed last. Its number is 0 while there is no pull request."""
+        by_time = sorted(self.jobs, key=lambda job: max(job.ended_at, job.notes.linked_at))
+        return next((job.link for job in reversed(by_time) if job.link), PullRequestLink())
+
+    @property
+    def running(self) -> PullJob | None:
+        return next((job for job in self.jobs if not job.status.ended), None)
+
+    @cached_property
+    def revision(self) -> str:
+        """Changes with each job, push and request. A report on an earlier revision is outdated."""
+        parts = [
+            (job.job_id, job.status.ended, job.notes.linked_at, job.notes.upkeeps, job.notes.ended_upkeeps)
+            for job in self.jobs
+        ]
+        return ids.sha256(msgspec.json.encode(parts))[:16]
+
+    @cached_property
+    def last_report(self) -> PullReport:
+        reports = (job.notes.report for job in self.jobs if job.notes.report)
+        return max(reports, key=lambda report: report.number, default=PullReport())
+
+    @property
+    def is_reported(self) -> bool:
+        """Whether the last report is about the present jobs, pushes and requests."""
+        return self.last_report.revision == self.revision
+
+    @property
+    def report(self) -> PullReport:
+        """The report that screens show. A new job or push voids the verdict."""
+        last = self.last_report
+        if self.is_reported or last.stage is PullStage.MERGED:
+            return last
+        if job := self.running:
+            return PullReport(
+                stage=PullStage.FIX, detail=at_work(job), at=job.submitted_at, memory=last.memory
+            )
+        return PullReport(detail="the fleet has not looked at it yet", memory=last.memory)
+
+    @cached_property
+    def _asked(self) -> Sequence[Upkeep]:
+        return [one for job in self.jobs for one in (job.own_upkeep, *job.notes.upkeeps) if one]
+
+    @cached_property
+    def open_upkeeps(self) -> Sequence[Upkeep]:
+        """The requests that have not ended, the oldest first. Cancelling one of its jobs ends a request."""
+        ended = set(self.last_report.memory.served)
+        ended.update(one for job in self.jobs for one in job.notes.ended_upkeeps)
+        ended.update(job.serves for job in self.jobs if job.status is JobStatus.CANCELLED)
+        return [upkeep for upkeep in self._asked if upkeep.id not in ended]
+
+    @property
+    def upkeep(self) -> Upkeep | None:
+        """The request whose limits apply: the latest open one."""
+        return self.open_upkeeps[-1] if self.open_upkeeps else None
+
+    @property
+    def ci(self) -> CiSpec | None:
+        """The settings of CI as the last check; None if nobody has asked for that."""
+        return next((upkeep.ci for upkeep in reversed(self._asked) if upkeep.ci), self.link.settings.ci)
+
+    def jobs_of(self, upkeep: Upkeep) -> list[PullJob]:
+        """Return the jobs that the fleet has started for a request."""
+        return [job for job in self.jobs if job.serves == upkeep.id]
+
+    def rounds_of(self, upkeep: Upkeep) -> int:
+        return len([job for job in self.jobs_of(upkeep) if job.has_begun])
+
+    def spent_on(self, upkeep: Upkeep) -> float:
+        return sum(job.usd for job in self.jobs if upkeep.id in (job.serves, job.job_id))
+
+    @cached_property
+    def attempts(self) -> Mapping[str, PullJob]:
+        """The job that has worked on some feedback, or its last retry, by the feedback's key."""
+        attempts: dict[str, PullJob] = {}
+        for job in self.jobs:
+            for sent in job.feedback if job.has_begun else ():
+                # `convoy tell` copies the feedback to later jobs, which are about something else.
+                if sent.key not in attempts or attempts[sent.key].job_id == job.retry_of:
+                    attempts[sent.key] = job
+        return attempts
+
+    @property
+    def handled(self) -> list[str]:
+        """The keys of the feedback that an agent has finished with."""
+        return [key for key, job in self.attempts.items() if job.status.ended and not job.is_stopped]
+
+    def receivers_of(self, report: PullReport) -> list[PullJob]:
+        """Return the jobs whose logs get a report: the first, and those whose submitters listen.
+
+        All get the last report, since each of them keeps the polls going.
+        """
+        first, *later = self.jobs
+        return [first, *(job for job in later if job.own_upkeep or report.stage.has_ended)]
+
+
+def at_work(job: PullJob) -> str:
+    return f"job {job.job_id[:8]} is working on it"

@@ -24,7 +24,7 @@ from codeconvoy.schemas.pull_records import (
     Upkeep,
 )
 from codeconvoy.schemas.pull_request.ci_verdict import CiVerdict, judge_checks, request_for
-from codeconvoy.schemas.pull_request.record import PullJob, PullRecord, at_work
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 
 RESTART_MS = 600_000
 """The wait before a job that could not begin is started again."""
@@ -115,8 +115,9 @@ class PullSituation:
         failed = self.verdict.failed
         if self.lasting_upkeep is None:
             return list(failed)
-        if self.verdict.is_running and not self.is_overdue:
-            return []  # one fix gets all the failures of a commit
+        is_base_running = any(check.outcome is CiOutcome.RUNNING for check in self.seen.base_checks)
+        if (self.verdict.is_running or is_base_running) and not self.is_overdue:
+            return []  # one fix gets all the failures of a commit, and none of the base
         return [check for check in failed if check.name not in self.red_on_base]
 
     @cached_property
@@ -135,7 +136,7 @@ def next_step(situation: PullSituation) -> PullStep:
     if situation.seen.state is not PullRequestState.OPEN:
         return PullStep(PullStage(situation.seen.state.value))
     if job := situation.record.running:
-        return PullStep(PullStage.CONFLICT if job.cause else PullStage.FIX, at_work(job))
+        return PullStep(job.stage, job.detail)
     steps = [step for transition in TRANSITIONS if (step := transition(situation))]
     stopped = next((step.stopped for step in steps if step.stopped), "")
     return next((step for step in steps if step.action), replace(steps[0], stopped=stopped))
@@ -210,7 +211,7 @@ def _is_red(situation: PullSituation) -> PullStep | None:
         return None
     failed = f"{_listed(check.name for check in situation.verdict.failed)} failed"
     keys = [request_for(check.name, situation.seen.head).key for check in situation.to_fix]
-    if keys and all(key in record.handled for key in keys):
+    if keys and all(key in (*record.handled, *situation.seen.answered) for key in keys):
         advice = "Read the reply, and then push a fix or use `convoy tell`"
         return PullStep(PullStage.PERSON, f"{failed}, and its fix has changed nothing. {advice}")
     if situation.red_on_base:
@@ -218,7 +219,8 @@ def _is_red(situation: PullSituation) -> PullStep | None:
         base = record.link.settings.base
         return PullStep(stage, f"{base} fails {_listed(sorted(situation.red_on_base))} too: repair it first")
     if situation.lasting_upkeep:
-        return PullStep(PullStage.CI, f"{failed}; {_listed(situation.verdict.undecided)}")
+        awaited = _listed(situation.verdict.undecided) or "its run on the base has not ended"
+        return PullStep(PullStage.CI, f"{failed}; {awaited}")
     return PullStep(PullStage.FIX, f"{failed}: convoy pr fix {record.link.url}")
 
 

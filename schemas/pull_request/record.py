@@ -46,6 +46,15 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.status in _STOPPED
 
     @property
+    def stage(self) -> PullStage:
+        """The stage of the pull request while this job runs."""
+        return PullStage.CONFLICT if self.cause else PullStage.FIX
+
+    @property
+    def detail(self) -> str:
+        return f"job {self.job_id[:8]} is working on it"
+
+    @property
     def needs_polls(self) -> bool:
         has_number = self.link is not None and self.link.number > 0
         return (has_number or bool(self.notes.upkeeps)) and not self.notes.is_over
@@ -149,9 +158,7 @@ class PullRecord:
         if self.is_reported or last.stage is PullStage.MERGED:
             return last
         if job := self.running:
-            return PullReport(
-                stage=PullStage.FIX, detail=at_work(job), at=job.submitted_at, memory=last.memory
-            )
+            return PullReport(stage=job.stage, detail=job.detail, at=job.submitted_at, memory=last.memory)
         return PullReport(detail="the fleet has not looked at it yet", memory=last.memory)
 
     @cached_property
@@ -209,7 +216,3 @@ class PullRecord:
         """
         first, *later = self.jobs
         return [first, *(job for job in later if job.own_upkeep or report.stage.has_ended)]
-
-
-def at_work(job: PullJob) -> str:
-    return f"job {job.job_id[:8]} is working on it"

@@ -99,7 +99,7 @@ async def with_current_settings(job: JobState, successor: JobSpec, cache: Path) 
 
 
 async def with_merged_settings(
-    workspaces: Workspaces, job: JobState, successor: JobSpec, cache: Path
+    workspaces: Workspaces, job: JobState, successor: JobSpec, cache: Path, *, follows_user: bool = True
 ) -> JobSpec:
     """Return a job that continues `job` with the settings of the commits that its pull request will have.
 
@@ -122,7 +122,7 @@ async def with_merged_settings(
             return successor
         incoming: list[str] = []
         with suppress(BadInput, Unavailable):  # the same may be true of its server
-            incoming = _fetch_incoming(source, view.base.ref, successor)
+            incoming = _fetch_incoming(source, view.base.ref, successor, follows_user=follows_user)
         kept = taken
         if incoming and not (successor.workspace or successor.branch):
             # The fleet chooses another workspace if the job's commit lacks any of them.
@@ -134,7 +134,7 @@ async def with_merged_settings(
     return await asyncio.to_thread(read)
 
 
-def _fetch_incoming(source: Source, ref: str, spec: JobSpec) -> list[str]:
+def _fetch_incoming(source: Source, ref: str, spec: JobSpec, *, follows_user: bool) -> list[str]:
     """Return the commit, if any, that `enter_for_pull_request` will merge for a job."""
     wanted = spec.pull_request
     assert wanted is not None, "the job has a pull request"
@@ -145,7 +145,7 @@ def _fetch_incoming(source: Source, ref: str, spec: JobSpec) -> list[str]:
     named = branch_on_server(source.repo, ref)
     if not wanted.base or (spec.group and not spec.retry.is_update and ref_tip(source, ref) != ref):
         wanted = replace(wanted, base=named)
-    base = fetch_base(source, wanted, os.environ, follows_user=True).source.commit
+    base = fetch_base(source, wanted, os.environ, follows_user=follows_user).source.commit
     own = ref_tip(source, ref)
     if own is None or spec.group or (spec.retry.is_update and spec.workspace):
         return [base]

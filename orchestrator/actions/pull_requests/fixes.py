@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.project.current_settings import with_merged_settings
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, reply_marker
 from codeconvoy.orchestrator.actions.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.update import plan_update
@@ -220,7 +221,8 @@ async def plan_fix(
     spec = plan_follow_up(await jobs_around(fleet.jobs(), workspaces=[work.view.name]), texts, by, usd)
     wanted = work.link.settings
     spec = redirect(spec, work.view.base)
-    return replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))
+    spec = replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))
+    return await _with_present_settings(fleet, work, spec)
 
 
 async def plan_merge(fleet: Fleet, work: PullRequestWork, usd: float) -> JobSpec:
@@ -228,7 +230,13 @@ async def plan_merge(fleet: Fleet, work: PullRequestWork, usd: float) -> JobSpec
     spec = plan_update(
         work.view, work.jobs[::-1], await jobs_around(fleet.jobs(), workspaces=[work.view.name])
     )
-    return replace(spec, budget=replace(spec.budget, usd=usd))
+    return await _with_present_settings(fleet, work, replace(spec, budget=replace(spec.budget, usd=usd)))
+
+
+async def _with_present_settings(fleet: Fleet, work: PullRequestWork, spec: JobSpec) -> JobSpec:
+    job = next(job for job in work.jobs if job.spec is work.spec)
+    follows_user = fleet.settings.identity.follows_user
+    return await with_merged_settings(fleet.workspaces(), job, spec, fleet.cache, follows_user=follows_user)
 
 
 def _as_message(text: str) -> str:

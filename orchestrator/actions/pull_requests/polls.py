@@ -9,7 +9,6 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Protocol
 from urllib.parse import urlsplit
-from zlib import crc32
 
 from msgspec.structs import replace
 
@@ -17,7 +16,14 @@ from codeconvoy.orchestrator.actions.pull_requests.upkeep import PullVisit, Pull
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.pull_records import PullReport, PullStage
-from codeconvoy.schemas.pull_request.polling import GLANCES_PER_LOOK, cycle_seconds, is_quiet, poll_seconds
+from codeconvoy.schemas.pull_request.polling import (
+    GLANCES_PER_LOOK,
+    REQUEST_MS,
+    REQUESTS_PER_LOOK,
+    is_quiet,
+    may_glance,
+    poll_seconds,
+)
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.redact import Redact
@@ -26,7 +32,7 @@ from codeconvoy.workers.tasks.git_work.forge_pause import rate_limit_seconds
 VISIT_SECONDS = 900.0
 """The time limit of a visit, which may fetch a repository and several logs."""
 _VISITS_PER_TURN = 10
-"""After these, the records are read again, so that a user's request need not wait for all the quiet ones."""
+"""After these, the records are read again, so that a user's request need not wait for all the others."""
 
 
 class PolledFleet(PullWork, Protocol):
@@ -68,23 +74,38 @@ class HostPolls:
         self._last: dict[str, _LastPoll] = {}
         self._rate_limit: Unavailable | None = None
         self._limited_until = 0.0
+        self._next_quiet_at = 0
 
     async def poll(self, records: Sequence[PullRecord]) -> None:
         """Visit the most urgent of the host's open pull requests, if any is due."""
         self._last = {record.workspace: self._last.get(record.workspace, _LastPoll()) for record in records}
-        cycle = cycle_seconds(records, self._now())
-        due = [record for record in records if self._is_due(record, cycle)]
-        for record in sorted(due, key=self._urgency)[:_VISITS_PER_TURN]:
-            last = self._last[record.workspace]
-            last.at = self._now()
-            last.revision = record.revision
-            if current := await self._fleet.current(record.workspace):
-                await self._write_if_changed(current, await self._visit(current, last))
+        busy = [record for record in records if not self._can_wait(record)]
+        quiet = [record for record in records if self._can_wait(record)]
+        for record in self._due(busy, len(busy))[:_VISITS_PER_TURN]:
+            await self._poll(record)
+        if self._now() >= self._next_quiet_at and (due := self._due(quiet, len(busy))):
+            await self._poll(due[0])
+            requests = 1 if self._last[due[0].workspace].glances else REQUESTS_PER_LOOK
+            self._next_quiet_at = self._now() + requests * REQUEST_MS
 
-    def _is_due(self, record: PullRecord, cycle: float) -> bool:
+    async def _poll(self, record: PullRecord) -> None:
+        last = self._last[record.workspace]
+        last.at = self._now()
+        last.revision = record.revision
+        if current := await self._fleet.current(record.workspace):
+            await self._write_if_changed(current, await self._visit(current, last))
+
+    def _can_wait(self, record: PullRecord) -> bool:
+        """Return whether a pull request is quiet. A fleet that starts again first catches up with each."""
+        return self._last[record.workspace].at > 0 and is_quiet(record, self._now())
+
+    def _due(self, records: Sequence[PullRecord], busy: int) -> list[PullRecord]:
+        return sorted((record for record in records if self._is_due(record, busy)), key=self._urgency)
+
+    def _is_due(self, record: PullRecord, busy: int) -> bool:
         last = self._last[record.workspace]
         now = self._now()
-        return last.revision != record.revision or now >= last.at + 1000 * poll_seconds(record, cycle, now)
+        return last.revision != record.revision or now >= last.at + 1000 * poll_seconds(record, busy, now)
 
     def _urgency(self, record: PullRecord) -> tuple[bool, int, int]:
         is_awaited = record.upkeep is not None and not record.is_reported
@@ -99,11 +120,10 @@ class HostPolls:
         try:
             async with asyncio.timeout(VISIT_SECONDS), self._fleet.forge_of(record) as forge:
                 pull = await forge.pull_request(record.link.number)
-                if pull == last.pull and last.glances < GLANCES_PER_LOOK and is_quiet(record, self._now()):
+                if pull == last.pull and last.glances < GLANCES_PER_LOOK and may_glance(record, self._now()):
                     last.glances += 1
                     return record.last_report
-                # All first looks are at the same time. This offset spreads the later ones.
-                last.glances = 0 if last.pull else crc32(record.workspace.encode()) % (GLANCES_PER_LOOK + 1)
+                last.glances = 0
                 last.pull = pull
                 return await visit.run(forge, pull)
         except TimeoutError:

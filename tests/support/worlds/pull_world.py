@@ -1,0 +1,247 @@
+"""The real polls and decisions, between a model of a forge and a model of the fleet, on a virtual clock."""
+
+import asyncio
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from itertools import count
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.pull_requests.feedback import reply_marker
+from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips
+from codeconvoy.orchestrator.actions.pull_requests.polls import HostPolls
+from codeconvoy.schemas.job.branch.pull_notes import with_fact
+from codeconvoy.schemas.job_facts import JobStatus, PullReported
+from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, SentFeedback
+from codeconvoy.schemas.job_updates import PullOutcome
+from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewState, Upkeep
+from codeconvoy.schemas.pull_request.polling import REQUESTS_PER_LOOK
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeCheck, ForgeComment, PullRequest
+from codeconvoy.workers.redact import PATTERN_REDACTOR
+
+TESTS = CiSpec(checks=("tests",))
+
+
+class KilledError(Exception):
+    """The git worker dies."""
+
+
+@dataclass
+class ModelPull:
+    """A pull request: what is true on its forge, and the jobs on the log. It is also its own `Forge`."""
+
+    world: "PullWorld"
+    name: str
+    jobs: list = field(default_factory=list)
+    head: str = ""
+    base: str = "base"
+    lacks_base: bool = False
+    conflicts: bool = False
+    state: PullRequestState = PullRequestState.OPEN
+    is_draft: bool = True
+    review: ReviewState = ReviewState.AWAITED
+    required: tuple = ()
+    unreadable: tuple = ()
+    may_repeat: bool = False
+    log: str = "1 failed"
+    runs: dict = field(default_factory=dict)
+    notes: list = field(default_factory=list)
+    told: list = field(default_factory=list)
+    budgets: list = field(default_factory=list)
+    reports: list = field(default_factory=list)
+    _record: PullRecord | None = None
+
+    @property
+    def record(self):
+        if self._record is None or self._record.jobs != self.jobs:  # it caches what it has derived
+            self._record = PullRecord([*self.jobs])
+        return self._record
+
+    @property
+    def outcome(self):
+        return PullOutcome.of(self.record.report)
+
+    @property
+    def replies(self):
+        return [note.body for note in self.notes if note.author == "bot"]
+
+    def push(self):
+        self.head = f"{next(self.world.ids):012}"
+
+    def ci(self, commit=None, **outcomes):
+        commit = commit or self.head
+        for name, outcome in outcomes.items():
+            run = ForgeCheck(
+                name, commit, "", "", outcome=CiOutcome(outcome), attempt=str(next(self.world.ids))
+            )
+            self.runs.setdefault(commit, {})[name] = run
+
+    def comment(self, author, body="/convoy Rename it"):
+        self.notes.append(ForgeComment(CommentKind.CONVERSATION, next(self.world.ids), author, body, ""))
+
+    def add_job(self, **fields):
+        job_id = f"job-{next(self.world.ids)}"
+        self.jobs.append(PullJob(job_id=job_id, workspace=self.name, submitted_at=self.world.now, **fields))
+
+    def end_job(self, *, pushes=True, problem="", status=JobStatus.SUCCEEDED, usd=1.0, **fields):
+        job = self.jobs[-1]
+        assert not job.status.ended, "no job is running"
+        if pushes:
+            self.push()
+        if pushes and job.cause:
+            self.lacks_base = False
+            self.conflicts = False
+        link = PullRequestLink(
+            number=1,
+            commit=self.head,
+            settings=PullRequestSpec(base="main"),
+            problem=problem,
+            is_draft=status is not JobStatus.SUCCEEDED,
+        )
+        self.jobs[-1] = replace(job, status=status, usd=usd, link=link, ended_at=self.world.now, **fields)
+
+    def note(self, fact, index=-1):
+        job = self.jobs[index]
+        self.jobs[index] = replace(job, notes=with_fact(job.notes, fact, self.world.now))
+
+    async def pull_request(self, number):
+        self.world.requests += 1
+        version = f"{len(self.notes)} {self.review} {self.base}"
+        pull = PullRequest(
+            number,
+            "",
+            self.state,
+            "",
+            "",
+            self.is_draft,
+            "bot",
+            self.head,
+            needs_update=self.conflicts,
+            version=version,
+        )
+        return self.world.answer((self.name, "pull"), pull)
+
+    async def checks(self, pull, skipped):
+        self.world.requests += REQUESTS_PER_LOOK - 1  # the forges' own tests hold a look to this number
+        skipped += self.unreadable
+        return await self.base_checks("", pull.commit)
+
+    async def base_checks(self, base, commit):
+        return self.world.answer((self.name, commit), [*self.runs.get(commit, {}).values()])
+
+    async def required_checks(self, base, checks, skipped):
+        return self.required
+
+    async def review_state(self, pull):
+        return self.review
+
+    async def comments(self, pull, skipped):
+        return self.world.answer((self.name, "comments"), [*self.notes])
+
+    async def own_login(self):
+        return "bot"
+
+    async def can_write(self, login):
+        return login == "ann"
+
+    async def hunk_of(self, comment):
+        return ""
+
+    async def output_of(self, check):
+        return self.log
+
+    async def check_access(self, base):
+        self.world.answer((self.name, "access"), None)
+
+    async def repeat(self, checks):
+        if not self.may_repeat:
+            return []
+        for check in checks:
+            self.ci(check.commit, **{check.name: "running"})
+        return checks
+
+    async def reply(self, pull, to, body):
+        self.comment("bot", body)
+        self.world.after_effect()
+
+    async def set_draft(self, pull, *, is_draft):
+        self.is_draft = is_draft
+        self.world.after_effect()
+
+
+class PullWorld:
+    """A `PolledFleet`. A subclass makes its answers late, and kills its worker."""
+
+    def __init__(self):
+        self.now = 1_000_000_000
+        self.ids = count(1)
+        self.pulls = {}
+        self.requests = 0
+        self.error = None
+        self.restart()
+
+    def restart(self):
+        self.polls = HostPolls(self, lambda: self.now, PATTERN_REDACTOR)
+
+    def open(self, ci=TESTS, **limits):
+        pull = ModelPull(self, f"w{len(self.pulls)}", is_draft=ci is not None)
+        pull.add_job()
+        pull.end_job(own_upkeep=Upkeep(id=pull.jobs[0].job_id, ci=ci, **limits) if ci else None)
+        self.pulls[pull.name] = pull
+        return pull
+
+    def wait(self, seconds=60, step=60):
+        asyncio.run(self.pass_time(seconds, step))
+
+    async def pass_time(self, seconds, step):
+        for _ in range(seconds // step):
+            self.now += 1000 * step
+            with suppress(KilledError):
+                await self.polls.poll(await self.open_records())
+
+    def answer(self, subject, truth):
+        if self.error is not None:
+            raise self.error
+        return truth
+
+    def after_effect(self):
+        pass
+
+    async def open_records(self):
+        return [pull.record for pull in self.pulls.values() if any(job.needs_polls for job in pull.jobs)]
+
+    async def current(self, workspace):
+        return self.pulls[workspace].record
+
+    @asynccontextmanager
+    async def forge_of(self, record):
+        yield self.pulls[record.workspace]
+
+    async def write(self, record, report):
+        pull = self.pulls[record.workspace]
+        pull.reports.append(report)
+        for job in record.receivers_of(report):
+            pull.note(PullReported(report=report), record.jobs.index(job))
+            self.after_effect()
+
+    async def tips(self, record):
+        pull = self.pulls[record.workspace]
+        return ServerTips(pull.head, pull.base, pull.lacks_base or pull.conflicts, pull.conflicts)
+
+    async def reply_to(self, record, item, sent):
+        return reply_marker(item)
+
+    async def start_fix(self, record, items, usd):
+        self.pulls[record.workspace].told += items
+        self._start(record, usd, feedback=tuple(SentFeedback(key=item.key, task_id="") for item in items))
+
+    async def start_update(self, record, cause, usd):
+        self._start(record, usd, cause=cause)
+
+    def _start(self, record, usd, **fields):
+        pull = self.pulls[record.workspace]
+        pull.budgets.append(usd)
+        pull.add_job(serves=record.upkeep.id, **fields)
+        self.after_effect()

@@ -1,0 +1,216 @@
+"""What a pull request waits for, and what the fleet does about it."""
+
+import pytest
+
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job_facts import JobStatus, UpkeepAsked, UpkeepEnded
+from codeconvoy.schemas.job_spec import CiSpec
+from codeconvoy.schemas.job_updates import PullOutcome
+from codeconvoy.schemas.pull_records import PullRequestState, PullStage, ReviewState, Upkeep
+from codeconvoy.workers.git.forge.api import SERVICE
+from tests.support.worlds.pull_world import PullWorld
+
+HOUR = 3_600
+
+
+@pytest.fixture
+def world():
+    return PullWorld()
+
+
+@pytest.fixture
+def pull(world):
+    return world.open(usd=5)
+
+
+def after_ci(pull, **outcomes):
+    pull.ci(**outcomes)
+    pull.world.wait()
+    return pull.record.report
+
+
+def test_red_is_fixed_and_answered_once_and_green_ends_the_draft(world, pull):
+    secret = "ghp_" + "a1B2" * 9
+    pull.log = f"{secret}\n1 failed"
+    assert after_ci(pull, tests="failed", optional="failed").stage is PullStage.FIX
+    pull.end_job()
+    assert after_ci(pull, tests="succeeded", optional="running").stage is PullStage.CI
+    assert pull.is_draft
+    after_ci(pull, optional="failed")
+    assert (pull.outcome, pull.is_draft, len(pull.replies), pull.budgets) == (
+        PullOutcome.GREEN,
+        False,
+        1,
+        [4],
+    )
+    [told] = pull.told
+    assert "1 failed" in told.text
+    assert secret not in told.text
+
+    pull.is_draft = True  # a person's choice
+    world.wait(HOUR)
+    assert pull.is_draft
+    pull.push()
+    world.wait()
+    assert pull.outcome is PullOutcome.WAITING_FOR_CI
+
+
+@pytest.mark.parametrize("outcome", ["missing", "skipped", "cancelled", "unapproved", "running"])
+def test_a_check_without_a_verdict_is_named_after_the_deadline(world, pull, outcome):
+    pull.ci(**{"lint": "succeeded"} if outcome == "missing" else {"tests": outcome})
+    world.wait(HOUR)
+    assert pull.outcome is PullOutcome.WAITING_FOR_CI
+    world.wait()
+    assert pull.outcome is PullOutcome.NEEDS_PERSON
+    assert f"tests is {outcome}" in pull.record.report.detail
+    assert (pull.budgets, len(pull.reports)) == ([], 2)
+    assert after_ci(pull, tests="succeeded").is_green
+
+
+def test_without_names_the_forge_decides_or_else_every_check_counts(world):
+    pull = world.open(CiSpec())
+    world.wait(300)
+    assert pull.record.report.detail == "no check has reported"
+    assert not after_ci(pull, lint="succeeded").is_green
+    after_ci(pull, late="failed")
+    pull.end_job()
+    pull.ci(lint="succeeded")
+    world.wait(300)
+    assert pull.record.report.detail == "late is missing"
+    pull.unreadable = ("check runs",)
+    pull.ci(late="succeeded")
+    world.wait(300)
+    assert pull.record.report.detail == "check runs"
+    pull.required = ("lint",)
+    assert after_ci(pull).is_green
+
+
+@pytest.mark.parametrize(("again", "fixes"), [("succeeded", 0), ("failed", 1)])
+def test_a_failed_check_runs_again_first(pull, again, fixes):
+    pull.may_repeat = True
+    assert after_ci(pull, tests="failed").detail == "tests is running"
+    after_ci(pull, tests=again)
+    assert len(pull.told) == fixes
+
+
+def test_one_fix_gets_all_failures_of_a_commit(world):
+    pull = world.open(CiSpec())
+    assert after_ci(pull, lint="failed", tests="running").stage is PullStage.CI
+    after_ci(pull, tests="failed")
+    assert (len(pull.told), len(pull.budgets)) == (2, 1)
+
+
+def test_a_red_base_is_waited_for_and_its_repair_is_merged(pull):
+    pull.ci(pull.base, tests="failed")
+    assert "main fails tests too" in after_ci(pull, tests="failed").detail
+    pull.base = "repaired"
+    pull.lacks_base = True
+    assert after_ci(pull).stage is PullStage.CI
+    assert after_ci(pull, commit="repaired", tests="succeeded").stage is PullStage.CONFLICT
+    assert pull.told == []
+
+
+def test_nobody_is_paid_before_the_base_has_its_own_verdict(pull):
+    pull.ci(pull.base, tests="running")
+    assert after_ci(pull, tests="failed").stage is PullStage.CI
+    assert after_ci(pull, commit=pull.base, tests="succeeded").stage is PullStage.FIX
+
+
+def test_a_fix_that_changes_nothing_ends_the_chain(world, pull):
+    after_ci(pull, tests="failed")
+    pull.end_job(pushes=False)
+    world.wait(HOUR)
+    assert (pull.outcome, len(pull.told), len(pull.replies)) == (PullOutcome.NEEDS_PERSON, 1, 1)
+
+
+@pytest.mark.parametrize("end", [{"weakens_tests": True}, {"status": JobStatus.PARTIAL}])
+def test_weakened_or_unfinished_work_keeps_the_draft(pull, end):
+    after_ci(pull, tests="failed")
+    pull.end_job(**end)
+    after_ci(pull, tests="succeeded")
+    assert (pull.outcome, pull.is_draft) == (PullOutcome.NEEDS_PERSON, True)
+
+
+def test_a_conflict_comes_first_and_a_failed_merge_is_not_paid_for_again(world, pull):
+    pull.conflicts = True
+    pull.comment("ann")
+    pull.comment("stranger")
+    assert after_ci(pull).stage is PullStage.CONFLICT
+    pull.end_job(pushes=False, status=JobStatus.FAILED)
+    world.wait()
+    assert [item.comment.author for item in pull.told] == ["ann"]
+    pull.end_job(pushes=False)
+    pull.base = "newer"
+    assert "the merge of main ended failed" in after_ci(pull).stopped
+    assert len(pull.budgets) == 2
+
+
+@pytest.mark.parametrize(("limits", "named"), [({"rounds": 1}, "--rounds"), ({"usd": 2}, "--budget")])
+def test_limits_hold_until_a_user_allows_more(world, limits, named):
+    pull = world.open(**limits)
+    after_ci(pull, tests="failed")
+    pull.end_job()
+    assert after_ci(pull, tests="failed").stopped == f"{named} is used up. Left: failed check tests"
+    pull.note(UpkeepAsked(upkeep=Upkeep(id="more", is_lasting=False)))
+    world.wait()
+    pull.end_job()
+    assert after_ci(pull, tests="succeeded").memory.served == {"more": ""}
+    assert pull.record.upkeep == pull.jobs[0].own_upkeep
+
+
+def test_a_job_that_could_not_begin_costs_time_and_no_round(world):
+    pull = world.open(rounds=1)
+    after_ci(pull, tests="failed")
+    pull.end_job(pushes=False, status=JobStatus.FAILED, has_begun=False)
+    assert "no agent could start" in after_ci(pull).detail
+    world.wait(600)
+    assert pull.record.running
+
+
+def test_a_failed_push_is_tried_once_more_and_its_reply_waits(world, pull):
+    after_ci(pull, tests="failed")
+    for _ in range(2):
+        pull.end_job(pushes=False, problem="refused")
+        world.wait(600)
+    assert (pull.record.report.stopped, pull.replies, len(pull.budgets)) == ("refused", [], 2)
+
+
+def test_without_an_upkeep_it_is_only_observed(world, pull):
+    pull.note(UpkeepEnded(upkeeps=(pull.record.upkeep.id,)))
+    assert "convoy pr fix" in after_ci(pull, tests="failed").detail
+    pull.conflicts = True
+    assert "convoy update" in after_ci(pull).detail
+    assert pull.budgets == []
+
+
+@pytest.mark.parametrize(
+    ("review", "stage"),
+    [("awaited", "review"), ("changes_requested", "changes_requested"), ("approved", "merge")],
+)
+def test_a_pull_request_without_ci_waits_for_people_and_is_not_green(world, review, stage):
+    pull = world.open(None)
+    pull.review = ReviewState(review)
+    report = after_ci(pull)
+    assert (report.stage, report.is_green) == (stage, False)
+
+
+def test_a_missing_answer_is_unknown_and_a_rate_limit_is_obeyed(world, pull):
+    after_ci(pull, tests="succeeded")
+    world.error = Unavailable(SERVICE, "the limit is used up", "Wait", retry_within=HOUR)
+    requests = world.requests
+    world.wait(HOUR)
+    assert (pull.outcome, pull.record.report.is_green, world.requests) == (None, False, requests + 1)
+    world.error = BadInput("pull_request", "HTTP 401", "Renew the token")
+    world.wait()
+    assert pull.outcome is PullOutcome.NEEDS_PERSON
+
+
+@pytest.mark.parametrize("state", [PullRequestState.MERGED, PullRequestState.CLOSED])
+def test_polls_end_with_the_pull_request(world, pull, state):
+    after_ci(pull, tests="failed")
+    pull.end_job()
+    pull.state = state
+    world.wait()
+    requests = world.requests
+    world.wait(HOUR)
+    assert (pull.outcome, world.requests) == (state, requests)

@@ -74,7 +74,9 @@ class Description:
     def _complete(self, schema: Mapping[str, Any], given: Any = ...) -> Any:
         schema = self._resolve(schema)
         if branches := schema.get("oneOf") or schema.get("anyOf") or schema.get("allOf"):
-            return self._complete(branches[0], given)
+            return self._complete(
+                next((one for one in branches if self._is_rule(one, given)), branches[0]), given
+            )
         if given is None or (given is ... and schema.get("nullable")):
             return None
         if schema.get("type") == "array":
@@ -92,6 +94,11 @@ class Description:
             name: self._complete(fields.get(name, {}), own.get(name, ...))
             for name in (*schema.get("required", ()), *own)
         }
+
+    def _is_rule(self, schema: Mapping[str, Any], given: Any) -> bool:
+        """The schema of a ruleset's rule has the rule's type as its title."""
+        title = self._resolve(schema.get("allOf", [schema])[0]).get("title")
+        return isinstance(given, dict) and title == given.get("type", "")
 
     def _validate(self, schema: Mapping[str, Any], value: Any) -> None:
         _Validator({**self._resolve(schema), "components": self._document["components"]}).validate(value)

@@ -1,4 +1,4 @@
-"""Stands for a GitHub Enterprise Server on loopback: its REST API, two calls of GraphQL, and git over HTTP.
+"""Stands for a GitHub Enterprise Server on loopback: its REST API, some calls of GraphQL, and git over HTTP.
 
 Each REST request and reply is validated against GitHub's descriptions. The exceptions are the replies in
 `failures`, since the descriptions list neither rate limits nor outages.
@@ -37,6 +37,10 @@ class GitHubStub(ForgeStub):
     workflow_runs: list[dict[str, Any]] = field(default_factory=list)
     jobs: dict[int, list[dict[str, Any]]] = field(default_factory=dict)
     """The jobs of each workflow run."""
+    protection: dict[str, Any] = field(default_factory=dict)
+    rules: list[dict[str, Any]] = field(default_factory=list)
+    review_decision: str | None = None
+    review_requests: int = 0
 
     @property
     def environment(self) -> dict[str, str]:
@@ -109,6 +113,9 @@ class GitHubStub(ForgeStub):
             ("GET", f"{REPO}/actions/runs/{{run_id}}/jobs"): lambda asked: Reply(
                 200, {"jobs": self.jobs[int(asked["run_id"])]}
             ),
+            ("POST", f"{REPO}/actions/runs/{{run_id}}/rerun-failed-jobs"): lambda _: Reply(201, {}),
+            ("GET", f"{REPO}/branches/{{branch}}"): lambda _: Reply(200, {"protection": self.protection}),
+            ("GET", f"{REPO}/rules/branches/{{branch}}"): lambda _: Reply(200, self.rules),
             ("GET", f"{REPO}/actions/jobs/{{job_id}}/logs"): lambda _: Reply(
                 302, None, {"Location": self.log_url}
             ),
@@ -133,6 +140,7 @@ class GitHubStub(ForgeStub):
         number = len(self.pulls) + 1
         head = {"label": label, "ref": branch, "repo": {"full_name": f"{owner}/{asked['repo']}"}}
         own = {name: asked[name] for name in ("title", "draft")} | {"state": "open", "head": head}
+        own["base"] = {"ref": asked["base"]}
         page = f"{self.url}/{_name(asked)}/pull/{number}"
         self.pulls.append(self.post(LOGIN, asked["body"], number=number, html_url=page, **own))
         return Reply(201, self._shown(self.pulls[-1]))
@@ -147,6 +155,7 @@ class GitHubStub(ForgeStub):
         bare = self.root / f"{head['repo']['full_name']}.git"
         return {
             **pull,
+            "updated_at": str(len([*self.comments, *self.line_comments, *self.reviews])),
             "head": {**head, "sha": git(bare, "rev-parse", head["ref"]) if bare.exists() else "1" * 40},
         }
 
@@ -165,6 +174,15 @@ class GitHubStub(ForgeStub):
         if mutation := re.search("convertPullRequestToDraft|markPullRequestReadyForReview", query):
             pull["draft"] = mutation[0] == "convertPullRequestToDraft"
             return {mutation[0]: {"pullRequest": {"isDraft": pull["draft"]}}}
+        if "reviewDecision" in query:
+            opinions = [one for one in self.reviews if one["state"] in ("APPROVED", "CHANGES_REQUESTED")]
+            latest = {one["user"]["login"]: {"state": one["state"]} for one in opinions}
+            node = {
+                "reviewDecision": self.review_decision,
+                "reviewRequests": {"totalCount": self.review_requests},
+                "latestOpinionatedReviews": {"nodes": list(latest.values())},
+            }
+            return {"node": node}
         firsts = [one for one in self.line_comments if "in_reply_to_id" not in one]
         start = int(variables["after"] or 0)
         nodes = [

@@ -42,6 +42,11 @@ class GitLabStub(ForgeStub):
     parents: dict[str, list[str]] = field(default_factory=dict)
     files: dict[tuple[str, str], bytes] = field(default_factory=dict)
     """By commit and path."""
+    pipelines: list[Json] = field(default_factory=list)
+    must_succeed: bool = False
+    may_retry: bool = False
+    approvals: Json = field(default_factory=lambda: {"approved_by": []})
+    reviewers: list[Json] = field(default_factory=list)
 
     @property
     def environment(self) -> dict[str, str]:
@@ -64,7 +69,9 @@ class GitLabStub(ForgeStub):
 
     def pipeline(self, sha: str, **fields: Any) -> Json:
         self.jobs[number := next(self._ids)] = []
-        return {"id": number, "project_id": 1, "sha": sha, "ref": "convoy/x", **fields}
+        own = {"id": number, "project_id": 1, "sha": sha, "ref": "convoy/x", "status": "failed"}
+        self.pipelines.append(own | fields)
+        return self.pipelines[-1]
 
     def job(self, pipeline: Json, name: str, log: bytes = b"", **fields: Any) -> Json:
         job = {"id": next(self._ids), "name": name, "status": "failed", "allow_failure": False, **fields}
@@ -108,6 +115,13 @@ class GitLabStub(ForgeStub):
             ("GET", f"{_NOTED}/discussions"): lambda _: Reply(200, self.discussions),
             ("POST", f"{_NOTED}/discussions/{{discussion_id}}/notes"): self._comment,
             ("POST", f"{_NOTED}/notes"): self._comment,
+            ("GET", f"{_REQUEST}/approvals"): lambda _: Reply(200, self.approvals),
+            ("GET", f"{_REQUEST}/reviewers"): lambda _: Reply(200, self.reviewers),
+            ("GET", "/projects/{id}/pipelines"): lambda asked: Reply(
+                200,
+                [one for one in self.pipelines if (one["ref"], one["sha"]) == (asked["ref"], asked["sha"])],
+            ),
+            ("POST", "/projects/{id}/jobs/{job_id}/retry"): self._retry,
             ("GET", f"{_PIPELINE}/jobs"): lambda asked: self._jobs(asked, are_triggers=False),
             ("GET", f"{_PIPELINE}/bridges"): lambda asked: self._jobs(asked, are_triggers=True),
             ("GET", "/projects/{id}/jobs/{job_id}/trace"): lambda asked: self.logs[int(asked["job_id"])],
@@ -121,6 +135,7 @@ class GitLabStub(ForgeStub):
     def _project(self, asked: Json) -> Reply:
         origin = {"forked_from_project": {"id": 1}} if asked["id"] == FORK else {}
         own = {"id": PROJECTS[asked["id"]], "archived": False, "can_create_merge_request_in": True}
+        own["only_allow_merge_if_pipeline_succeeds"] = self.must_succeed
         return Reply(200, {**own, "visibility": "public", **origin})
 
     def _member(self, asked: Json) -> Reply:
@@ -150,14 +165,15 @@ class GitLabStub(ForgeStub):
     def _edit(self, asked: Json) -> Reply:
         _refuse_quick_actions(asked.get("description", ""))
         request = self.merge_requests[int(asked["merge_request_iid"]) - 1]
-        request |= {key: asked[key] for key in ("title", "description") if key in asked}
+        request |= {key: asked[key] for key in ("title", "description", "target_branch") if key in asked}
         return Reply(200, self._shown(request))
 
     def _shown(self, request: Json) -> Json:
         bare = self.root / f"{PROJECT}.git"
         sha = git(bare, "rev-parse", request["source_branch"]) if bare.exists() else "1" * 40
         is_draft = request["title"].lower().startswith(("draft:", "[draft]", "(draft)"))
-        return {**request, "sha": sha, "draft": is_draft}
+        notes = sum(len(one["notes"]) for one in self.discussions)
+        return {**request, "sha": sha, "draft": is_draft, "user_notes_count": notes}
 
     def _comment(self, asked: Json) -> Reply:
         _refuse_quick_actions(asked["body"])
@@ -169,6 +185,13 @@ class GitLabStub(ForgeStub):
     def _jobs(self, asked: Json, *, are_triggers: bool) -> Reply:
         jobs = self.jobs[int(asked["pipeline_id"])]
         return Reply(200, [one for one in jobs if ("downstream_pipeline" in one) == are_triggers])
+
+    def _retry(self, asked: Json) -> Reply:
+        if not self.may_retry:
+            return Reply(403, {"message": "403 Forbidden"})
+        [job] = [one for jobs in self.jobs.values() for one in jobs if one["id"] == int(asked["job_id"])]
+        job.update(id=next(self._ids), status="pending")
+        return Reply(201, job)
 
     def _statuses(self, asked: Json) -> Reply:
         number = int(asked["pipeline_id"])

@@ -134,13 +134,13 @@ class ForgeApi(GitHubAPI):
                 self._client.stream("GET", url, headers=headers, follow_redirects=True) as response,
             ):
                 if not response.is_success:
-                    return _missing_log(f"{response.url.host} has answered with HTTP {response.status_code}")
+                    return missing_log(f"{response.url.host} has answered with HTTP {response.status_code}")
                 async for part in response.aiter_bytes():
                     tail = (tail + part)[-_LOG_BYTES:]
         except httpx2.RequestError as error:
-            return _missing_log(f"{error.request.url.host} can't be reached ({type(error).__name__})")
+            return missing_log(f"{error.request.url.host} can't be reached ({type(error).__name__})")
         except TimeoutError:
-            return _missing_log(f"it has not arrived within {_LOG_SECONDS:.0f} s")
+            return missing_log(f"it has not arrived within {_LOG_SECONDS:.0f} s")
         return tail.decode(errors="replace")
 
     def check_length(self, path: str, length: int) -> None:
@@ -238,7 +238,8 @@ _REMEDIES: Mapping[int, str] = {
 }
 
 
-def _missing_log(reason: str) -> str:
+def missing_log(reason: str) -> str:
+    """Warn that a log is missing, and return the text that takes its place."""
     logger.warning("continuing without the log of a failed check: %s", reason)
     return f"The log can't be read: {reason}"
 

@@ -6,12 +6,21 @@ from dataclasses import replace
 from http import HTTPStatus
 from itertools import count
 from typing import Any, TypeVar
+from urllib.parse import quote
 
 import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal, skipping
+from codeconvoy.schemas.pull_records import ReviewState
+from codeconvoy.workers.git.forge.actions_log import up_to_last_error
+from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal, missing_log, skipping
+from codeconvoy.workers.git.forge.gitea_checks import (
+    StatusJson,
+    job_page,
+    required_names,
+    with_pull_request_names,
+)
 from codeconvoy.workers.git.forge.github_and_gitea import (
     PostJson,
     PullJson,
@@ -28,6 +37,8 @@ from codeconvoy.workers.git.forge.protocol import (
     PullRequest,
     RepositoryName,
 )
+from codeconvoy.workers.git.forge.repeats import repeat_failed
+from codeconvoy.workers.git.forge.reviews import judge_reviews
 
 _LIMIT = "limit=50"
 _DRAFT = "WIP: "
@@ -39,6 +50,8 @@ _FIRST_PUSH_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
 class _Review(ReviewJson, kw_only=True):
     commit_id: str = ""
     comments_count: int = 0
+    official: bool = False
+    """Whether it counts for the merge."""
 
 
 class _LineComment(PostJson, kw_only=True):
@@ -52,16 +65,32 @@ class _LineComment(PostJson, kw_only=True):
     resolver: UserJson | None = None
 
 
-class _Status(msgspec.Struct):
-    id: int
-    status: str
-    context: str
-    description: str = ""
-    target_url: str = ""
-
-
 class _Statuses(msgspec.Struct):
-    statuses: list[_Status] | None = None
+    statuses: list[StatusJson] | None = None
+
+
+class _Run(msgspec.Struct):
+    """A workflow run, or one of its jobs."""
+
+    id: int
+    html_url: str = ""
+
+
+class _Runs(msgspec.Struct):
+    workflow_runs: list[_Run] | None = None
+    jobs: list[_Run] | None = None
+
+
+class _Branch(msgspec.Struct):
+    required_approvals: int = 0
+    enable_status_check: bool = False
+    status_check_contexts: list[str] | None = None
+    effective_branch_protection_name: str = ""
+    """Only administrators get it, and only they may read that rule."""
+
+
+class _Protection(msgspec.Struct):
+    block_on_outdated_branch: bool = False
 
 
 class _Permissions(msgspec.Struct):
@@ -133,6 +162,15 @@ class GiteaForge(RestForge):
         return None
 
     @override
+    async def pull_request(self, number: int) -> PullRequest:
+        shown = await self._api.read(f"{self._path}/pulls/{number}", PullJson)
+        pull = shown.convert()
+        lacks_base = shown.state == "open" and shown.base is not None and shown.base.sha != shown.merge_base
+        if lacks_base and await self._blocks_outdated(pull.base):
+            return replace(pull, needs_update=True, must_be_current=True)
+        return pull
+
+    @override
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
         # Gitea has no filter for the branch.
         path = f"{self._path}/pulls?{_LIMIT}"
@@ -172,20 +210,57 @@ class GiteaForge(RestForge):
         return comments
 
     @override
-    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
-        path = f"{self._path}/commits/{pull.commit}/status?{_LIMIT}"
-        statuses = []
-        with skipping("commit statuses", skipped):
-            statuses = await self._pages(path, _Statuses, lambda page: page.statuses or [])
-        return [
-            ForgeCheck(status.context, pull.commit, status.target_url, status.description)
-            for status in statuses
-            if status.status in ("failure", "error")
-        ]
+    async def checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
+        return await self._checks_of(pull.commit, skipped)
+
+    @override
+    async def base_checks(self, base: str, commit: str) -> Sequence[ForgeCheck]:
+        return with_pull_request_names(await self._checks_of(commit, []))
+
+    @override
+    async def required_checks(
+        self, base: str, checks: Sequence[ForgeCheck], skipped: list[str]
+    ) -> Sequence[str]:
+        with skipping(f"the protection of {base}", skipped):
+            branch = await self._branch(base)
+            if branch.enable_status_check:
+                return required_names(branch.status_check_contexts or (), checks)
+        return []
+
+    @override
+    async def review_state(self, pull: PullRequest) -> ReviewState:
+        with skipping("reviews", []):
+            reviews = await self._pages(
+                f"{self._path}/pulls/{pull.number}/reviews?{_LIMIT}", list[_Review], list
+            )
+            latest = {
+                review.author: review
+                for review in sorted(reviews, key=lambda review: review.id)
+                if review.state not in ("PENDING", "COMMENT")
+            }
+            states = [review.state for review in latest.values() if review.official and not review.dismissed]
+            return judge_reviews(
+                approvals=states.count("APPROVED"),
+                required=(await self._branch(pull.base)).required_approvals,
+                is_requested=any(review.state == "REQUEST_REVIEW" for review in latest.values()),
+                is_rejected="REQUEST_CHANGES" in states,
+            )
+        return ReviewState.AWAITED
+
+    @override
+    async def repeat(self, checks: Sequence[ForgeCheck]) -> Sequence[ForgeCheck]:
+        with skipping("runs of Actions", []):
+            located = {await self._with_job(check): check for check in checks}
+            return [located[check] for check in await repeat_failed(self._api, list(located))]
+        return []
 
     @override
     async def output_of(self, check: ForgeCheck) -> str:
-        return ""
+        with skipping("runs of Actions", []):
+            if log := (await self._with_job(check)).log:
+                return up_to_last_error(await self._api.read_log(log))
+            return ""
+        return missing_log("the token may not list the runs of Actions; Gitea 1.25 lets only owners do that")
 
     @override
     async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:
@@ -196,6 +271,40 @@ class GiteaForge(RestForge):
             comment = {"path": to.location.path, side: abs(line), "body": body}
             data = {"event": "COMMENT", "commit_id": to.location.commit, "comments": [comment]}
         await self._api.write("POST", f"{self._path}/pulls/{pull.number}/reviews", data, PostJson)
+
+    async def _checks_of(self, commit: str, skipped: list[str]) -> list[ForgeCheck]:
+        path = f"{self._path}/commits/{commit}/status?{_LIMIT}"
+        statuses = []
+        with skipping("commit statuses", skipped):
+            statuses = await self._pages(path, _Statuses, lambda page: page.statuses or [])
+        # A check that reports between two pages is listed twice.
+        latest = {status.context: status for status in sorted(statuses, key=lambda status: status.id)}
+        return [status.convert(commit) for status in latest.values()]
+
+    async def _with_job(self, check: ForgeCheck) -> ForgeCheck:
+        """Add the paths of a check's job in Actions. Its URL only selects among the jobs of its commit."""
+        if not (page := job_page(check.url)):
+            return check
+        actions = f"{self._path}/actions"
+        path = f"{actions}/runs?head_sha={check.commit}&{_LIMIT}"
+        for run in await self._pages(path, _Runs, lambda runs: runs.workflow_runs or []):
+            path = f"{actions}/runs/{run.id}"
+            for job in await self._pages(f"{path}/jobs?{_LIMIT}", _Runs, lambda runs: runs.jobs or []):
+                if job_page(job.html_url) == page:
+                    return replace(
+                        check, log=f"{actions}/jobs/{job.id}/logs", rerun=f"{path}/rerun-failed-jobs"
+                    )
+        return check
+
+    async def _branch(self, name: str) -> _Branch:
+        return await self._api.read(f"{self._path}/branches/{quote(name)}", _Branch)
+
+    async def _blocks_outdated(self, base: str) -> bool:
+        with skipping("branch protection", []):
+            if rule := (await self._branch(base)).effective_branch_protection_name:
+                path = f"{self._path}/branch_protections/{quote(rule, safe='')}"
+                return (await self._api.read(path, _Protection)).block_on_outdated_branch
+        return False
 
     async def _reviews(self, pull: PullRequest) -> list[ForgeComment]:
         """List the summaries and the comments on lines. A thread is a line, negative in the old file."""

@@ -1,4 +1,4 @@
-"""GitHub and GitHub Enterprise. Drafts and resolved threads need GraphQL; all else is REST."""
+"""GitHub and GitHub Enterprise. Drafts, resolved threads and the state of reviews need GraphQL."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -11,7 +11,14 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
-from codeconvoy.workers.git.forge.api import SECONDARY_LIMIT_SECONDS, SERVICE, ForgeRefusal, skipping
+from codeconvoy.schemas.pull_records import ReviewState
+from codeconvoy.workers.git.forge.api import (
+    SECONDARY_LIMIT_SECONDS,
+    SERVICE,
+    ForgeApi,
+    ForgeRefusal,
+    skipping,
+)
 from codeconvoy.workers.git.forge.github_and_gitea import (
     PostJson,
     PullJson,
@@ -20,6 +27,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     summaries_of,
 )
 from codeconvoy.workers.git.forge.github_checks import GitHubChecks
+from codeconvoy.workers.git.forge.github_rules import GitHubRules
 from codeconvoy.workers.git.forge.protocol import (
     CodeLocation,
     CommentKind,
@@ -28,6 +36,8 @@ from codeconvoy.workers.git.forge.protocol import (
     PullRequest,
     RepositoryName,
 )
+from codeconvoy.workers.git.forge.repeats import repeat_failed
+from codeconvoy.workers.git.forge.reviews import judge_reviews
 
 _DRAFT = "mutation($id: ID!) { %s(input: {pullRequestId: $id}) { pullRequest { isDraft } } }"
 _THREADS = """query($id: ID!, $after: String) { node(id: $id) { ... on PullRequest {
@@ -36,6 +46,12 @@ _THREADS = """query($id: ID!, $after: String) { node(id: $id) { ... on PullReque
     pageInfo { hasNextPage endCursor }
   }
 } } }"""
+_REVIEWS = """query($id: ID!) { node(id: $id) { ... on PullRequest {
+  reviewDecision
+  reviewRequests(first: 1) { totalCount }
+  latestOpinionatedReviews(first: 100, writersOnly: true) { nodes { state } }
+} } }"""
+_DECISIONS = {"APPROVED": ReviewState.APPROVED, "CHANGES_REQUESTED": ReviewState.CHANGES_REQUESTED}
 _NO_RIGHT = {"FORBIDDEN", "INSUFFICIENT_SCOPES", "NOT_FOUND"}
 _RATE_LIMITS = {"RATE_LIMITED", "RATE_LIMIT"}
 _OUTAGES = {None, "INTERNAL", "SERVICE_UNAVAILABLE"}
@@ -61,6 +77,11 @@ class _GraphReply(msgspec.Struct):
 
 class GitHubForge(RestForge):
     """A repository on GitHub."""
+
+    def __init__(self, api: ForgeApi, repository: RepositoryName) -> None:
+        super().__init__(api, repository)
+        self._checks = GitHubChecks(api, self._path)
+        self._rules = GitHubRules(api, self._path)
 
     @override
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
@@ -115,12 +136,42 @@ class GitHubForge(RestForge):
         return comments
 
     @override
-    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
-        return await GitHubChecks(self._api, self._path).failed(pull.commit, skipped)
+    async def checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
+        return await self._checks.read(pull.commit, skipped)
+
+    @override
+    async def base_checks(self, base: str, commit: str) -> Sequence[ForgeCheck]:
+        return await self._checks.read(commit, [])
+
+    @override
+    async def required_checks(
+        self, base: str, checks: Sequence[ForgeCheck], skipped: list[str]
+    ) -> Sequence[str]:
+        return await self._rules.required_checks(base, skipped)
+
+    @override
+    async def review_state(self, pull: PullRequest) -> ReviewState:
+        with skipping("reviews", []):
+            node = (await self._graphql(_REVIEWS, id=pull.node_id))["node"]
+            if decision := node["reviewDecision"]:
+                return _DECISIONS.get(decision, ReviewState.AWAITED)
+            # The decision may also be missing if a ruleset requires reviews.
+            states = [review["state"] for review in node["latestOpinionatedReviews"]["nodes"]]
+            return judge_reviews(
+                approvals=states.count("APPROVED"),
+                required=await self._rules.required_approvals(pull.base),
+                is_requested=bool(node["reviewRequests"]["totalCount"]),
+                is_rejected="CHANGES_REQUESTED" in states,
+            )
+        return ReviewState.AWAITED
+
+    @override
+    async def repeat(self, checks: Sequence[ForgeCheck]) -> Sequence[ForgeCheck]:
+        return await repeat_failed(self._api, checks)
 
     @override
     async def output_of(self, check: ForgeCheck) -> str:
-        return await GitHubChecks(self._api, self._path).output_of(check)
+        return await self._checks.output_of(check)
 
     @override
     async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:

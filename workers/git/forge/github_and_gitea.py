@@ -97,6 +97,7 @@ class RepositoryJson(msgspec.Struct):
 
 class _Branch(msgspec.Struct):
     sha: str
+    ref: str = ""
     label: str = ""
     repo: RepositoryJson | None = None
 
@@ -118,6 +119,9 @@ class PullJson(PostJson, kw_only=True):
     base: _Branch | None = None
     merge_base: str = ""
     """The merge base of the pull request. Only Gitea reports it."""
+    updated_at: str | None = None
+    comments: int = 0
+    review_comments: int = 0
 
     @property
     def _needs_update(self) -> bool:
@@ -127,6 +131,7 @@ class PullJson(PostJson, kw_only=True):
     def convert(self) -> PullRequest:
         ended = PullRequestState.MERGED if self.merged_at else PullRequestState.CLOSED
         state = PullRequestState.OPEN if self.state == "open" else ended
+        base = self.base or _Branch("")
         return PullRequest(
             number=self.number,
             url=self.html_url,
@@ -138,6 +143,10 @@ class PullJson(PostJson, kw_only=True):
             commit=self.head.sha,
             node_id=self.node_id,
             needs_update=self._needs_update,
+            must_be_current=self.mergeable_state == "behind",
+            # The time has only whole seconds.
+            version=f"{self.updated_at} {self.comments} {self.review_comments} {base.sha}",
+            base=base.ref,
         )
 
     def is_from(self, head: RepositoryName) -> bool:

@@ -1,31 +1,50 @@
 """Reads the CI results of a commit on GitHub: commit statuses, check runs, and the jobs of Actions."""
 
-import re
-from collections.abc import Container, Hashable, Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
+from http import HTTPStatus
 
 import msgspec
 
-from codeconvoy.schemas.excerpts import last_lines, without_colours
-from codeconvoy.workers.git.forge.api import LOG_CHARS, ForgeApi, skipping
+from codeconvoy.schemas.pull_records import CiOutcome
+from codeconvoy.workers.git.forge.actions_log import up_to_last_error
+from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal, skipping
 from codeconvoy.workers.git.forge.protocol import ForgeCheck
 
 _ACTIONS = "github-actions"
-_FAILED = ("failure", "timed_out")
-_CANCELLED = "cancelled"
-_RED = (*_FAILED, _CANCELLED)
-_NO_VERDICT = ("skipped", _CANCELLED)
+_STATES = {"success": CiOutcome.SUCCEEDED, "failure": CiOutcome.FAILED, "error": CiOutcome.FAILED}
+_CONCLUSIONS = {
+    "success": CiOutcome.SUCCEEDED,
+    "failure": CiOutcome.FAILED,
+    "timed_out": CiOutcome.FAILED,
+    "skipped": CiOutcome.SKIPPED,
+    "neutral": CiOutcome.SKIPPED,
+    "action_required": CiOutcome.UNAPPROVED,
+}
+_NO_VERDICT = (CiOutcome.SKIPPED, CiOutcome.CANCELLED)
+_NOT_ENDED = (CiOutcome.RUNNING, CiOutcome.UNAPPROVED)
 _OUT_OF_TIME = "exceeded the maximum execution time"
 """The text of the annotation that distinguishes a job's timeout from other cancellations in Actions."""
-_TIMESTAMP = re.compile(r"(?m)^\ufeff?\d{4}-\d\d-\d\dT[\d:.]+Z ")
 
 
 class _Status(msgspec.Struct):
+    id: int
     state: str
     context: str
     description: str | None = None
     target_url: str | None = None
+
+    def convert(self, commit: str) -> ForgeCheck:
+        outcome = _STATES.get(self.state, CiOutcome.RUNNING)
+        return ForgeCheck(
+            self.context,
+            commit,
+            self.target_url or "",
+            self.description or "",
+            outcome=outcome,
+            attempt=str(self.id),
+        )
 
 
 class _Output(msgspec.Struct, frozen=True):
@@ -42,16 +61,25 @@ class _Suite(msgspec.Struct):
     id: int
 
 
-class _Job(msgspec.Struct):
-    """A job of Actions. Its check run has the same id."""
-
+class _Run(msgspec.Struct, kw_only=True):
     id: int
-    name: str
+    status: str | None = None
     conclusion: str | None = None
     html_url: str | None = None
 
+    @property
+    def outcome(self) -> CiOutcome:
+        if self.conclusion:
+            return _CONCLUSIONS.get(self.conclusion, CiOutcome.CANCELLED)
+        if self.status in ("waiting", "action_required"):
+            return CiOutcome.UNAPPROVED
+        return CiOutcome.RUNNING
 
-class _CheckRun(_Job):
+
+class _CheckRun(_Run, kw_only=True):
+    """A check run, or a job of Actions, which has the id of its check run."""
+
+    name: str
     output: _Output = _Output()
     app: _App | None = None
     check_suite: _Suite | None = None
@@ -73,12 +101,15 @@ class _CheckRun(_Job):
         return -self.id
 
 
-class _WorkflowRun(msgspec.Struct):
-    id: int
+class _WorkflowRun(_Run, kw_only=True):
     workflow_id: int
     event: str
-    conclusion: str | None = None
+    name: str | None = None
     check_suite_id: int | None = None
+
+    @property
+    def batch(self) -> int:
+        return self.check_suite_id or self.id
 
     @property
     def workflow(self) -> tuple[int, str]:
@@ -93,9 +124,6 @@ class _Annotation(msgspec.Struct):
     message: str | None = None
 
 
-J = TypeVar("J", bound=_Job)
-
-
 @dataclass(frozen=True, slots=True)
 class GitHubChecks:
     """The CI results of one repository."""
@@ -103,20 +131,25 @@ class GitHubChecks:
     api: ForgeApi
     path: str
 
-    async def failed(self, commit: str, skipped: list[str]) -> list[ForgeCheck]:
-        failures = []
+    async def read(self, commit: str, skipped: list[str]) -> list[ForgeCheck]:
+        """List the latest run of each check of a commit."""
+        checks = []
         with skipping("commit statuses", skipped):
             statuses = await self.api.read_pages(f"{self.path}/commits/{commit}/status", _Status, "statuses")
-            failures += [
-                ForgeCheck(status.context, commit, status.target_url or "", status.description or "")
-                for status in statuses
-                if status.state in ("failure", "error")
-            ]
-        with skipping("check runs of apps other than GitHub Actions", skipped):
-            return failures + await self._failed_check_runs(commit, skipped)
-        with skipping("jobs of GitHub Actions", skipped):  # a fine-grained token can't read check runs
-            failures += await self._failed_jobs(commit, skipped)
-        return failures
+            checks += [status.convert(commit) for status in statuses]
+        # Runs come before jobs: a run that has ended gets no more of them.
+        runs = {}
+        with skipping("runs of GitHub Actions", skipped):
+            runs = {run.batch: run for run in await self._workflow_runs(commit)}
+        jobs = await self._check_runs(commit, runs.values(), skipped)
+        checks += [await self._convert(job, commit, runs.get(job.batch)) for job in _latest(jobs, runs)]
+        for run in runs.values():
+            if outcome := _outcome_beyond_jobs(run, jobs, runs.values()):
+                name = f"workflow {run.name or run.workflow_id}"
+                checks.append(
+                    ForgeCheck(name, commit, run.html_url or "", "", outcome=outcome, attempt=str(run.id))
+                )
+        return checks
 
     async def output_of(self, check: ForgeCheck) -> str:
         """Return the annotations of a check run, and the end of a job's log."""
@@ -129,88 +162,104 @@ class GitHubChecks:
                     if annotation.annotation_level == "failure"
                 ]
         if check.log:
-            lines.append(_up_to_last_error(await self.api.read_log(check.log)))
+            lines.append(up_to_last_error(await self.api.read_log(check.log)))
         return "\n".join(lines).strip()
 
-    async def _failed_check_runs(self, commit: str, skipped: list[str]) -> list[ForgeCheck]:
-        # The filter holds only within a check suite, and each run of a workflow has a suite of its own.
-        path = f"{self.path}/commits/{commit}/check-runs?filter=latest"
-        runs = await self.api.read_pages(path, _CheckRun, "check_runs")
-        red = {run.name for run in runs if run.conclusion in _RED and run.slug == _ACTIONS}
-        workflows: dict[int | None, Hashable] = {}
-        if sum(1 for run in runs if run.name in red) > len(red):
-            with skipping("workflows of checks with the same name", skipped):
-                workflows = {run.check_suite_id: run.workflow for run in await self._workflow_runs(commit)}
-        jobs = [((run.slug, workflows.get(run.batch)), run.batch, run) for run in runs]
-        still_red = _still_red(jobs)
-        late = {run.id for run in still_red if await self._has_run_out_of_time(run, skipped)}
-        checks = []
-        for run in _failed_among(still_red, late, skipped):
-            output = "\n".join(filter(None, (run.output.title, run.output.summary, run.output.text)))
-            log_path = self._log_of(run) if run.slug == _ACTIONS else ""
-            checks.append(ForgeCheck(run.name, commit, run.html_url or "", output, run.id, log_path))
-        return checks
+    async def _workflow_runs(self, commit: str) -> Sequence[_WorkflowRun]:
+        path = f"{self.path}/actions/runs?head_sha={commit}"
+        try:
+            return await self.api.read_pages(path, _WorkflowRun, "workflow_runs")
+        except ForgeRefusal as refusal:
+            if refusal.status == HTTPStatus.NOT_FOUND:  # a server without Actions; a missing right is 403
+                return []
+            raise
 
-    async def _has_run_out_of_time(self, run: _CheckRun, skipped: list[str]) -> bool:
-        if run.conclusion == _CANCELLED and run.slug == _ACTIONS:
-            with skipping(f"annotations of {run.name!r}", skipped):
+    async def _check_runs(
+        self, commit: str, runs: Iterable[_WorkflowRun], skipped: list[str]
+    ) -> list[_CheckRun]:
+        with skipping("check runs of apps other than GitHub Actions", skipped):
+            # The filter holds only within a check suite, and each run of a workflow has a suite of its own.
+            path = f"{self.path}/commits/{commit}/check-runs?filter=latest"
+            return await self.api.read_pages(path, _CheckRun, "check_runs")
+        jobs = []
+        with skipping("jobs of GitHub Actions", skipped):  # a fine-grained token can't read check runs
+            for run in runs:
+                path = f"{self.path}/actions/runs/{run.id}/jobs?filter=latest"
+                jobs += [
+                    msgspec.structs.replace(job, app=_App(_ACTIONS), check_suite=_Suite(run.batch))
+                    for job in await self.api.read_pages(path, _CheckRun, "jobs")
+                ]
+        return jobs
+
+    async def _convert(self, job: _CheckRun, commit: str, run: _WorkflowRun | None) -> ForgeCheck:
+        return ForgeCheck(
+            job.name,
+            commit,
+            job.html_url or "",
+            "\n".join(filter(None, (job.output.title, job.output.summary, job.output.text))),
+            run=job.id,
+            log=f"{self.path}/actions/jobs/{job.id}/logs" if job.slug == _ACTIONS else "",
+            outcome=CiOutcome.FAILED if await self._has_run_out_of_time(job) else job.outcome,
+            attempt=str(job.id),
+            rerun=self._rerun_of(run),
+        )
+
+    def _rerun_of(self, run: _WorkflowRun | None) -> str:
+        # The check run of another app can be repeated only by that app.
+        if run is None or run.outcome in _NOT_ENDED:
+            return ""
+        return f"{self.path}/actions/runs/{run.id}/rerun-failed-jobs"
+
+    async def _has_run_out_of_time(self, job: _CheckRun) -> bool:
+        if job.outcome is CiOutcome.CANCELLED and job.slug == _ACTIONS:
+            with skipping("annotations", []):  # then it stays cancelled
                 return any(
                     _OUT_OF_TIME in (annotation.message or "")
-                    for annotation in await self._annotations(run.id)
+                    for annotation in await self._annotations(job.id)
                 )
         return False
 
     async def _annotations(self, run: int) -> Sequence[_Annotation]:
         return await self.api.read_pages(f"{self.path}/check-runs/{run}/annotations", _Annotation)
 
-    async def _failed_jobs(self, commit: str, skipped: list[str]) -> list[ForgeCheck]:
-        runs = await self._workflow_runs(commit)
-        jobs = list[tuple[Hashable, int, _Job]]()
-        suspects = {run.workflow for run in runs if run.conclusion not in ("success", "skipped")}
-        for run in runs:
-            if run.workflow in suspects:
-                path = f"{self.path}/actions/runs/{run.id}/jobs?filter=latest"
-                jobs += [(run.workflow, run.id, job) for job in await self.api.read_pages(path, _Job, "jobs")]
-        return [
-            ForgeCheck(job.name, commit, job.html_url or "", "", log=self._log_of(job))
-            for job in _failed_among(_still_red(jobs), (), skipped)
+
+def _latest(jobs: Sequence[_CheckRun], runs: Mapping[int, _WorkflowRun]) -> list[_CheckRun]:
+    """Return the jobs that no newer run of the same origin has replaced. Those of a matrix may share a name."""
+    histories = defaultdict[Hashable, list[_CheckRun]](list)
+    for job in sorted(jobs, key=lambda job: job.id):
+        if (run := runs.get(job.batch)) is None:
+            # If their workflows are unknown, the jobs of Actions can't replace each other.
+            origin = job.batch if job.slug == _ACTIONS else job.slug
+            histories[origin, job.name].append(job)
+        elif job.outcome not in _NO_VERDICT or not _is_replaced(run, runs.values()):
+            histories[run.workflow, job.name].append(job)
+    latest = []
+    for history in histories.values():
+        newest = next((job for job in reversed(history) if job.outcome not in _NO_VERDICT), history[0])
+        latest += [
+            job
+            for job in history
+            if job.batch == newest.batch or (job.id > newest.id and job.outcome is CiOutcome.CANCELLED)
         ]
-
-    async def _workflow_runs(self, commit: str) -> Sequence[_WorkflowRun]:
-        path = f"{self.path}/actions/runs?head_sha={commit}"
-        return await self.api.read_pages(path, _WorkflowRun, "workflow_runs")
-
-    def _log_of(self, job: _Job) -> str:
-        return f"{self.path}/actions/jobs/{job.id}/logs"
+    return latest
 
 
-def _still_red(jobs: Iterable[tuple[Hashable, int, J]]) -> list[J]:
-    """Return the failed and cancelled jobs that no newer run of the same origin and name has replaced.
-
-    Each job comes with its origin and its run. Within a run, the jobs of a matrix may share a name.
-    """
-    ordered = sorted(jobs, key=lambda entry: entry[2].id)
-    newest = {
-        (origin, job.name): (run, job.id) for origin, run, job in ordered if job.conclusion not in _NO_VERDICT
-    }
-    still_red = []
-    for origin, run, job in ordered:
-        newest_run, newest_id = newest.get((origin, job.name), (run, job.id))
-        if job.conclusion in _RED and (run == newest_run or job.id > newest_id):
-            still_red.append(job)
-    return still_red
+def _is_replaced(run: _WorkflowRun, runs: Iterable[_WorkflowRun]) -> bool:
+    return any(
+        other.workflow == run.workflow and other.id > run.id and other.outcome is not CiOutcome.SKIPPED
+        for other in runs
+    )
 
 
-def _failed_among(red: Sequence[J], late: Container[int], skipped: list[str]) -> list[J]:
-    """Return the jobs that have failed, or whose ids are in `late`. Add the others to `skipped`."""
-    failed = [job for job in red if job.conclusion in _FAILED or job.id in late]
-    others = {job.name for job in red} - {job.name for job in failed}
-    skipped += (f"check {name!r}, which was cancelled" for name in sorted(others))
-    return failed
-
-
-def _up_to_last_error(log: str) -> str:
-    """Return the lines before the last error of a job. Its clean-up follows them."""
-    log = without_colours(_TIMESTAMP.sub("", log))
-    before, mark, after = log.rpartition("##[error]")
-    return last_lines(before + mark + after.partition("\n")[0] if mark else log, LOG_CHARS)
+def _outcome_beyond_jobs(
+    run: _WorkflowRun, jobs: Sequence[_CheckRun], runs: Iterable[_WorkflowRun]
+) -> CiOutcome | None:
+    """Return the outcome of a run if its jobs don't show it. A job appears only once it can start."""
+    shown = {job.outcome for job in jobs if job.batch == run.batch}
+    if run.outcome in (*shown, CiOutcome.SUCCEEDED, CiOutcome.SKIPPED) or _is_replaced(run, runs):
+        return None
+    if run.outcome in _NOT_ENDED:
+        return run.outcome
+    if shown & {CiOutcome.FAILED, CiOutcome.CANCELLED}:
+        return None
+    return CiOutcome.CANCELLED  # it could not start a job, which is no verdict on the code

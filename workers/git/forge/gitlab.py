@@ -10,10 +10,15 @@ import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewState
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
-from codeconvoy.workers.git.forge.gitlab_pipelines import PipelineJson, PipelineReader, script_output
+from codeconvoy.workers.git.forge.gitlab_pipelines import (
+    PIPELINE,
+    PipelineJson,
+    PipelineReader,
+    script_output,
+)
 from codeconvoy.workers.git.forge.protocol import (
     CodeLocation,
     CommentKind,
@@ -24,6 +29,8 @@ from codeconvoy.workers.git.forge.protocol import (
     PullRequest,
     RepositoryName,
 )
+from codeconvoy.workers.git.forge.repeats import repeat_failed
+from codeconvoy.workers.git.forge.reviews import judge_reviews
 
 _DEVELOPER = 30
 """The lowest access level that may push."""
@@ -63,6 +70,7 @@ class _Project(msgspec.Struct):
     visibility: str = ""
     archived: bool = False
     can_create_merge_request_in: bool = True
+    only_allow_merge_if_pipeline_succeeds: bool | None = None
     forked_from_project: dict[str, object] | None = None
 
 
@@ -93,6 +101,9 @@ class _MergeRequest(_Post):
     has_conflicts: bool = False
     detailed_merge_status: str | None = None
     """`need_rebase` if the target branch requires its newest commits."""
+    target_branch: str = ""
+    updated_at: str = ""
+    user_notes_count: int = 0
 
     def convert(self) -> PullRequest:
         return PullRequest(
@@ -105,7 +116,21 @@ class _MergeRequest(_Post):
             author=self.login,
             commit=self.sha or "",
             needs_update=self.has_conflicts or self.detailed_merge_status == "need_rebase",
+            must_be_current=self.detailed_merge_status == "need_rebase",
+            # GitLab updates the time at most once a minute for notes.
+            version=f"{self.updated_at} {self.user_notes_count} {self.detailed_merge_status}",
+            base=self.target_branch,
         )
+
+
+class _Approvals(msgspec.Struct):
+    approved_by: list[object] = []
+    approvals_left: int = 0
+    """Missing in the edition that can't require approvals."""
+
+
+class _Reviewer(msgspec.Struct):
+    state: str
 
 
 class _Position(msgspec.Struct):
@@ -318,13 +343,53 @@ class GitLabForge(Forge):
         return "\n".join((*(f" {line}" for line in before), sign + last))
 
     @override
-    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
+    async def checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
         pipeline = (await self._api.read(self._path_to(pull.number), _MergeRequest)).head_pipeline
         if pipeline is msgspec.UNSET:
             skipped.append("pipelines, which are turned off or hidden from the token")
         if not isinstance(pipeline, PipelineJson):
             return []
-        return await PipelineReader(self._api, pull.commit, skipped).failed(pipeline)
+        return await PipelineReader(self._api, pull.commit, skipped).read(pipeline)
+
+    @override
+    async def base_checks(self, base: str, commit: str) -> Sequence[ForgeCheck]:
+        with skipping("pipelines", []):
+            path = f"{self._path}/pipelines?{urlencode({'ref': base, 'sha': commit})}"
+            if pipelines := await self._api.read(path, list[PipelineJson]):
+                # A scheduled pipeline often has other jobs than that of the push.
+                pipeline = max(pipelines, key=lambda pipeline: (pipeline.source == "push", pipeline.id))
+                return await PipelineReader(self._api, commit, []).read(pipeline)
+        return []
+
+    @override
+    async def required_checks(
+        self, base: str, checks: Sequence[ForgeCheck], skipped: list[str]
+    ) -> Sequence[str]:
+        with skipping("the settings of the project", skipped):
+            if (await self._api.read(self._path, _Project)).only_allow_merge_if_pipeline_succeeds:
+                # A pipeline succeeds without its skipped jobs, such as those that only run after a failure.
+                names = {check.name for check in checks if check.outcome is not CiOutcome.SKIPPED}
+                if not any(check.outcome is CiOutcome.FAILED for check in checks):
+                    names.add(PIPELINE)
+                return sorted(names)
+        return []
+
+    @override
+    async def review_state(self, pull: PullRequest) -> ReviewState:
+        with skipping("reviews", []):
+            approvals = await self._api.read(f"{self._path_to(pull.number)}/approvals", _Approvals)
+            reviewers = await self._api.read_pages(f"{self._path_to(pull.number)}/reviewers", _Reviewer)
+            return judge_reviews(
+                approvals=len(approvals.approved_by),
+                required=len(approvals.approved_by) + approvals.approvals_left,
+                is_requested=bool(reviewers),
+                is_rejected=any(reviewer.state == "requested_changes" for reviewer in reviewers),
+            )
+        return ReviewState.AWAITED
+
+    @override
+    async def repeat(self, checks: Sequence[ForgeCheck]) -> Sequence[ForgeCheck]:
+        return await repeat_failed(self._api, checks)
 
     @override
     async def output_of(self, check: ForgeCheck) -> str:

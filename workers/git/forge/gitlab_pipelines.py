@@ -1,14 +1,24 @@
-"""Reads the failed jobs of a merge request's pipeline on GitLab, and their logs."""
+"""Reads the jobs of a pipeline on GitLab, and their logs."""
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import msgspec
 
 from codeconvoy.schemas.excerpts import last_lines, without_colours
+from codeconvoy.schemas.pull_records import CiOutcome
 from codeconvoy.workers.git.forge.api import LOG_CHARS, ForgeApi, skipping
 from codeconvoy.workers.git.forge.protocol import ForgeCheck
 
+PIPELINE = "pipeline"
+"""The name of the check that stands for a whole pipeline."""
+_OUTCOMES = {
+    "success": CiOutcome.SUCCEEDED,
+    "failed": CiOutcome.FAILED,
+    "canceled": CiOutcome.CANCELLED,
+    "skipped": CiOutcome.SKIPPED,
+    "manual": CiOutcome.UNAPPROVED,
+}
 _MAX_DEPTH = 2
 """GitLab's own limit for the nesting of child pipelines."""
 _CAUSED_BY_CODE = ("script_failure", "job_execution_timeout", "trace_size_exceeded")
@@ -30,6 +40,8 @@ class PipelineJson(msgspec.Struct):
     project_id: int
     sha: str
     ref: str = ""
+    status: str = ""
+    source: str | None = None
     web_url: str = ""
     yaml_errors: str | None = None
 
@@ -48,10 +60,6 @@ class _Job(msgspec.Struct):
     pipeline_id: int | None = None
     downstream_pipeline: PipelineJson | None = None
 
-    @property
-    def is_red(self) -> bool:
-        return self.status == "failed" and not self.allow_failure
-
 
 class _Commit(msgspec.Struct):
     parent_ids: list[str]
@@ -59,17 +67,21 @@ class _Commit(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class PipelineReader:
-    """Reads the results of the commit at the tip of a merge request."""
+    """Reads the results of one commit."""
 
     api: ForgeApi
     commit: str
     skipped: list[str]
 
-    async def failed(self, pipeline: PipelineJson) -> list[ForgeCheck]:
-        """List what has failed in a merge request's latest pipeline, unless that is of an older commit."""
+    async def read(self, pipeline: PipelineJson) -> list[ForgeCheck]:
+        """List the checks of a pipeline, unless that is of another commit."""
         with skipping("jobs of the pipeline", self.skipped):
             if await self._is_current(pipeline):
-                return await self._failed_in(pipeline, "", 0)
+                outcome = _OUTCOMES.get(pipeline.status, CiOutcome.RUNNING)
+                whole = ForgeCheck(
+                    PIPELINE, self.commit, pipeline.web_url, "", outcome=outcome, attempt=str(pipeline.id)
+                )
+                return await self._with_jobs(whole, pipeline, 0)
         return []
 
     async def _is_current(self, pipeline: PipelineJson) -> bool:
@@ -81,11 +93,21 @@ class PipelineReader:
             pipeline.ref.endswith("/merge") and self.commit in (await self.api.read(path, _Commit)).parent_ids
         )
 
-    async def _failed_in(self, pipeline: PipelineJson, prefix: str, depth: int) -> list[ForgeCheck]:
+    async def _with_jobs(self, whole: ForgeCheck, pipeline: PipelineJson, depth: int) -> list[ForgeCheck]:
+        """List a pipeline's jobs, and the check for all of it unless that would repeat a job's failure."""
+        if pipeline.yaml_errors:
+            return [replace(whole, outcome=CiOutcome.FAILED, summary=pipeline.yaml_errors)]
+        jobs = await self._jobs_of(pipeline, f"{whole.name}: " if depth else "", depth)
+        if whole.outcome is not CiOutcome.FAILED or not jobs:
+            return [*jobs, whole]
+        if any(job.outcome is CiOutcome.FAILED for job in jobs):
+            return jobs
+        # A runner has failed, or the failed job was just retried.
+        return [*jobs, replace(whole, outcome=CiOutcome.CANCELLED)]
+
+    async def _jobs_of(self, pipeline: PipelineJson, prefix: str, depth: int) -> list[ForgeCheck]:
         project = f"/projects/{pipeline.project_id}"
         read = self.api.read_pages
-        if pipeline.yaml_errors:
-            return [ForgeCheck(f"{prefix}pipeline", self.commit, pipeline.web_url, pipeline.yaml_errors)]
         statuses = []
         if depth == 0:
             with skipping("statuses of external CI", self.skipped):
@@ -94,20 +116,24 @@ class PipelineReader:
         # These lists leave out the jobs that were retried.
         jobs = await read(f"{project}/pipelines/{pipeline.id}/jobs", _Job)
         triggers = await read(f"{project}/pipelines/{pipeline.id}/bridges", _Job)
-        failures = []
-        for job in (job for job in jobs if job.is_red):
-            if job.failure_reason and job.failure_reason not in _CAUSED_BY_CODE:
-                self.skipped.append(f"job {prefix + job.name!r}, which has failed with {job.failure_reason}")
-            else:
-                failures.append(self._check(job, prefix, f"{project}/jobs/{job.id}/trace"))
-        for job in (job for job in triggers if job.is_red):
+        checks = []
+        # An optional manual job is allowed to fail, too.
+        for job in (job for job in jobs if not job.allow_failure):
+            path = f"{project}/jobs/{job.id}"
+            check = replace(self._check(job, prefix), log=f"{path}/trace", rerun=f"{path}/retry")
+            if job.status == "failed" and job.failure_reason not in (None, *_CAUSED_BY_CODE):
+                check = replace(check, outcome=CiOutcome.CANCELLED)
+            elif job.status == "created" and pipeline.status == "manual":  # it waits for a manual job
+                check = replace(check, outcome=CiOutcome.UNAPPROVED)
+            checks.append(check)
+        for job in (job for job in triggers if not job.allow_failure):
             child = job.downstream_pipeline
             # The logs of another project are not for this merge request's readers.
             is_own = child is not None and child.project_id == pipeline.project_id and depth < _MAX_DEPTH
             if child and is_own and job.failure_reason != "downstream_pipeline_creation_failed":
-                failures += await self._failed_in(child, f"{prefix}{job.name}: ", depth + 1)
+                checks += await self._with_jobs(self._check(job, prefix), child, depth + 1)
             else:
-                failures.append(self._check(job, prefix))
+                checks.append(self._check(job, prefix))
         own = {job.name for job in (*jobs, *triggers)}
         # Older servers ignore the filter for the pipeline.
         latest = {
@@ -115,12 +141,18 @@ class PipelineReader:
             for status in sorted(statuses, key=lambda status: status.id)
             if status.name not in own and status.pipeline_id in (None, pipeline.id)
         }
-        return failures + [self._check(status, prefix) for status in latest.values() if status.is_red]
+        return checks + [
+            self._check(status, prefix) for status in latest.values() if not status.allow_failure
+        ]
 
-    def _check(self, job: _Job, prefix: str, log: str = "") -> ForgeCheck:
-        summary = job.description or job.failure_reason or ""
+    def _check(self, job: _Job, prefix: str) -> ForgeCheck:
         return ForgeCheck(
-            prefix + job.name, self.commit, job.web_url or job.target_url or "", summary, log=log
+            prefix + job.name,
+            self.commit,
+            job.web_url or job.target_url or "",
+            job.description or job.failure_reason or "",
+            outcome=_OUTCOMES.get(job.status, CiOutcome.RUNNING),
+            attempt=str(job.id),
         )
 
 

@@ -40,6 +40,8 @@ class PullRequest:
     """The forge requires those commits even if they don't conflict."""
     version: str = ""
     """Changes with each comment and review, and with the base's tip if the forge tells that."""
+    base: str = ""
+    """The name of the branch that it goes into."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +112,8 @@ class ForgeCheck:
     outcome: CiOutcome = CiOutcome.FAILED
     attempt: str = ""
     """Differs from one run of the check to the next."""
+    rerun: str = ""
+    """The path in the API that runs it again. The jobs of one workflow run share it."""
 
 
 class Forge(Protocol):
@@ -159,7 +163,7 @@ class Forge(Protocol):
         ...
 
     async def checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
-        """List all checks of exactly `pull.commit`. `skipped` is as for `comments`."""
+        """List all checks of exactly `pull.commit`. An unreadable source of checks is added to `skipped`."""
         ...
 
     async def base_checks(self, base: str, commit: str) -> Sequence[ForgeCheck]:

@@ -1,0 +1,74 @@
+"""Reads what a branch on GitHub requires, by the requests that need no administrator."""
+
+from collections.abc import Sequence
+from http import HTTPStatus
+from urllib.parse import quote
+
+import msgspec
+
+from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal, skipping
+
+
+class _RequiredStatuses(msgspec.Struct, frozen=True):
+    enforcement_level: str = ""
+    contexts: tuple[str, ...] = ()
+
+
+class _Protection(msgspec.Struct, frozen=True):
+    required_status_checks: _RequiredStatuses | None = None
+
+
+class _Branch(msgspec.Struct):
+    protection: _Protection = _Protection()
+
+
+class _RequiredCheck(msgspec.Struct):
+    context: str
+
+
+class _Parameters(msgspec.Struct, frozen=True):
+    required_status_checks: tuple[_RequiredCheck, ...] = ()
+    required_approving_review_count: int = 0
+
+
+class _Rule(msgspec.Struct):
+    parameters: _Parameters | None = None
+
+
+class GitHubRules:
+    """The branch protection and the rulesets of one repository."""
+
+    def __init__(self, api: ForgeApi, path: str) -> None:
+        self._api = api
+        self._path = path
+        self._last_read: dict[str, Sequence[_Parameters]] = {}
+        """The rules of each branch, which `required_checks` hands to the next `required_approvals`."""
+
+    async def required_checks(self, base: str, skipped: list[str]) -> list[str]:
+        names = set[str]()
+        with skipping(f"the protection of {base}", skipped):
+            branch = await self._api.read(f"{self._path}/branches/{quote(base, safe='')}", _Branch)
+            statuses = branch.protection.required_status_checks
+            if statuses and statuses.enforcement_level != "off":
+                names.update(statuses.contexts)
+        with skipping(f"the rulesets of {base}", skipped):
+            self._last_read[base] = await self._rules(base)
+            for rule in self._last_read[base]:
+                names.update(check.context for check in rule.required_status_checks)
+        return sorted(names)
+
+    async def required_approvals(self, base: str) -> int:
+        """Return the number of approvals that the rulesets require."""
+        if (rules := self._last_read.pop(base, None)) is None:
+            rules = await self._rules(base)
+        return max((rule.required_approving_review_count for rule in rules), default=0)
+
+    async def _rules(self, base: str) -> Sequence[_Parameters]:
+        try:
+            rules = await self._api.read_pages(f"{self._path}/rules/branches/{quote(base, safe='')}", _Rule)
+        except ForgeRefusal as refusal:
+            # Older servers have no rulesets, and neither have the private repositories of a free plan.
+            if refusal.status == HTTPStatus.NOT_FOUND or "Upgrade to GitHub" in refusal.reason:
+                return []
+            raise
+        return [rule.parameters for rule in rules if rule.parameters]

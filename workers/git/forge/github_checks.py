@@ -224,7 +224,7 @@ class GitHubChecks:
 
 
 def _latest(jobs: Sequence[_CheckRun], runs: Mapping[int, _WorkflowRun]) -> list[_CheckRun]:
-    """Return the jobs that no newer run of the same origin has replaced. Those of a matrix may share a name."""
+    """Return the jobs that no newer run of the same origin has replaced. A matrix may repeat a name."""
     histories = defaultdict[Hashable, list[_CheckRun]](list)
     for job in sorted(jobs, key=lambda job: job.id):
         if (run := runs.get(job.batch)) is None:

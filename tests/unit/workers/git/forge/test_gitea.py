@@ -9,7 +9,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import require_host
 from codeconvoy.workers.git.forge.gitea import GiteaForge
-from codeconvoy.workers.git.forge.protocol import RepositoryName
+from codeconvoy.workers.git.forge.protocol import ForgeCheck, RepositoryName
 from tests.support.servers.ports import CLOSED
 
 URL = f"http://{CLOSED}"
@@ -51,3 +51,88 @@ def test_rights_are_checked_once_the_first_push_is_processed():
 def test_a_repository_that_stays_empty_is_named():
     with pytest.raises(Unavailable, match="ann/shop is empty"):
         asyncio.run(BusyGitea(seconds=3_600).check_access())
+
+
+def ask(replies, work):
+    """Use a Gitea that has these replies, by their paths in the repository, and refuses all else."""
+
+    def answer(request):
+        assert str(request.url).startswith(f"{URL}/api/v1/")
+        reply = replies.get(request.url.path.removeprefix("/api/v1/repos/ann/shop"))
+        if reply is None:
+            return httpx2.Response(403, json={"message": "Forbidden"})
+        if isinstance(reply, str):
+            return httpx2.Response(200, text=reply)
+        return httpx2.Response(200, json=reply)
+
+    async def run():
+        host = require_host(f"{URL}/ann/shop.git", {"GITEA_INSTANCE_URL": URL, "GITEA_TOKEN": "made-up"})
+        async with httpx2.AsyncClient(transport=httpx2.MockTransport(answer), trust_env=False) as client:
+            return await work(GiteaForge(ForgeApi(client, host), RepositoryName("ann", "shop")))
+
+    return asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("state", "description", "outcome"),
+    [
+        ("failure", "Failing after 1s", "failed"),
+        ("failure", "Has been cancelled", "cancelled"),
+        ("success", "Has been skipped", "skipped"),
+        ("pending", "", "running"),
+    ],
+)
+def test_a_job_of_the_base_has_its_true_outcome_under_both_names(state, description, outcome):
+    status = {"id": 1, "context": "CI / a (push)", "status": state, "description": description}
+    checks = ask(
+        {"/commits/abc/status": {"statuses": [status]}}, lambda forge: forge.base_checks("main", "abc")
+    )
+    assert {check.name: check.outcome for check in checks} == {
+        "CI / a (push)": outcome,
+        "CI / a (pull_request)": outcome,
+    }
+
+
+def test_a_required_pattern_stands_for_its_matches_or_is_missing():
+    branch = {"enable_status_check": True, "status_check_contexts": ["CI / {a,b}*", r"\[d\]", "late*"]}
+    checks = [ForgeCheck(name, "abc", "", "") for name in ("CI / a (push)", "CI / c (push)", "[d]")]
+    required = ask({"/branches/main": branch}, lambda forge: forge.required_checks("main", checks, []))
+    assert required == ["CI / a (push)", "[d]", "late*"]
+
+
+def test_a_job_is_read_and_repeated_through_the_api():
+    check = ForgeCheck("CI / a (push)", "abc", "/ann/shop/actions/runs/2/jobs/0", "")
+    failing = "assert 1 == 2\n  \N{CROSS MARK}  Failure - Main pytest"
+    replies = {
+        "/actions/runs": {"workflow_runs": [{"id": 7}]},
+        "/actions/runs/7/jobs": {"jobs": [{"id": 9, "html_url": URL + check.url}]},
+        "/actions/jobs/9/logs": f"2026-01-01T00:00:00.1Z {failing}\nClean-up\n",
+    }
+    assert ask(replies, lambda forge: forge.output_of(check)) == failing
+    assert "only owners" in ask({}, lambda forge: forge.output_of(check))
+    assert ask(replies, lambda forge: forge.repeat([check])) == []
+    replies["/actions/runs/7/rerun-failed-jobs"] = ""
+    assert ask(replies, lambda forge: forge.repeat([check])) == [check]
+
+
+@pytest.mark.parametrize(
+    ("states", "required", "expected"),
+    [
+        ("COMMENT", 0, "not_needed"),
+        ("APPROVED APPROVED", 2, "awaited"),
+        ("APPROVED COMMENT", 1, "approved"),
+        ("APPROVED REQUEST_CHANGES", 0, "changes_requested"),
+        ("REQUEST_CHANGES REQUEST_REVIEW", 0, "awaited"),
+    ],
+)
+def test_the_last_verdict_of_a_reviewer_counts(states, required, expected):
+    pull = {"id": 1, "number": 1, "title": "", "state": "open", "head": {"sha": "abc"}}
+    replies = {
+        "/pulls/1": pull | {"base": {"sha": "def", "ref": "main"}},
+        "/pulls/1/reviews": [
+            {"id": i, "state": state, "official": True} for i, state in enumerate(states.split())
+        ],
+        "/branches/main": {"required_approvals": required},
+    }
+    shown = ask(replies, lambda forge: forge.pull_request(1))
+    assert ask(replies, lambda forge: forge.review_state(shown)) == expected

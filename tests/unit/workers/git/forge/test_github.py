@@ -3,11 +3,12 @@
 import asyncio
 import socket
 import time
+from dataclasses import replace
 
 import pytest
 from jsonschema import ValidationError
 
-from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
+from codeconvoy.orchestrator.actions.pull_requests.feedback import read_failure, read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.forge.api import ForgeApi
@@ -58,6 +59,19 @@ def feedback(stub, pull, *trusted):
     return ask(stub, lambda forge: read_feedback(forge, pull, trusted))
 
 
+def checks(stub, pull):
+    return ask(stub, lambda forge: forge.checks(pull, []))
+
+
+def outcomes(stub, pull):
+    return [f"{check.name} {check.outcome}" for check in checks(stub, pull)]
+
+
+def failure(stub, pull, name="tests"):
+    failed = [check for check in checks(stub, pull) if (check.name, check.outcome) == (name, "failed")]
+    return ask(stub, lambda forge: read_failure(forge, failed, str)).text
+
+
 def answer(stub, pull, item):
     ask(stub, lambda forge: forge.reply(pull, item.comment, f"Done\n\n<!-- convoy:reply {item.key} -->"))
 
@@ -71,7 +85,7 @@ def run_workflow(stub, workflow, conclusion, event="pull_request"):
     number = len(stub.workflow_runs) + 1
     job = {"id": 100 + number, "name": "tests", "conclusion": conclusion}
     run = {"id": number, "workflow_id": workflow, "event": event, "check_suite_id": number, "head_sha": TIP}
-    stub.workflow_runs.insert(0, run | {"conclusion": conclusion})
+    stub.workflow_runs.insert(0, run | {"name": "CI", "conclusion": conclusion})
     stub.jobs[number] = [job]
     check = job | {"app": {"slug": "github-actions"}, "check_suite": {"id": number}}
     stub.check_runs.setdefault(TIP, []).insert(0, check)
@@ -94,7 +108,8 @@ def test_a_draft_from_a_fork_is_opened_found_and_marked_ready(stub):
     opened(stub)
     pull = opened(stub, FORK, is_draft=True)
     assert pull.is_draft
-    assert ask(stub, lambda forge: forge.pull_requests_of(FORK, "convoy/x")) == [pull]
+    [found] = ask(stub, lambda forge: forge.pull_requests_of(FORK, "convoy/x"))
+    assert replace(found, version=pull.version) == pull
     ask(stub, lambda forge: forge.set_draft(pull, is_draft=False))
     ask(stub, lambda forge: forge.set_body(pull, "New"))
     now = ask(stub, lambda forge: forge.pull_request(pull.number))
@@ -162,9 +177,9 @@ def test_failed_checks_come_with_annotations_and_their_log_without_the_token(stu
     log = b"2026-01-01T00:00:00.1Z \x1b[31massert 1 == 2\n2026-01-01T00:00:01.1Z ##[error]Exit 1\nClean-up\n"
     with github_stub(tmp_path) as storage:
         storage.failures, stub.log_url = [Failure("/log", Reply(200, log))], f"{storage.url}/log"
-        status, run = feedback(stub, pull).items
-    assert status.title == "failed check error"
-    assert run.text.endswith("1 failed\n\na.py:4: wrong\nassert 1 == 2\n##[error]Exit 1")
+        text = failure(stub, pull)
+    assert outcomes(stub, pull)[:3] == ["success succeeded", "pending running", "error failed"]
+    assert text.endswith("1 failed\n\na.py:4: wrong\nassert 1 == 2\n##[error]Exit 1")
     assert storage.requests == [("GET /log", 200, "")]
 
 
@@ -274,7 +289,7 @@ def test_only_the_newest_run_of_each_workflow_counts(stub, refused):
     refuse(stub, *refused)
 
     def failed_jobs():
-        return [one.log.split("/")[-2] for one in ask(stub, lambda forge: forge.failed_checks(pull, []))]
+        return [one.log.split("/")[-2] for one in checks(stub, pull) if one.outcome == "failed"]
 
     run_workflow(stub, 1, "failure")
     run_workflow(stub, 2, "success")
@@ -295,26 +310,20 @@ def test_a_job_that_was_cancelled_at_its_time_limit_has_failed(stub):
     run_workflow(stub, 1, "cancelled")
     run_workflow(stub, 2, "success")
     stub.failures = [Failure("/logs", Reply(200, b"test_slow"))]
-    found = feedback(stub, pull)
-    [item] = found.items
-    assert item.text.endswith(f"{message}\ntest_slow")
-    assert found.skipped == []
+    assert failure(stub, pull).endswith(f"{message}\ntest_slow")
     run_workflow(stub, 1, "success")
-    assert feedback(stub, pull).items == []
+    assert outcomes(stub, pull) == ["tests succeeded"] * 2
 
 
 @pytest.mark.parametrize("refused", [(), ("/check-runs",), ("/annotations",)])
 def test_another_cancelled_job_is_named_until_a_newer_run_replaces_it(stub, refused):
     pull = opened(stub)
-    named = "check 'tests', which was cancelled"
     refuse(stub, *refused)
     stub.annotations = [{"path": ".github", "start_line": 1, "message": "The run was canceled by @ann."}]
     run_workflow(stub, 1, "cancelled")
-    found = feedback(stub, pull)
-    assert found.items == []
-    assert named in found.skipped
+    assert outcomes(stub, pull) == ["tests cancelled"]
     run_workflow(stub, 1, None)
-    assert named not in feedback(stub, pull).skipped
+    assert outcomes(stub, pull) == ["tests running"]
 
 
 def test_failed_jobs_of_one_name_share_a_message(stub):
@@ -322,15 +331,14 @@ def test_failed_jobs_of_one_name_share_a_message(stub):
     run_workflow(stub, 1, "failure")
     run_workflow(stub, 2, "failure")
     stub.failures = [Failure(f"/{job}/logs", Reply(200, b"log of %d" % job)) for job in (101, 102)]
-    [item] = feedback(stub, pull).items
-    assert item.text.endswith("log of 101\n\nlog of 102")
+    assert failure(stub, pull).endswith("log of 101\n\nlog of 102")
 
 
 @pytest.mark.parametrize(
     ("refused", "left", "named"),
     [
         (["/check-runs"], "review line conversation status tests", "apps other"),
-        (["/check-runs", "/actions/"], "review line conversation status", "jobs of GitHub Actions"),
+        (["/check-runs", "/actions/"], "review line conversation status", "runs of GitHub Actions"),
         (["/status$"], "review line conversation tests", "commit statuses"),
         (["/issues/1/comments"], "review line status tests", "conversation"),
         (["/graphql"], "review conversation status tests", "state of their threads"),
@@ -348,10 +356,11 @@ def test_a_missing_right_stops_no_other_source(stub, refused, left, named):
     run_workflow(stub, 1, "failure")
     refuse(stub, "/logs$", *refused)
     found = feedback(stub, pull)
-    kinds = [item.comment.kind if item.comment else item.title.split()[-1] for item in found.items]
-    assert kinds == left.split()
-    assert named in found.skipped[-1]
-    assert "HTTP 403" in found.skipped[-1]
+    skipped = list(found.skipped)
+    names = [check.name for check in ask(stub, lambda forge: forge.checks(pull, skipped))]
+    assert [item.comment.kind for item in found.items] + names == left.split()
+    assert named in skipped[0]
+    assert "HTTP 403" in skipped[0]
 
 
 def test_a_failed_check_goes_without_its_log_if_that_host_is_down(stub):
@@ -360,8 +369,8 @@ def test_a_failed_check_goes_without_its_log_if_that_host_is_down(stub):
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))
         stub.log_url = f"http://127.0.0.1:{deaf.getsockname()[1]}/log?signature=private"
-        [item] = feedback(stub, pull).items
-    assert item.text.endswith("The log can't be read: 127.0.0.1 can't be reached (ConnectError)")
+        text = failure(stub, pull)
+    assert text.endswith("The log can't be read: 127.0.0.1 can't be reached (ConnectError)")
 
 
 def test_a_watch_sees_the_comments_after_a_full_page(stub):
@@ -397,7 +406,7 @@ def test_a_green_job_of_a_matrix_does_not_hide_a_red_one_of_the_same_name(stub, 
     green = {"id": 102, "conclusion": "success"}
     stub.jobs[1].append(stub.jobs[1][0] | green)
     stub.check_runs[TIP].append(stub.check_runs[TIP][0] | green)
-    [check] = ask(stub, lambda forge: forge.failed_checks(pull, []))
+    [check] = [one for one in checks(stub, pull) if one.outcome == "failed"]
     assert check.log.endswith("/101/logs")
 
 
@@ -439,4 +448,103 @@ def test_a_quoted_comment_keeps_the_html_comments_that_it_shows_as_code(stub):
 def test_a_pull_request_needs_its_base_after_a_conflict_or_by_a_rule(stub, mergeable, state, needs_update):
     pull = opened(stub)
     stub.pulls[0].update(mergeable=mergeable, mergeable_state=state)
-    assert ask(stub, lambda forge: forge.pull_request(pull.number)).needs_update is needs_update
+    now = ask(stub, lambda forge: forge.pull_request(pull.number))
+    assert (now.needs_update, now.must_be_current) == (needs_update, state == "behind")
+
+
+@pytest.mark.parametrize(
+    ("status", "conclusion", "job", "expected"),
+    [
+        ("queued", None, "", ["workflow CI running"]),
+        ("completed", "action_required", "", ["workflow CI unapproved"]),
+        ("completed", "startup_failure", "", ["workflow CI cancelled"]),
+        ("in_progress", None, "success", ["tests succeeded", "workflow CI running"]),
+        ("waiting", None, "failure", ["tests failed", "workflow CI unapproved"]),
+        ("completed", "success", "skipped", ["tests skipped"]),
+    ],
+)
+def test_a_run_without_a_verdict_is_shown_and_never_started(stub, status, conclusion, job, expected):
+    pull = opened(stub)
+    run_workflow(stub, 1, job)
+    stub.workflow_runs[0].update(status=status, conclusion=conclusion)
+    if not job:
+        stub.check_runs.clear()
+    assert outcomes(stub, pull) == expected
+    found = checks(stub, pull)
+    assert ask(stub, lambda forge: forge.repeat(found)) == []
+    assert checks(stub, replace(pull, commit="2" * 40)) == []
+
+
+def test_the_failed_jobs_of_a_run_are_repeated_together_if_the_token_may(stub):
+    pull = opened(stub)
+    run_workflow(stub, 1, "failure")
+    stub.check_runs[TIP].append(stub.check_runs[TIP][0] | {"id": 102, "name": "lint"})
+    stub.statuses[TIP] = [{"state": "failure", "context": "jenkins"}]
+    found = checks(stub, pull)
+    stub.requests.clear()
+    assert [check.name for check in ask(stub, lambda forge: forge.repeat(found))] == ["tests", "lint"]
+    assert len(stub.requests) == 1
+    refuse(stub, "POST")
+    assert ask(stub, lambda forge: forge.repeat(found)) == []
+
+
+def test_required_checks_come_from_protection_and_rulesets(stub):
+    skipped = []
+
+    def required():
+        return ask(stub, lambda forge: forge.required_checks("release/1", [], skipped))
+
+    assert required() == []
+    stub.protection = {"required_status_checks": {"contexts": ["tests"]}}
+    stub.rules = [
+        {"type": "deletion"},
+        {"type": "required_status_checks", "parameters": {"required_status_checks": [{"context": "lint"}]}},
+    ]
+    assert required() == ["lint", "tests"]
+    stub.failures = [Failure("/rules/", Reply(403, {"message": "Upgrade to GitHub Pro"}))]
+    assert (required(), skipped) == (["tests"], [])
+    refuse(stub, "/rules/")
+    assert required() == ["tests"]
+    assert "rulesets" in skipped[0]
+
+
+@pytest.mark.parametrize(
+    ("decision", "requests", "required", "review", "expected"),
+    [
+        (None, 0, 0, "COMMENTED", "not_needed"),
+        (None, 1, 0, "COMMENTED", "awaited"),
+        (None, 0, 2, "APPROVED", "awaited"),
+        (None, 1, 1, "APPROVED", "approved"),
+        (None, 0, 0, "CHANGES_REQUESTED", "changes_requested"),
+        ("REVIEW_REQUIRED", 0, 0, "APPROVED", "awaited"),
+    ],
+)
+def test_the_state_of_reviews(stub, decision, requests, required, review, expected):
+    pull = opened(stub)
+    stub.review_decision = decision
+    stub.review_requests = requests
+    stub.rules = [{"type": "pull_request", "parameters": {"required_approving_review_count": required}}]
+    stub.reviews = [stub.post("ann", "", state=review)]
+    assert ask(stub, lambda forge: forge.review_state(pull)) == expected
+    assert ask(stub, lambda forge: forge.pull_request(1)).version != pull.version
+    refuse(stub, "/graphql")
+    assert ask(stub, lambda forge: forge.review_state(pull)) == "awaited"
+
+
+def test_a_full_look_takes_at_most_twelve_requests(stub):
+    opened(stub)
+    stub.page_size = 100
+    stub.comment_on_line("ann", "Fix it", "a.py", 1)
+    for workflow, conclusion in enumerate(("success", "failure", "skipped", None)):
+        run_workflow(stub, workflow, conclusion)
+    stub.requests.clear()
+
+    async def look(forge):
+        pull = await forge.pull_request(1)
+        await forge.required_checks("main", await forge.checks(pull, []), [])
+        await forge.review_state(pull)
+        await forge.comments(pull, [])
+        await forge.own_login()
+
+    ask(stub, look)
+    assert len(stub.requests) <= 12

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
+from codeconvoy.orchestrator.actions.pull_requests.feedback import read_failure, read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.pull_records import PullRequestState
@@ -43,6 +43,19 @@ def opened(stub, head=SHOP, title="Title", is_draft=False):
 
 def feedback(stub, pull, *trusted):
     return ask(stub, lambda forge: read_feedback(forge, pull, trusted))
+
+
+def checks(stub, pull):
+    return ask(stub, lambda forge: forge.checks(pull, []))
+
+
+def outcomes(stub, pull):
+    return [f"{check.name} {check.outcome}" for check in checks(stub, pull)]
+
+
+def failure(stub, pull, name="tests"):
+    failed = [check for check in checks(stub, pull) if (check.name, check.outcome) == (name, "failed")]
+    return ask(stub, lambda forge: read_failure(forge, failed, str)).text
 
 
 def answer(stub, pull, item):
@@ -178,17 +191,17 @@ def test_failed_jobs_of_the_pipeline_and_of_its_children(stub):
     stub.job(pipeline, "deploy", downstream_pipeline=foreign)
     stub.external = [{"id": 1, "name": "jenkins", "status": "failed", "description": "Build 7"}]
 
-    found = feedback(stub, pull)
-    assert [item.text.removeprefix("Fix the failed CI check ") for item in found.items] == [
-        "'tests'\n\nscript_failure",
-        "'web: lint'\n\ntoo long",
-        "'deploy'",
-        "'jenkins'\n\nBuild 7",
+    assert outcomes(stub, pull) == [
+        "green succeeded",
+        "unlucky cancelled",
+        "tests failed",
+        "web: lint failed",
+        "deploy failed",
+        "jenkins failed",
     ]
-    assert found.skipped == ["job 'unlucky', which has failed with runner_system_failure"]
-    for item in found.items:
-        answer(stub, pull, item)
-    assert feedback(stub, pull).items == []
+    assert failure(stub, pull, "web: lint").endswith("too long")
+    assert failure(stub, pull, "jenkins").endswith("Build 7")
+    assert "private" not in failure(stub, pull, "deploy")
 
 
 def test_only_a_failure_that_the_code_can_cause_starts_work(stub):
@@ -197,9 +210,7 @@ def test_only_a_failure_that_the_code_can_cause_starts_work(stub):
     others = ["stuck_pending_no_matching_runners", "runner_interrupted", "a_reason_of_next_year"]
     for reason in (*ours, *others):
         stub.job(pipeline, reason, failure_reason=reason)
-    found = feedback(stub, pull)
-    assert [item.title.split()[-1] for item in found.items] == ours
-    assert [line.split()[-1] for line in found.skipped] == others
+    assert [check.outcome for check in checks(stub, pull)] == ["failed"] * 3 + ["cancelled"] * 3
 
 
 @pytest.mark.parametrize(
@@ -214,12 +225,12 @@ def test_the_pipeline_of_an_older_commit_starts_nothing(stub, ref, parent, count
     pull, pipeline = with_pipeline(stub, "2" * 40, ref=ref)
     stub.parents["2" * 40] = [BASE, parent]
     stub.job(pipeline, "tests")
-    assert bool(feedback(stub, pull).items) == counts
+    assert bool(checks(stub, pull)) == counts
 
 
 def test_invalid_ci_configuration_is_a_failed_check(stub):
     pull, _ = with_pipeline(stub, yaml_errors="jobs:test config has no script")
-    assert feedback(stub, pull).items[0].text.endswith("has no script")
+    assert failure(stub, pull, "pipeline").endswith("has no script")
 
 
 def test_a_log_comes_from_its_store_without_the_token_and_without_the_clean_up(stub, tmp_path):
@@ -236,20 +247,19 @@ def test_a_log_comes_from_its_store_without_the_token_and_without_the_clean_up(s
     with gitlab_stub(tmp_path) as store:
         store.failures = [Failure("/log", Reply(200, log))]
         stub.logs[stub.job(pipeline, "tests")["id"]] = Reply(302, None, {"Location": f"{store.url}/log"})
-        [item] = feedback(stub, pull).items
-    assert item.text.endswith("'tests'\n\nassert 1 == 2\nERROR: Job failed: exit code 1")
+        text = failure(stub, pull)
+    assert text.endswith("\n\nassert 1 == 2\nERROR: Job failed: exit code 1")
     assert store.requests == [("GET /log", 200, "")]
 
 
-def test_comments_are_handled_without_the_right_to_read_pipelines(stub):
-    pull, _ = with_pipeline(stub)
-    stub.discuss("ann", "/convoy Rename it")
+def test_unreadable_pipelines_are_named(stub):
+    pull, _ = with_pipeline(stub, status="success")
+    skipped = []
     stub.failures = [Failure("/jobs$", Reply(403, {"message": "403 Forbidden"}))]
-    refused = feedback(stub, pull)
+    assert ask(stub, lambda forge: forge.checks(pull, skipped)) == []
     del stub.merge_requests[0]["head_pipeline"]
-    for found in (refused, feedback(stub, pull)):
-        assert len(found.items) == 1
-        assert "pipeline" in found.skipped[0]
+    assert ask(stub, lambda forge: forge.checks(pull, skipped)) == []
+    assert [line.partition(",")[0] for line in skipped] == ["jobs of the pipeline", "pipelines"]
 
 
 def test_a_bot_that_is_a_member_starts_work_only_if_it_is_named(stub):
@@ -267,4 +277,52 @@ def test_a_bot_that_is_a_member_starts_work_only_if_it_is_named(stub):
 def test_a_request_needs_its_target_after_a_conflict_or_by_a_rule(stub, has_conflicts, status, needs_update):
     pull = opened(stub)
     stub.merge_requests[0].update(has_conflicts=has_conflicts, detailed_merge_status=status)
-    assert ask(stub, lambda forge: forge.pull_request(pull.number)).needs_update is needs_update
+    now = ask(stub, lambda forge: forge.pull_request(pull.number))
+    assert (now.needs_update, now.must_be_current) == (needs_update, status == "need_rebase")
+
+
+def test_a_failed_job_is_retried_and_a_manual_one_is_not_started(stub):
+    pull, pipeline = with_pipeline(stub, status="manual")
+    stub.job(pipeline, "tests")
+    stub.job(pipeline, "deploy", status="manual")
+    stub.job(pipeline, "optional", status="manual", allow_failure=True)
+    found = checks(stub, pull)
+    assert ask(stub, lambda forge: forge.repeat(found)) == []
+    stub.may_retry = True
+    assert ask(stub, lambda forge: forge.repeat(found)) == found[:1]
+    assert outcomes(stub, pull) == ["tests running", "deploy unapproved", "pipeline unapproved"]
+    assert checks(stub, pull)[0].attempt != found[0].attempt
+
+
+def test_a_pipeline_that_must_succeed_requires_the_jobs_that_run(stub):
+    pull, pipeline = with_pipeline(stub, status="success")
+    stub.job(pipeline, "tests", status="success")
+    stub.job(pipeline, "alert", status="skipped")
+    found = checks(stub, pull)
+    assert ask(stub, lambda forge: forge.required_checks("main", found, [])) == []
+    stub.must_succeed = True
+    assert ask(stub, lambda forge: forge.required_checks("main", found, [])) == ["pipeline", "tests"]
+    assert ask(stub, lambda forge: forge.required_checks("main", [], [])) == ["pipeline"]
+
+
+def test_the_checks_of_the_base_are_those_of_its_push(stub):
+    stub.job(stub.pipeline(BASE, ref="main", source="push"), "tests")
+    stub.job(stub.pipeline(BASE, ref="main", source="schedule"), "nightly")
+    assert [check.name for check in ask(stub, lambda forge: forge.base_checks("main", BASE))] == ["tests"]
+
+
+@pytest.mark.parametrize(
+    ("approvals", "reviewers", "expected"),
+    [
+        ({}, [], "not_needed"),
+        ({}, ["unreviewed"], "awaited"),
+        ({"approved_by": [{}], "approvals_left": 1}, [], "awaited"),
+        ({"approved_by": [{}]}, ["approved"], "approved"),
+        ({"approved_by": [{}]}, ["approved", "requested_changes"], "changes_requested"),
+    ],
+)
+def test_the_state_of_reviews(stub, approvals, reviewers, expected):
+    pull = opened(stub)
+    stub.approvals |= approvals
+    stub.reviewers = [{"state": state} for state in reviewers]
+    assert ask(stub, lambda forge: forge.review_state(pull)) == expected

@@ -23,7 +23,9 @@ class CiVerdict:
     undecided: Sequence[str]
     """A phrase for each check without a verdict, such as `lint is skipped`."""
     is_running: bool
-    """A check that counts has not ended."""
+    """Any check has not ended. GitHub repeats a job only after its whole run."""
+    needs_names: bool
+    """No checks are named, and only skipped ones lack a verdict. Waiting would not change that."""
     is_settling: bool
     is_green: bool
 
@@ -45,11 +47,14 @@ def judge_checks(seen: PullObservation, memory: PullMemory, ci: CiSpec | None, n
     if ci and not required:
         undecided.append("no check has reported")
     has_passed = bool(required) and not (failed or undecided)
-    is_settling = has_passed and not named and now < memory.checks_at + SETTLE_MS
+    has_settled = now >= memory.checks_at + SETTLE_MS
+    is_settling = has_passed and not named and not has_settled
+    others = {check.outcome for check in checks} - {CiOutcome.SUCCEEDED}
     return CiVerdict(
         failed=failed,
         undecided=list(dict.fromkeys(undecided)),
-        is_running=any(check.outcome is CiOutcome.RUNNING for check in counted),
+        is_running=any(check.outcome is CiOutcome.RUNNING for check in checks),
+        needs_names=not named and has_settled and others == {CiOutcome.SKIPPED} and required == reported,
         is_settling=is_settling,
         is_green=has_passed and not is_settling,
     )

@@ -230,9 +230,10 @@ def _has_no_verdict(situation: PullSituation) -> PullStep | None:
         return PullStep(PullStage.CI, "all checks so far have passed; a late one gets a minute to appear")
     if not verdict.undecided:
         return None
-    if not situation.is_overdue:
+    if not (situation.is_overdue or verdict.needs_names):
         return PullStep(PullStage.CI, _listed(verdict.undecided))
-    advice = "Start them on the forge, or name the required ones: convoy pr fix --ci-check NAME"
+    command = f"convoy pr fix {situation.record.link.url} --ci-check NAME"
+    advice = f"Start them on the forge, or name the required ones: {command}"
     return PullStep(PullStage.PERSON, f"checks have given no verdict: {_listed(verdict.undecided)}. {advice}")
 
 

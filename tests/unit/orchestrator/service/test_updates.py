@@ -19,9 +19,12 @@ from codeconvoy.schemas.job_facts import (
     JobFinished,
     JobRestored,
     JobStatus,
+    PullReported,
     Submission,
 )
-from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, Pipeline, PullRequestSpec, TaskSpec
+from codeconvoy.schemas.job_spec import AcceptSpec, CiSpec, HumanSpec, Pipeline, PullRequestSpec, TaskSpec
+from codeconvoy.schemas.pull_records import PullReport, PullStage
+from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
 from codeconvoy.schemas.results import Asked, Published, PullRequestLink, Worked
 from codeconvoy.schemas.tasks import EditWork, PublishWork
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB, Topics
@@ -184,3 +187,33 @@ def test_a_job_that_has_ended_otherwise_refuses_to_be_cancelled():
     world.ends(JobStatus.SUCCEEDED)
     send(world, {"command": "cancel", "job_id": JOB})
     assert read(world, TOPICS.submission_answers)[-1]["reason"] == "the job has ended"
+
+
+def ended_with(ci):
+    world = with_goals(["a"], b"ticket", pull_request=PullRequestSpec(ci=ci))
+    world.say(JobFinished(status=JobStatus.SUCCEEDED, reason=""))
+    return world
+
+
+@pytest.mark.parametrize(
+    ("ci", "states"), [(CiSpec(), ["waiting_for_ci", "needs_person", "green", "merged"]), (None, [])]
+)
+def test_only_who_has_asked_for_ci_hears_each_state_of_the_pull_request_once(ci, states):
+    world = ended_with(ci)
+    stages = map(PullStage, ["unknown", "ci", "fix", "person", "review", "merge", "merged"])
+    facts = [
+        PullReported(report=PullReport(number=number, stage=stage, is_green=number > 4))
+        for number, stage in enumerate(stages, 1)
+    ]
+    world.say(*facts, *facts)
+    ended, *later = read(world)
+    assert ended["event"] == "ended"
+    assert [update["state"] for update in later] == states
+    assert {output.key for output in written(world)} == {"ticket"}
+
+
+def test_a_submitter_cancels_the_upkeep_after_the_end_of_its_job():
+    world = ended_with(CiSpec())
+    assert PullRecord([pull_job_of(world.job)]).upkeep
+    send(world, {"command": "cancel", "job_id": JOB, "by": "ann"})
+    assert PullRecord([pull_job_of(world.job)]).upkeep is None

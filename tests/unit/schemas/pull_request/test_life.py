@@ -214,3 +214,12 @@ def test_polls_end_with_the_pull_request(world, pull, state):
     requests = world.requests
     world.wait(HOUR)
     assert (pull.outcome, world.requests) == (state, requests)
+
+
+def test_a_job_that_is_always_skipped_asks_for_names_without_waiting_for_the_deadline(world):
+    pull = world.open(CiSpec())
+    after_ci(pull, tests="succeeded", deploy="skipped")
+    assert "--ci-check" in after_ci(pull).detail
+    pull.note(UpkeepAsked(upkeep=Upkeep(id="names", is_lasting=False, ci=CiSpec(checks=("tests",)))))
+    world.wait(120)
+    assert (pull.outcome, pull.is_draft) == (PullOutcome.GREEN, False)

@@ -214,6 +214,6 @@ def test_only_who_has_asked_for_ci_hears_each_state_of_the_pull_request_once(ci,
 
 def test_a_submitter_cancels_the_upkeep_after_the_end_of_its_job():
     world = ended_with(CiSpec())
-    assert PullRecord([pull_job_of(world.job)]).upkeep
+    assert PullRecord([pull_job_of(world.state)]).upkeep
     send(world, {"command": "cancel", "job_id": JOB, "by": "ann"})
-    assert PullRecord([pull_job_of(world.job)]).upkeep is None
+    assert PullRecord([pull_job_of(world.state)]).upkeep is None

@@ -1,7 +1,7 @@
 """Starts and steers the jobs of a group. The fleet enforces its limits, so a caller may leave at any time."""
 
 import uuid
-from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from msgspec.structs import replace
@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.group_checks import check_group
 from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.pull_status import ended_urls, read_group_pulls
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import RuleCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -28,8 +29,10 @@ from codeconvoy.schemas.job.scheduling.group import (
     JobGroup,
     target_of,
 )
-from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
+from codeconvoy.schemas.job_facts import GroupChanged, JobStatus, PullLinked
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
+from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
 
@@ -55,6 +58,23 @@ class GroupSteering:
             remedy = "`convoy jobs` shows owners and labels. Name another owner's group as OWNER/NAME"
             raise BadInput("GROUP", f"{self._owner!r} has no group {self._name!r}", remedy)
         return group
+
+    async def read_with_pulls(self) -> tuple[JobGroup, Mapping[str, PullRecord]]:
+        """Return the group, and the records of its pull requests by URL."""
+        group = await self.read()
+        return group, await read_group_pulls(self._jobs, group)
+
+    async def request_reports(self) -> bool:
+        """Have the git worker look at the open pull requests now. Return whether there are any.
+
+        The last report may be days old if the fleet was stopped. Stating a link again outdates it.
+        """
+        _, pulls = await self.read_with_pulls()
+        resting = [pull for pull in pulls.values() if not (pull.running or pull.report.stage.has_ended)]
+        for pull in resting:
+            holder = next(job for job in pull.jobs if job.link is pull.link)
+            await write_fact(self.fleet, holder.job_id, PullLinked(link=pull.link), uuid.uuid4().hex)
+        return bool(resting)
 
     async def join(self, jobs: Mapping[str, Preview], limits: Mapping[str, Any]) -> list[JobSpec]:
         """Apply the limits that a command names, and return those of its jobs that the group lacks."""
@@ -138,35 +158,50 @@ class GroupSteering:
             if not member.status.ended:
                 await cancel(self.fleet, member.job_id, user_name(), reason)
 
-    async def plan_retries(self, ended_pulls: Container[str]) -> list[JobSpec]:
-        jobs = (target.current for target in await self._resting(ended_pulls))
-        unfinished = [job for job in jobs if job.status is not JobStatus.SUCCEEDED]
+    async def plan_retries(self) -> list[JobSpec]:
+        unfinished = await self._resting(lambda job: job.status is not JobStatus.SUCCEEDED)
         return await self._successors(unfinished, lambda job_id: retry(self.fleet, job_id))
 
-    async def plan_updates(self, ended_pulls: Container[str]) -> list[JobSpec]:
+    async def plan_updates(self) -> list[JobSpec]:
         async def plan(job_id: str) -> Continuation:
             return await update(self.fleet, await find_job(self._jobs, job_id))
 
-        jobs = (target.current for target in await self._resting(ended_pulls))
-        return await self._successors([job for job in jobs if job.branch], plan)
+        return await self._successors(await self._resting(lambda job: bool(job.branch)), plan)
 
     async def open_specs(self) -> list[JobSpec]:
-        members = (await self.read()).members
-        return await self._specs_of(member for member in members if not member.status.ended)
+        """Return the jobs whose workers may be needed: the open ones, and those that the fleet may fix."""
+        group, pulls = await self.read_with_pulls()
+        kept = (pull for pull in pulls.values() if pull.upkeep and not pull.report.stage.has_ended)
+        fixable = {job.job_id for pull in kept for job in pull.jobs}
+        return await self._specs_of(
+            job for job in group.members if job.job_id in fixable or not job.status.ended
+        )
 
-    async def specs_with_pull(self, ended_pulls: Container[str]) -> list[JobSpec]:
+    async def specs_with_pull(self) -> list[JobSpec]:
         """Return the latest job of each pull request that is not merged or closed."""
-        latest = {member.pull.url: member for member in (await self.read()).members if member.pull}
-        return await self._specs_of(member for url, member in latest.items() if url not in ended_pulls)
+        group, pulls = await self.read_with_pulls()
+        latest = {member.pull.url: member for member in group.members if member.pull}
+        open_urls = pulls.keys() - ended_urls(pulls)
+        return await self._specs_of(member for url, member in latest.items() if url in open_urls)
 
     async def _specs_of(self, members: Iterable[GroupMember]) -> list[JobSpec]:
         specs = [await self._jobs.spec(member.job_id) for member in members]
         return [spec for spec in specs if spec]
 
-    async def _resting(self, ended_pulls: Container[str]) -> list[GroupTarget]:
-        """Return the targets without an open job, unless their pull request is merged or closed."""
-        targets = (target for target in (await self.read()).targets.values() if target.current.status.ended)
-        return [target for target in targets if not (target.pull and target.pull.url in ended_pulls)]
+    async def _resting(self, is_wanted: Callable[[GroupMember], bool]) -> list[GroupMember]:
+        """Return the wanted jobs of the idle targets. A pull request must be known to be open."""
+        group, pulls = await self.read_with_pulls()
+        jobs = []
+        for name, target in group.targets.items():
+            if not (target.current.status.ended and is_wanted(target.current)):
+                continue
+            if target.pull is None:
+                jobs.append(target.current)
+            elif (pull := pulls.get(target.pull.url)) is None or pull.report.stage is PullStage.UNKNOWN:
+                self.problems[name] = "it was left out, since its pull request may be closed. Try again later"
+            elif not pull.report.stage.has_ended:
+                jobs.append(target.current)
+        return jobs
 
     async def _successors(
         self, jobs: Sequence[GroupMember], plan: Callable[[str], Awaitable[Continuation]]

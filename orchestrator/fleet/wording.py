@@ -1,5 +1,7 @@
 """Formats numbers and text for people, in a terminal and on the board."""
 
+from datetime import UTC, datetime
+
 SHORT_ID = 8
 """The number of characters that are shown of an id that the user may type."""
 MAX_LINE_CHARS = 160
@@ -48,3 +50,15 @@ def short_line(text: str) -> str:
     if len(line) <= MAX_LINE_CHARS:
         return line
     return line[: MAX_LINE_CHARS - 3] + "…"
+
+
+def ago(then: int, now: int) -> str:
+    """Describe a time in the past. Both are in milliseconds since the epoch."""
+    minutes = (now - then) // 60_000
+    if minutes < 24 * 60:
+        if minutes < 1:
+            return "just now"
+        if minutes < 60:
+            return f"{minutes} min ago"
+        return f"{minutes // 60} h ago"
+    return f"{datetime.fromtimestamp(then / 1000, UTC):%Y-%m-%d}"

@@ -1,4 +1,4 @@
-"""Admits the waiting jobs of groups. It runs in the git workers, since only they have the forge's token.
+"""Admits the waiting jobs of groups. It runs in the git workers.
 
 A decision is made under a lock, and from an index that has reached the end of the log. So it includes all
 earlier ones, whichever worker has made them. Nothing is remembered: an admission that is lost is made again.
@@ -13,10 +13,10 @@ from functools import cached_property
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.pull_states import PullStates
+from codeconvoy.orchestrator.views.pull_status import ended_urls, read_group_pulls
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import ConvoyError
-from codeconvoy.schemas.job.scheduling.group import Limit, MemberPull, plan_turns
+from codeconvoy.schemas.job.scheduling.group import JobGroup, Limit, plan_turns
 from codeconvoy.schemas.job_facts import JobAdmitted
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
 from codeconvoy.workers.runtime.projection.protocol import Jobs
@@ -33,11 +33,8 @@ logger = logging.getLogger(__name__)
 class Admissions:
     """One git worker's part in the limits of groups."""
 
-    def __init__(self, fleet: Fleet, pulls: PullStates) -> None:
+    def __init__(self, fleet: Fleet) -> None:
         self._fleet = fleet
-        self._pulls = pulls
-        self._awaited: list[MemberPull] = []
-        """The pull requests of the groups that have reached their limit."""
 
     @cached_property
     def _jobs(self) -> Jobs:
@@ -52,39 +49,28 @@ class Admissions:
         return LogEnds(self._fleet.bus.reader(), self._fleet.topics.jobs, self._fleet.topics.partitions)
 
     async def run(self) -> None:
-        """Run until cancelled. A slow forge delays no other group."""
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._follow_pulls())
-            while True:
-                is_busy = False
-                with _surviving_outages(logging.DEBUG):  # the worker's engine reports these
-                    is_busy = await self.update()
-                await asyncio.sleep(BUSY_SECONDS if is_busy else IDLE_SECONDS)
-
-    async def _follow_pulls(self) -> None:
+        """Run until cancelled."""
         while True:
-            reported = self._pulls.problem
-            await self._pulls.refresh(self._awaited)
-            if self._pulls.problem not in ("", reported):
-                logger.warning("counting a pull request as open: %s", self._pulls.problem)
-            await asyncio.sleep(IDLE_SECONDS)
+            is_busy = False
+            with _surviving_outages(logging.DEBUG):  # the worker's engine reports these
+                is_busy = await self.update()
+            await asyncio.sleep(BUSY_SECONDS if is_busy else IDLE_SECONDS)
 
     async def update(self) -> bool:
         """Admit the jobs that have room. Return whether others may get room at any moment."""
         is_busy = False
-        awaited = []
         for owner, name in await self._jobs.waiting_groups():
             if (group := await self._jobs.group(owner, name)) is None:
                 continue
-            limits = set(plan_turns(group, self._pulls.ended).values())
-            if Limit.PULL_REQUESTS in limits:
-                awaited += group.pulls
+            limits = set((await self._plan(group)).values())
             if None in limits:
                 with _surviving_outages(logging.WARNING):
                     await self._admit(owner, name)
             is_busy = is_busy or None in limits or any(member.is_working for member in group.members)
-        self._awaited = awaited
         return is_busy
+
+    async def _plan(self, group: JobGroup) -> dict[str, Limit | None]:
+        return plan_turns(group, ended_urls(await read_group_pulls(self._jobs, group)))
 
     async def _admit(self, owner: str, name: str) -> None:
         key = f"{{{self._fleet.redis_prefix}:admission}}:{name}:{owner}"
@@ -94,7 +80,7 @@ class Admissions:
         try:
             if group := await self._jobs.group(owner, name, await self._ends.of_all()):
                 admitted = JobAdmitted(usd=group.spec.usd, rules=group.spec.rules)
-                turns = plan_turns(group, self._pulls.ended)
+                turns = await self._plan(group)
                 await lock.reacquire()  # raises if the lock has expired, or was lost with Redis
                 await self._producer.write(
                     [self._outgoing(job_id, admitted) for job_id, limit in turns.items() if limit is None]

@@ -76,6 +76,7 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "commits": published.commits if published else 0,
         "red_branch": job.published.red_branch if job.published else "",
         "pull_request": view.pull_request,
+        "pull_status": view.pull_status,
         "commands": list(view.next_commands.values()),
         "left_in_queue": [state.task.task_id for state in view.left_in_queue],
         "weakened": [

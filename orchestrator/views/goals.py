@@ -74,7 +74,7 @@ class ResultState(StrEnum):
     READY = "ready"
     """Its changes are in the result, and the user's branch lacks them."""
     APPLIED = "applied"
-    """The user's branch has its changes."""
+    """The user's branch has its changes, or its pull request was merged."""
     DONE = "done"
     """It has succeeded without changing a file."""
     DROPPED = "dropped"

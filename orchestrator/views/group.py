@@ -10,15 +10,19 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, short_line
-from codeconvoy.orchestrator.views.pull_states import PullStates
+from codeconvoy.orchestrator.views.pull_status import PullStatus, ended_urls, status_of
 from codeconvoy.orchestrator.views.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.scheduling.group import GroupTarget, JobGroup, Limit, plan_turns
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_updates import PullOutcome
+from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.record import PullRecord
 
 UNUSABLE = "unusable"
 _FINISHED = ("clean", "ready", "open", "merged", "closed", "published")
+_PULL_STATES = {PullStage.UNKNOWN: "published", PullStage.MERGED: "merged", PullStage.CLOSED: "closed"}
 _AWAITED = {
     None: "a git worker",
     Limit.TARGETS: "its turn",
@@ -40,6 +44,7 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
     spent_usd: float = 0.0
     branch: str = ""
     pull_request: str = ""
+    pull_status: PullStatus | None = None
 
 
 class GroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,7 +55,7 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
     spent_usd: float
     budget_usd: float
     is_working: bool
-    """A target works or is about to. Otherwise nothing happens until a person acts."""
+    """A target works or is about to. Otherwise nothing happens until a person or CI acts."""
     next: str
     warning: str
     targets: list[TargetRow]
@@ -58,6 +63,8 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_finished(self) -> bool:
         """Whether all is done that was asked for. With a pilot, the other targets are meant to wait."""
+        if any(row.pull_status and row.pull_status.lacks_ci for row in self.targets):
+            return False
         held = f"for {_AWAITED[Limit.PILOT]}"
         return all(row.state in _FINISHED or row.reason == held for row in self.targets)
 
@@ -68,9 +75,12 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
         return f"{counts}; {dollars(self.spent_usd)}{budget} spent"
 
 
-def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] | None = None) -> GroupView:
+def view_group(
+    group: JobGroup, pulls: Mapping[str, PullRecord], unusable: Mapping[str, str] | None = None
+) -> GroupView:
     """Return a group's table. `unusable` has the reasons why a command could start no job for a target."""
-    turns = plan_turns(group, pulls.ended)
+    turns = plan_turns(group, ended_urls(pulls))
+    statuses = {url: status_of(record) for url, record in pulls.items()}
     unusable = {**group.unusable, **(unusable or {})}
     names = short_names({*group.targets, *unusable})
     rows = {
@@ -78,8 +88,8 @@ def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] |
         for target, reason in unusable.items()
     }
     for name, target in group.targets.items():
-        state, reason = _state_of(target, turns, pulls)
         pull_url = target.pull.url if target.pull else ""
+        state, reason = _state_of(target, turns, statuses.get(pull_url))
         rows[name] = TargetRow(
             target=name,
             name=names[name],
@@ -90,9 +100,11 @@ def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] |
             spent_usd=target.usd,
             branch=next((job.branch for job in reversed(target.jobs) if job.branch), ""),
             pull_request=pull_url,
+            pull_status=statuses.get(pull_url),
         )
     is_working = None in turns.values() or any(member.is_working for member in group.members)
     next_command = "" if is_working else _next_command(group.spec.name, turns.values(), rows.values())
+    unread = (pull for pull in statuses.values() if pull.stage is PullStage.UNKNOWN and pull.reported_at)
     return GroupView(
         group=group.spec.name,
         owner=group.owner,
@@ -100,9 +112,19 @@ def view_group(group: JobGroup, pulls: PullStates, unusable: Mapping[str, str] |
         budget_usd=group.spec.usd,
         is_working=is_working,
         next=next_command,
-        warning=pulls.problem,
+        warning=next((f"the state of {pull.url} can't be read: {pull.detail}" for pull in unread), ""),
         targets=[rows[name] for name in sorted(rows)],
     )
+
+
+def awaits_ci(record: PullRecord, now: int) -> bool:
+    """Return whether the fleet is still getting CI's verdict. A silent forge has as long as CI has."""
+    if record.ci is None or record.upkeep is None:
+        return False
+    if (outcome := PullOutcome.of(record.report)) is not None:
+        return outcome is PullOutcome.WAITING_FOR_CI
+    since = max(record.last_report.at, *(job.ended_at for job in record.jobs))
+    return now < since + 1000 * record.ci.deadline_seconds
 
 
 async def with_delays(fleet: Fleet, view: GroupView) -> GroupView:
@@ -134,14 +156,17 @@ def short_names(targets: Collection[str]) -> dict[str, str]:
     return names
 
 
-def _state_of(target: GroupTarget, turns: Mapping[str, Limit | None], pulls: PullStates) -> tuple[str, str]:
+def _state_of(
+    target: GroupTarget, turns: Mapping[str, Limit | None], pull: PullStatus | None
+) -> tuple[str, str]:
     job = target.current
     if job.is_waiting:
         return "waiting", f"for {_AWAITED[turns[job.job_id]]}"
     if job.is_working:
         return "working", ""
-    if target.pull and (job.status is JobStatus.SUCCEEDED or target.pull.url in pulls.ended):
-        return str(pulls.known.get(target.pull.url, "published")), ""
+    stage = pull.stage if pull else PullStage.UNKNOWN
+    if target.pull and (job.status is JobStatus.SUCCEEDED or stage.has_ended):
+        return _PULL_STATES.get(stage, "open"), ""
     if job.status is not JobStatus.SUCCEEDED:
         return str(job.status), job.reason
     return ("ready" if any(member.has_changes for member in target.jobs) else "clean"), ""

@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.views.goals import GoalView, ResultState, goals_of,
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
 from codeconvoy.orchestrator.views.left_work import before_retry, has_work_left
 from codeconvoy.orchestrator.views.owners import result_owners
+from codeconvoy.orchestrator.views.pull_status import PullStatus, read_job_pulls
 from codeconvoy.orchestrator.views.result_goals import InboxGoal, follow_goals
 from codeconvoy.orchestrator.views.titles import first_line, reason_of
 from codeconvoy.orchestrator.views.undone import UNDONE, undone_files
@@ -101,7 +102,7 @@ class BranchInbox:
 
     @property
     def is_pending(self) -> bool:
-        return bool(self.next_command or self.to_apply)
+        return bool(self.next_command or self.to_apply or self.open_pulls)
 
     def goals_of_job(self, job_id: str) -> list[GoalView]:
         """Return the goals of one job as they are now, after later jobs and on the user's branch."""
@@ -157,6 +158,19 @@ class BranchInbox:
         if link is not None and link.url:
             return link
         return None
+
+    @cached_property
+    def pulls(self) -> Sequence[PullStatus]:
+        """The pull requests that have not ended, and those of the goals that are shown."""
+        shown = {goal.workspace for goal in self.goals}
+        statuses = {view.pull.workspace: view.pull_status for view in self.views if view.pull}
+        return [
+            pull for name, pull in statuses.items() if pull and (name in shown or not pull.stage.has_ended)
+        ]
+
+    @property
+    def open_pulls(self) -> list[PullStatus]:
+        return [pull for pull in self.pulls if not pull.stage.has_ended]
 
     @cached_property
     def problem(self) -> str:
@@ -305,6 +319,7 @@ def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
         "owner": inbox.owner,
         "result_branch": inbox.result_branch,
         "goals": [goal_json(goal.view) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
+        "pull_requests": inbox.pulls,
         "problem": inbox.problem,
         "next": inbox.next_command,
         "before_next": inbox.before_next,
@@ -355,13 +370,14 @@ async def read_inboxes(
     specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.plan_only]
     workspaces = await _read_workspaces(fleet, [name for job, _ in specs for name in _workspace_names(job)])
     finder = BranchFinder()
+    pulls = await read_job_pulls(fleet.jobs(), jobs)
     open_repository = cache(UserRepository)
     here = repository_around(directory) if directory else None
     by_branch: dict[UserBranch, list[JobView]] = {}
     for job, spec in specs:
         workspace = workspaces.get(spec.workspace) if job.imported else None
         worktree, ref = finder.place_of(job, workspace.view.base if workspace else None)
-        view = await _read_view(fleet, job, workspace)
+        view = replace(await _read_view(fleet, job, workspace), pull=pulls.get(job.job_id))
         by_branch.setdefault(open_repository(worktree).branch_of(ref), []).append(view)
 
     bases = {name: workspace.view.base for name, workspace in workspaces.items()}

@@ -8,6 +8,7 @@ from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.pull_status import PullStatus
 from codeconvoy.orchestrator.views.titles import describe_overlap, job_title, short_goal, subject_of
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import describe_findings
@@ -76,6 +77,8 @@ class JobReport:
     """`undone` or `partly undone` if `convoy undo` has taken back changes of the job."""
     ceiling: str = ""
     """The operator's setting at whose limit the job has ended, if any. No budget lifts that."""
+    pull_status: PullStatus | None = None
+    """What its pull request waits for. If CI is the last check, `status` does not include CI's verdict."""
 
     @property
     def has_succeeded(self) -> bool:
@@ -115,6 +118,7 @@ class JobEvent:
             f"job {job.status}{count}"
             + (", needs you" if job.requests else "")
             + (f": {job.reason}" if job.reason else "")
+            + (f"; pull request: {job.pull_status.phrase}" if job.pull_status else "")
         )
 
 
@@ -142,6 +146,7 @@ def report_of(view: JobView, now: int) -> JobReport:
         warnings=tuple(_warnings(view)),
         undone=undo_status,
         ceiling=job.closing.ceiling,
+        pull_status=view.pull_status,
     )
 
 

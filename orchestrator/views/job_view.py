@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.views.campaign import CampaignView, campaign_of
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
 from codeconvoy.orchestrator.views.gate import read_workspace, with_usual_time
 from codeconvoy.orchestrator.views.left_work import job_commands
+from codeconvoy.orchestrator.views.pull_status import PullStatus, asks_for_ci, read_job_pulls, status_of
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import TaskHistory, Timeline
 from codeconvoy.orchestrator.views.titles import subject_of
@@ -34,6 +35,7 @@ from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.results import Overlap, Published, PullRequestLink, Worked
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.undoes import is_undo
@@ -49,10 +51,12 @@ class JobView:
     """The history of its tasks, which takes a read of the job's whole log."""
     undone: UndoneFiles | None = None
     """What `convoy undo` has taken back."""
+    pull: PullRecord | None = None
+    """The record of its workspace's pull request, once it has ended."""
 
     @property
     def status(self) -> str:
-        return shown_status(self.job, self.undone)
+        return shown_status(self.job, self.undone, self.pull)
 
     @property
     def undone_tasks(self) -> Mapping[str, str]:
@@ -243,6 +247,19 @@ class JobView:
             return None
         return job.published.pull_request
 
+    @property
+    def pull_status(self) -> PullStatus | None:
+        return status_of(self.pull) if self.pull else None
+
+    @property
+    def ci_note(self) -> str:
+        """The checks that judge the published work, if CI is the last one."""
+        if self.job.spec is None or self.published is None or not asks_for_ci(self.job):
+            return ""
+        if self.job.spec.check:
+            return "a local check ran first, and CI is the last check"
+        return "no local check ran, so CI is the only check"
+
     # What the job has left
 
     @property
@@ -278,7 +295,8 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
     # A live view is read several times a second, and an undo is one of the changes that the job lacks.
     may_be_undone = workspace is not None and workspace.changes - job.since > job.tally.changes
     undone = (await read_job_views(fleet, [job]))[0].undone if may_be_undone else None
-    return JobView(job, observed, timeline, undone)
+    pulls = await read_job_pulls(fleet.jobs(), [job])
+    return JobView(job, observed, timeline, undone, pulls.get(job.job_id))
 
 
 async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView]:
@@ -298,7 +316,8 @@ async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView
                 undone.update({job.job_id: undone_files(job, changes) for job in members})
 
     await read_each(read, list(by_workspace))
-    return [JobView(job, undone=undone.get(job.job_id)) for job in jobs]
+    pulls = await read_job_pulls(fleet.jobs(), jobs)
+    return [JobView(job, undone=undone.get(job.job_id), pull=pulls.get(job.job_id)) for job in jobs]
 
 
 async def with_absent_roles(fleet: Fleet, view: JobView) -> JobView:

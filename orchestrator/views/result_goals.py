@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.views.goals import (
 )
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
+from codeconvoy.orchestrator.views.pull_status import has_merged
 from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
@@ -225,6 +226,11 @@ def _on_branch(
     paths = {path for change in kept for path in workspace.kept_paths(change)}
     if states == {ChangeState.APPLIED}:
         return goal.standing_as(ResultState.APPLIED)
+    job_ids = {change.job_id for change in kept}
+    makers = [view for view, _ in attempts if view.job.job_id in job_ids]
+    pull = makers[-1].pull if makers and ChangeState.UNPUBLISHED not in states else None
+    if pull and has_merged(pull, (view.job for view in makers)):
+        return goal.standing_as(ResultState.APPLIED, f"merged in pull request #{pull.link.number}")
     if _was_carried_away(attempts, workspace, kept):
         return goal.standing_as(ResultState.DONE, f"nothing left to change on {branch}")
     if ChangeState.DISCARDED in states:

@@ -3,8 +3,10 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from codeconvoy.orchestrator.views.pull_status import status_with_ci
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.undoes import is_undo, reverted_paths, takes_back
 
@@ -31,11 +33,11 @@ class UndoneFiles:
         return UNDONE
 
 
-def shown_status(job: JobState, undone: UndoneFiles | None) -> str:
+def shown_status(job: JobState, undone: UndoneFiles | None, pull: PullRecord | None = None) -> str:
     """Return the status that people are shown. An undo replaces that of a job that has ended."""
     if undone and job.ended:
         return undone.status
-    return job.status
+    return status_with_ci(job, pull)
 
 
 def undone_files(job: JobState, changes: Sequence[Change]) -> UndoneFiles | None:

@@ -77,14 +77,14 @@ def states(table):
 
 
 def with_pull_states(fleet, table):
-    """Return the table, or a newer one if it warns that the busy forge could not be asked."""
+    """Return the table, or a newer one if the fleet has no report on a pull request yet."""
 
     def look():
         newer = fleet.convoy("status", table["group"], "-o", "json").json()
-        return None if newer["warning"] or newer["is_working"] else newer
+        return None if "published" in states(newer) or newer["is_working"] else newer
 
-    if table.get("warning"):  # a dry run has no such key
-        return until(look, table["warning"])
+    if "published" in states(table):
+        return until(look, fleet.logs, JOB_SECONDS)
     return table
 
 
@@ -118,6 +118,10 @@ def test_seven_repositories_get_four_pull_requests_although_the_command_is_kille
     table = with_pull_states(fleet, repeated.json())
     assert states(table) == ["clean", "clean", "failed", *["open"] * 4], table
     assert repeated.status == 1
+    assert {row["pull_status"]["stage"] for row in table["targets"] if row["pull_request"]} <= {
+        "review",
+        "merge",
+    }
     (red,) = (line for line in fleet.convoy("status", "modern").good().out.splitlines() if "shop-02" in line)
     assert "the check fails already" in red
     assert len(fleet.ask(lambda connected: connected.jobs().summaries())) == 7

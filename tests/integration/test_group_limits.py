@@ -11,7 +11,6 @@ from prometheus_client import CollectorRegistry
 from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.service.admissions import Admissions
-from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas.errors import OverBudget, Unavailable
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.roles import Role, RoleKind
@@ -78,7 +77,7 @@ def test_workers_that_race_keep_each_owners_limits_although_redis_is_lost(kafka,
             steering = GroupSteering(fleet, owner, "same")
             await steering.read()
             for _ in range(2):
-                await asyncio.gather(*(Admissions(fleet, PullStates({})).update() for _ in range(2)))
+                await asyncio.gather(*(Admissions(fleet).update() for _ in range(2)))
             assert [member.is_working for member in (await steering.read()).members] == [True, True, False]
         assert (await fleet.jobs().spec(job_id)).labels == {"group": "same"}
         worker = budgeted(fleet, model)

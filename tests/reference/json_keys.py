@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.actions import apply, take_over
 from codeconvoy.orchestrator.admin.audit.report import Check
 from codeconvoy.orchestrator.admin.migration.record_plan import MigrationSummary
 from codeconvoy.orchestrator.admin.operations import doctor_findings, rebuild, rights
-from codeconvoy.orchestrator.views import campaign, decisions, goals, waiting
+from codeconvoy.orchestrator.views import campaign, decisions, goals, pull_status, waiting
 from codeconvoy.orchestrator.views.conflict_sides import Side
 from codeconvoy.orchestrator.views.group import GroupView, TargetRow
 from codeconvoy.schemas import (
@@ -22,8 +22,10 @@ from codeconvoy.schemas import (
     findings,
     job_facts,
     job_spec,
+    job_updates,
     messages,
     problems,
+    pull_records,
     results,
 )
 from codeconvoy.schemas.answers import AnswerKind
@@ -102,6 +104,7 @@ class Job(Shape):
     commits: int = "The number of commits on top of `base_commit`, including those of earlier jobs."
     red_branch: str = "The branch with landed changes that fail the check, if there is one."
     pull_request: PullRequest | None = "The pull request, once a job that has one has ended."
+    pull_status: PullStatus | None = "What that pull request waits for. `status` lacks the verdict of CI."
     commands: list[str] = "Commands that continue or publish the work of a job that has ended."
     left_in_queue: list[str] = "The ids of the tasks that were cancelled while they waited for the gate."
     weakened: list[TaskFinding] = "The tests, or parts of the check, that landed changes have weakened."
@@ -283,6 +286,31 @@ class PullRequest(Shape, source=results.PullRequestLink):
     jobs = "The ids of the jobs that its description covers."
     note = "A note, for example on a part of the description that was not updated."
     problem = "Why the latest job could not push or update the pull request, with the remedy."
+
+
+class PullStatus(Shape, source=pull_status.PullStatus):
+    """The fleet's latest report on a pull request."""
+
+
+class PullStage(Shape, source=pull_records.PullStage):
+    UNKNOWN = "The fleet has not looked yet, or the forge has not answered."
+    CI = "It waits for checks."
+    FIX = "It waits for the fix of a red check or a comment."
+    CONFLICT = "It needs the new commits of its base."
+    CHANGES_REQUESTED = "A reviewer has requested changes."
+    REVIEW = "It waits for a review."
+    MERGE = "It waits only for the merge."
+    PERSON = "The fleet can't go on without a person."
+    MERGED = "It was merged."
+    CLOSED = "It was closed without a merge."
+
+
+class PullOutcome(Shape, source=job_updates.PullOutcome):
+    WAITING_FOR_CI = "CI has not passed yet."
+    GREEN = "Its head has passed CI."
+    NEEDS_PERSON = "The fleet can't go on without a person."
+    MERGED = "It was merged."
+    CLOSED = "It was closed without a merge."
 
 
 class PullRequestSettings(Shape, source=job_spec.PullRequestSpec):
@@ -476,6 +504,7 @@ class BranchResult(Shape):
     owner: str = "The owner of the result; empty if it has none."
     result_branch: str = "The branch that holds the result; empty until it is chosen."
     goals: list[ResultGoal] = "The goals that are pending, and the others of the latest workspace."
+    pull_requests: list[PullStatus] = "The open pull requests, and those of these goals."
     problem: str = "Why the latest job has not succeeded, if none of its goals shows that."
     next: str = "The command that comes next; empty if nothing is left to do."
     before_next: str = "What a person must do before that command can help, such as raising a ceiling."
@@ -1089,7 +1118,7 @@ class Group(Shape, source=GroupView):
     owner = "The owner of its jobs."
     spent_usd = "The cost of all its jobs."
     budget_usd = "Its budget; 0: none."
-    is_working = "Whether a target works or is about to. Otherwise nothing happens until a person acts."
+    is_working = "Whether a target works or is about to. Otherwise the group waits for a person or for CI."
     next = "The command that continues the group, if there is one."
     warning = "Why the state of a pull request could not be read."
     targets = "A row for each target."
@@ -1107,6 +1136,7 @@ class GroupTarget(Shape, source=TargetRow):
     spent_usd = "The cost of its jobs."
     branch = "The branch with its changes, if any."
     pull_request = "The URL of its pull request, if any."
+    pull_status = "What its pull request waits for."
 
 
 class TriedTarget(Shape):

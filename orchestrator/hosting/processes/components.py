@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.output_writer import OutputWriter
+from codeconvoy.orchestrator.service.pull_metrics import PullMetrics
 from codeconvoy.orchestrator.service.submission_metrics import SubmissionMetrics
 from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
@@ -125,6 +126,10 @@ class ComponentMaker:
         return GateMetrics(self._registry)
 
     @cached_property
+    def _pulls(self) -> PullMetrics:
+        return PullMetrics(self._registry)
+
+    @cached_property
     def _submissions(self) -> SubmissionMetrics:
         return SubmissionMetrics(self._registry, self._fleet.topics)
 
@@ -188,7 +193,6 @@ class ComponentMaker:
         from codeconvoy.orchestrator.actions.pull_requests.poller import PullPoller
         from codeconvoy.orchestrator.service.admissions import Admissions
         from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
-        from codeconvoy.orchestrator.views.pull_states import PullStates
         from codeconvoy.workers.roles.factory import check_role
         from codeconvoy.workers.roles.handlers import Handlers
 
@@ -212,9 +216,9 @@ class ComponentMaker:
         pool = self._pool(role, handler, slots, health, pause)
         loops: list[Engine] = [pool, chain.watch, partial(announce, fleet, role)]
         if role == GIT_ROLE:
-            poller = PullPoller(fleet, FleetPullWork(fleet, os.environ))
+            poller = PullPoller(fleet, FleetPullWork(fleet, os.environ), self._pulls.count)
             loops.append(partial(_run_until_stopped, poller.run))
-            loops.append(partial(_run_until_stopped, Admissions(fleet, PullStates(os.environ)).run))
+            loops.append(partial(_run_until_stopped, Admissions(fleet).run))
         return partial(run_all, loops)
 
     def _chain(self, agent_id: str) -> Chain:

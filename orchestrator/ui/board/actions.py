@@ -33,6 +33,7 @@ from codeconvoy.orchestrator.views.conflict_sides import Side
 from codeconvoy.orchestrator.views.job_result import read_job_changes
 from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.lookup import continuations, latest_retry
+from codeconvoy.orchestrator.views.pull_status import status_with_ci
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
@@ -68,7 +69,7 @@ async def start_job(visit: Visit, form: Form) -> ActionResult:
 async def cancel_job(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
     if job.ended:
-        return ActionResult(f"The job has ended already: {job.status}.", job_url(job.job_id))
+        return ActionResult(f"The job has ended already: {status_with_ci(job)}.", job_url(job.job_id))
     await visit.control.steering(visit.fleet).cancel(job.job_id, form.text("reason"))
     return ActionResult("Cancelling. What is ready stays in the result.", job_url(job.job_id))
 
@@ -77,7 +78,9 @@ async def retry_job(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
     if (latest := latest_retry(job, await visit.family(job))).job_id != job.job_id:
         return ActionResult("This job continues it already.", job_url(latest.job_id), leaves_page=True)
-    message = "The job has succeeded: nothing is left to do." if job.ended else "The job goes on."
+    message = (
+        f"The job has {status_with_ci(job)}: nothing is left to do." if job.ended else "The job goes on."
+    )
     retry = partial(Steering.retry, wanted=job.job_id, budget=form.amount("budget"))
     return await _steer(visit, retry, message)
 

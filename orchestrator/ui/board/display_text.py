@@ -1,7 +1,6 @@
 """Makes text from users, agents and repositories safe and readable on a page."""
 
 import re
-from datetime import UTC, datetime
 
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.schemas.excerpts import without_colours
@@ -40,18 +39,6 @@ def spoken(state: str) -> str:
 def terminal_text(output: str) -> str:
     """Return the output of a command without colours. Each state of a progress bar becomes a line."""
     return without_colours(output).replace("\r\n", "\n").replace("\r", "\n")
-
-
-def ago(then: int, now: int) -> str:
-    """Describe a time in the past. Both are in milliseconds since the epoch."""
-    minutes = (now - then) // 60_000
-    if minutes < 24 * 60:
-        if minutes < 1:
-            return "just now"
-        if minutes < 60:
-            return f"{minutes} min ago"
-        return f"{minutes // 60} h ago"
-    return f"{datetime.fromtimestamp(then / 1000, UTC):%Y-%m-%d}"
 
 
 def short_duration(seconds: float) -> str:

@@ -15,7 +15,7 @@ from markdown_it.utils import EnvType, OptionsDict
 from markupsafe import Markup, escape
 
 from codeconvoy.orchestrator.fleet.fleet import now_ms
-from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.fleet.wording import ago, counted
 from codeconvoy.orchestrator.ui.board import display_text as text
 from codeconvoy.orchestrator.ui.board import urls
 from codeconvoy.orchestrator.ui.board.highlighting import as_html, lex
@@ -119,7 +119,7 @@ class Renderer:
         )
         helpers = (
             *(urls.job_url, urls.task_url, urls.change_url, urls.file_url, urls.conflict_url),
-            *(text.ago, text.short_duration, text.terminal_text, text.money),
+            *(ago, text.short_duration, text.terminal_text, text.money),
             *(counted, dollars, budget_parts, cents, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, titles.task_title, titles.job_title, titles.reason_of),
             most_urgent,

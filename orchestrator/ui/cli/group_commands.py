@@ -1,8 +1,8 @@
 """What the commands do if they are given a group. Each ends with the group's table."""
 
 import asyncio
-import os
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack
 from functools import cache
 from itertools import count
 from typing import TypeVar
@@ -11,7 +11,8 @@ import msgspec
 import typer
 
 from codeconvoy.orchestrator.client.groups import GroupSteering
-from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -23,14 +24,16 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, result_cell
-from codeconvoy.orchestrator.views.group import GroupView, view_group, with_delays
-from codeconvoy.orchestrator.views.pull_states import PullStates
+from codeconvoy.orchestrator.views.group import GroupView, awaits_ci, view_group, with_delays
+from codeconvoy.orchestrator.views.pull_status import ended_urls
 from codeconvoy.schemas.errors import BadInput, ConvoyError
-from codeconvoy.schemas.job.scheduling.group import target_of
+from codeconvoy.schemas.job.scheduling.group import Limit, plan_turns, target_of
 from codeconvoy.schemas.job_spec import JobSpec
 
 POLL_SECONDS = 0.5
 POLLS_PER_EXPLANATION = 20
+POLLS_PER_REPORT = 120
+"""The wait for the next report on a pull request. After it, the others count as unknown."""
 T = TypeVar("T")
 
 
@@ -43,7 +46,6 @@ class GroupCommands:
         self._owner = owner
         self._name = name
         self._output = output
-        self._pulls = PullStates(os.environ)
         self._control = terminal_control()
 
     def status(self) -> None:
@@ -77,18 +79,17 @@ class GroupCommands:
         async def plan(group: GroupSteering) -> list[JobSpec]:
             for text in rules:
                 await group.add_rule(text)
-            return await group.plan_retries(self._pulls.ended)
+            return await group.plan_retries()
 
         self._continue(plan, budget)
 
     def update(self, budget: float | None) -> None:
-        self._continue(lambda group: group.plan_updates(self._pulls.ended), budget)
+        self._continue(GroupSteering.plan_updates, budget)
 
     def fix(self, fix_one: Callable[[str], None]) -> None:
         """Call `fix_one` with the workspace of each pull request that is not known to have ended."""
         with stored_fleet(writes=True):
-            self.steer(self._view)
-            for spec in self.steer(lambda group: group.specs_with_pull(self._pulls.ended)):
+            for spec in self.steer(GroupSteering.specs_with_pull):
                 try:
                     fix_one(spec.workspace)
                 except ConvoyError as error:
@@ -104,8 +105,10 @@ class GroupCommands:
     ) -> None:
         if budget == 0:
             raise BadInput("--budget", "a group's budget can't be removed", "Give its new total")
-        with stored_fleet(writes=True):
-            self.steer(self._view)
+        with stored_fleet(writes=True), ExitStack() as workers:
+            if self.steer(GroupSteering.request_reports):
+                workers.enter_context(self._control.attend_group(self.steer(GroupSteering.open_specs)))
+                self.steer(self._await_reports)
             specs = self.steer(plan)
             with self._control.attend_group([*specs, *self.steer(GroupSteering.open_specs)]) as kind:
                 if budget is not None:
@@ -132,7 +135,7 @@ class GroupCommands:
     def watch(self, kind: FleetKind) -> None:
         """Follow the group until it needs a person. Exit with 1 unless all targets are finished."""
         try:
-            view = self.steer(self._follow)
+            view = self.steer(self._follow_with_pulls)
         except KeyboardInterrupt:
             if kind is FleetKind.STANDING:
                 print_note(f"The group is still running. Cancel it: convoy cancel {self._name}")
@@ -144,32 +147,73 @@ class GroupCommands:
             raise typer.Exit(1)
 
     async def _view(self, steering: GroupSteering) -> GroupView:
-        group = await self._control.read_through_outage(steering.read)
-        await self._pulls.refresh(group.pulls)
-        return view_group(group, self._pulls, self.problems)
+        group, pulls = await self._control.read_through_outage(steering.read_with_pulls)
+        return view_group(group, pulls, self.problems)
+
+    async def _await_reports(self, steering: GroupSteering) -> None:
+        """Wait until the git worker has looked at each pull request, or makes no more progress."""
+        fewest = None
+        polls = 0
+        while polls < POLLS_PER_REPORT:
+            _, pulls = await self._control.read_through_outage(steering.read_with_pulls)
+            left = len([pull for pull in pulls.values() if not pull.report.at])
+            if not left:
+                return
+            if fewest is None or left < fewest:
+                fewest = left
+                polls = 0
+            polls += 1
+            if polls == POLLS_PER_EXPLANATION:
+                print_note(f"Waiting for the git worker to look at {counted(left, 'pull request')}")
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def _follow_with_pulls(self, steering: GroupSteering) -> GroupView:
+        """Follow the jobs and CI, and return a table that has a report on each pull request."""
+        group, pulls = await self._control.read_through_outage(steering.read_with_pulls)
+        if Limit.PULL_REQUESTS in plan_turns(group, ended_urls(pulls)).values():
+            await steering.request_reports()  # some may have been merged while the fleet was stopped
+        while True:
+            await self._follow(steering, waits_for_ci=True)
+            await self._await_reports(steering)
+            view, is_busy = await self._progress(steering, waits_for_ci=True)
+            if not is_busy:
+                return view
+
+    async def _progress(self, steering: GroupSteering, *, waits_for_ci: bool) -> tuple[GroupView, bool]:
+        """Return the table, and whether there is more to wait for."""
+        group, pulls = await self._control.read_through_outage(steering.read_with_pulls)
+        view = view_group(group, pulls, self.problems)
+        is_ci_due = waits_for_ci and any(awaits_ci(pull, now_ms()) for pull in pulls.values())
+        return view, view.is_working or is_ci_due
 
     async def _explained_view(self, steering: GroupSteering) -> GroupView:
         view = await self._view(steering)
         return await self._control.read_through_outage(lambda: with_delays(steering.fleet, view))
 
-    async def _follow(self, steering: GroupSteering) -> GroupView:
-        shown: dict[str, str] = {}
+    async def _follow(self, steering: GroupSteering, *, waits_for_ci: bool = False) -> GroupView:
+        shown: dict[str, tuple[str, str]] = {}
         note_once = cache(print_note)
         polls = count(1)
-        while (view := await self._view(steering)).is_working:
+        while True:
+            view, is_busy = await self._progress(steering, waits_for_ci=waits_for_ci)
+            if not is_busy:
+                return view
             if self._output is Output.TEXT:
-                if not shown:
-                    print_note(f"{self._name}: {view.summary}. For the table: convoy status {self._name}")
-                for row in view.targets:
-                    if row.state != shown.get(row.target, "waiting"):
-                        print_note(f"{row.name}: {row.state} {result_cell(row)}".rstrip())
-                    shown[row.target] = row.state
+                self._print_changes(view, shown)
             if next(polls) % POLLS_PER_EXPLANATION == 0:
                 for row in (await self._explained_view(steering)).targets:
                     if row.state == "working" and row.reason:
                         note_once(f"{row.name}: {row.reason}")
             await asyncio.sleep(POLL_SECONDS)
-        return view
+
+    def _print_changes(self, view: GroupView, shown: dict[str, tuple[str, str]]) -> None:
+        if not shown:
+            print_note(f"{self._name}: {view.summary}. For the table: convoy status {self._name}")
+        for row in view.targets:
+            state = row.state, row.pull_status.phrase if row.pull_status else ""
+            if state != shown.get(row.target, ("waiting", "")):
+                print_note(f"{row.name}: {row.state} {result_cell(row, now_ms())}".rstrip())
+            shown[row.target] = state
 
     def _end(self, view: GroupView) -> None:
         self._print(view)
@@ -180,4 +224,4 @@ class GroupCommands:
         if self._output is Output.JSON:
             print_json(msgspec.to_builtins(view))
         else:
-            stdout().print("\n".join(group_lines(view)), soft_wrap=True)
+            stdout().print("\n".join(group_lines(view, now_ms())), soft_wrap=True)

@@ -57,7 +57,7 @@ def notifications_of(job: JobState) -> Iterator[Notification]:
     view = JobView(job)
     name = f"Job {job.job_id[:SHORT_ID]}"
     if job.ended:
-        message = f"{name} {job.status}" + (f": {reason_of(job)}" if job.reason else "")
+        message = f"{name} {view.status}" + (f": {reason_of(job)}" if job.reason else "")
         yield Notification(job.job_id, "ended", message, tuple(view.next_commands.values()))
         return
     waiting = (state for state in job.tasks.values() if state.status in (TaskStatus.ASKING, TaskStatus.HUMAN))

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, TypeVar
 
 from codeconvoy.orchestrator.client.launches import Launch
+from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.mcp.delegate import Launched
 from codeconvoy.orchestrator.views.campaign import CampaignView
@@ -15,11 +16,13 @@ from codeconvoy.orchestrator.views.history.history import Causes
 from codeconvoy.orchestrator.views.inbox import BranchInbox
 from codeconvoy.orchestrator.views.job_report import JobReport, OpenQuestion
 from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.orchestrator.views.pull_status import PullStatus
 from codeconvoy.orchestrator.views.result_goals import most_urgent
 from codeconvoy.orchestrator.views.undone import UNDONE
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.workers.redact import Redact
 
 # In bytes, which follow tokens more closely than characters do. Claude Code takes 25,000 tokens.
@@ -84,6 +87,7 @@ class ToolResults:
         jobs = [
             {"job": report.job_id, "status": report.status, "title": self._text(report.title)}
             | ({"undone": report.undone} if report.undone else {})
+            | ({"pull_request": self._pull(report.pull_status)} if report.pull_status else {})
             | ({"needs_user": True} if report.requests else {})
             for report in _page(reports, offset, "jobs", cut)
         ]
@@ -95,6 +99,8 @@ class ToolResults:
             for launch in _first(launches, "jobs that have not started", cut)
         ]
         data = {"result": inbox and self._inbox(inbox, cut), "not_started": others, "jobs": jobs}
+        if inbox:
+            data["pull_requests"] = [self._pull(pull) for pull in _first(inbox.pulls, "pull requests", cut)]
         own = {"jobs": len(reports), "next_command": inbox and inbox.next_command, "cut": cut}
         if inbox and inbox.before_next:
             own["before_next"] = self._text(inbox.before_next)
@@ -132,6 +138,7 @@ class ToolResults:
         questions = _first(report.questions, "questions", cut)
         data = {
             "reason": self._text(report.reason, TEXT_BYTES),
+            "pull_request": report.pull_status and self._pull(report.pull_status),
             "questions": [
                 self._question(question, QUESTION_BYTES // len(questions), cut) for question in questions
             ],
@@ -167,6 +174,7 @@ class ToolResults:
         own = {
             "job": report.job_id,
             "status": report.status,
+            "ci": report.pull_status and report.pull_status.ci,
             "undone": report.undone,
             "has_ended": report.has_ended,
             "branch": report.branch,
@@ -251,6 +259,10 @@ class ToolResults:
         own = {"job": change.job_id, "task": change.task_id[:SHORT_ID], "commit_of_a_person": change.commit}
         return _result(own | {"cut": cut}, data)
 
+    def _pull(self, pull: PullStatus) -> Json:
+        state = self._text(pull.describe(now_ms()), TEXT_BYTES)
+        return {"url": self._text(pull.url), "stage": pull.stage, "state": state}
+
     def _question(self, question: OpenQuestion, room: int, cut: list[str]) -> Json:
         """Format a question with its preamble, in which an agent often lists the options."""
         task = question.task_id[:SHORT_ID]
@@ -305,7 +317,6 @@ def _page(items: Sequence[T], offset: int, name: str, cut: list[str]) -> Sequenc
 
 
 def _next_steps(report: JobReport, goals: Sequence[GoalView]) -> Iterator[str]:
-    states = {goal.result for goal in goals}
     short = report.job_id[:SHORT_ID]
     if report.questions:
         yield "Put each question to the user with its preamble, and pass the answer on: tell with its task."
@@ -315,10 +326,20 @@ def _next_steps(report: JobReport, goals: Sequence[GoalView]) -> Iterator[str]:
         yield "A conflict waits for the user: `convoy conflicts show TASK`."
     if report.campaign is not None and report.campaign.pilot is Pilot.WAITING:
         yield f"Show the user diff, finder and forecast. Only they end the pilot: `convoy approve {short}`."
+    yield from _steps_for_result(report, {goal.result for goal in goals})
+
+
+def _steps_for_result(report: JobReport, states: set[ResultState]) -> Iterator[str]:
+    short = report.job_id[:SHORT_ID]
+    pull = report.pull_status
     if not report.has_ended:
         yield "The job goes on: call wait."
     elif report.undone == UNDONE:
         yield "The user has undone the job, so nothing of it is left on its branch."
+    elif pull and pull.stage is PullStage.MERGED and not any(state.is_pending for state in states):
+        yield "Its pull request was merged, so nothing is left to do."
+    elif pull and pull.lacks_ci and report.has_succeeded:
+        yield "CI has not passed, so don't report a success. Tell the user the state of the pull request."
     elif ResultState.APPLIED in states and not any(state.is_pending for state in states):
         yield "The user has applied the result, so nothing is left to do."
     elif ResultState.CONFLICTS in states:

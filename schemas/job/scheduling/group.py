@@ -40,9 +40,9 @@ class Limit(StrEnum):
 class MemberPull(msgspec.Struct, frozen=True):
     """The pull request of a target."""
 
-    repository: str
-    number: int
     url: str
+    workspace: str = ""
+    """The key of its record."""
 
 
 class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -83,7 +83,7 @@ def member_of(job: JobState) -> GroupMember | None:
     link = job.pull.link or job.membership.pull_request or link
     problems_left = job.campaign.left if job.campaign.curve else None
     branch = job.published.branch if job.published and job.published.commits else ""
-    pull = MemberPull(link.repository, link.number, link.url) if link and link.number else None
+    pull = MemberPull(link.url, job.spec.workspace) if link and link.number else None
     return GroupMember(
         job_id=job.job_id,
         target=target_of(job.spec),

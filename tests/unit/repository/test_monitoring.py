@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
+from codeconvoy.orchestrator.service.pull_metrics import PullMetrics
 from codeconvoy.orchestrator.service.submission_metrics import SubmissionMetrics
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
@@ -87,6 +88,7 @@ def exposed() -> str:
     registry = CollectorRegistry()
     Families(registry)
     GateMetrics(registry)
+    PullMetrics(registry)
     CeilingMetrics(registry)
     RedisMetrics(registry)
     SubmissionMetrics(registry, Topics("p"))

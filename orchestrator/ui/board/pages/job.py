@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.inbox import by_job, goals_now
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
+from codeconvoy.orchestrator.views.pull_status import read_job_pulls, status_with_ci
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import MarkKind
 from codeconvoy.orchestrator.views.titles import job_title
@@ -60,7 +61,9 @@ async def show(visit: Visit) -> PageView:
     axis = TimeAxis(job.submitted_at, axis_end)
     needs = await read_attention(fleet, job, continued)
     campaign = view.campaign
-    result = await read_result(visit, job) if job.ended or needs.has_pilot else None
+    family = related_jobs(job, jobs)
+    pulls = await read_job_pulls(fleet.jobs(), family)
+    result = await read_result(visit, job, view.pull) if job.ended or needs.has_pilot else None
     values = {
         "job": job,
         "needs": needs,
@@ -76,7 +79,8 @@ async def show(visit: Visit) -> PageView:
         "usd": sum(lane.usd for lane in folded),
         "smallest": min((lane.usd for lane in lanes if lane.usd), default=1.0),
         "query": visit.query,
-        "family": related_jobs(job, jobs),
+        "family": family,
+        "statuses": {member.job_id: status_with_ci(member, pulls.get(member.job_id)) for member in family},
         "result": result,
         "campaign": campaign,
         "curve": curve_of(campaign, axis, has_ended=job.ended) if campaign else None,

@@ -45,7 +45,7 @@ async def show(visit: Visit) -> PageView:
         families = sorted(job_families(jobs), key=lambda family: all(job.ended for job in family))
         paged = Paged.of(len(families), JOBS_PER_PAGE, visit.number("page", 1))
         shown = families[paged.first : paged.end]
-    read_undone = partial(_read_undone, visit, [job for family in shown for job in family])
+    read_statuses = partial(_read_statuses, visit, [job for family in shown for job in family])
     values = {
         "results": [inbox for inbox in inboxes if inbox.is_pending][:MAX_RESULTS],
         "more_results": sum(1 for inbox in inboxes if inbox.is_pending) - MAX_RESULTS,
@@ -57,7 +57,9 @@ async def show(visit: Visit) -> PageView:
         "count": count,
         "max_failed": MAX_FAILED,
         "families": [[JobView(job) for job in family] for family in shown],
-        "undone": await visit.session.cached(("undone", shows_all, paged.number), visit.offsets, read_undone),
+        "statuses": await visit.session.cached(
+            ("statuses", shows_all, paged.number), visit.offsets, read_statuses
+        ),
         "query": visit.query,
         "paged": paged,
         "has_older": not shows_all and len(jobs) >= RECENT_JOBS,
@@ -74,6 +76,8 @@ async def _page_of_all(visit: Visit) -> tuple[Paged, Sequence[JobState]]:
     return paged, await projection.load(job_ids[paged.first : paged.end])
 
 
-async def _read_undone(visit: Visit, jobs: Sequence[JobState]) -> Mapping[str, str]:
-    """Return the status of each of these jobs that was undone, by its id."""
-    return {view.job.job_id: view.status for view in await read_job_views(visit.fleet, jobs) if view.undone}
+async def _read_statuses(visit: Visit, jobs: Sequence[JobState]) -> Mapping[str, str]:
+    """Return the status of each of these jobs that has ended, by its id."""
+    return {
+        view.job.job_id: view.status for view in await read_job_views(visit.fleet, jobs) if view.job.ended
+    }

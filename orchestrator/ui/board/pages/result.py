@@ -25,9 +25,11 @@ from codeconvoy.orchestrator.views.job_result import (
     writer_of,
 )
 from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.pull_status import has_merged
 from codeconvoy.orchestrator.views.undone import UndoneFiles, undone_files
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.results import PullRequestLink
 
 WAIT_SECONDS = 5.0
@@ -54,12 +56,13 @@ class ShownResult:
     """No retry or follow-up is running."""
     branch: str
     pull_request: PullRequestLink | None
+    is_merged: bool
     target: ApplyTarget | None
     """None if this board must not or can't change a working tree."""
     recipient: Recipient | None
 
 
-async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
+async def read_result(visit: Visit, job: JobState, pull: PullRecord | None) -> ShownResult | None:
     read = partial(read_job_changes, visit.fleet, job)
     changes = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
     if changes.workspace is None or not changes.own:
@@ -103,6 +106,7 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
         is_settled=all(member.ended for member in changes.jobs),
         branch=changes.workspace.base.branch,
         pull_request=pull_request,
+        is_merged=has_merged(pull, (member for member in changes.jobs if member.tally.changes)),
         target=target,
         recipient=await _read_recipient(visit, changes, diff),
     )

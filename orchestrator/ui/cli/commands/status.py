@@ -139,7 +139,7 @@ def _print_results(inboxes: Sequence[BranchInbox]) -> None:
         no_jobs = "none of yours is recent; `convoy jobs` lists others" if inboxes else "none"
         _print_row("jobs", no_jobs)
         return
-    others = list(other_lines(inboxes, main, console.width))
+    others = list(other_lines(inboxes, main, now_ms(), console.width))
     height = console.height - len(others) - _OTHER_LINES if console.is_terminal else sys.maxsize
     if not main.is_current and main.is_local:
         console.print(f"You have no job for this branch. The latest result is in {plain(main.repository)}:")

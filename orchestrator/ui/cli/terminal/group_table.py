@@ -7,7 +7,7 @@ from codeconvoy.orchestrator.views.group import GroupView, TargetRow
 from codeconvoy.schemas.budget import dollars
 
 
-def group_lines(view: GroupView) -> Iterator[str]:
+def group_lines(view: GroupView, now: int) -> Iterator[str]:
     rows = (
         (
             row.name,
@@ -15,7 +15,7 @@ def group_lines(view: GroupView) -> Iterator[str]:
             row.state,
             count_cell(row.problems),
             dollars(row.spent_usd),
-            result_cell(row),
+            result_cell(row, now),
         )
         for row in view.targets
     )
@@ -33,8 +33,9 @@ def count_cell(problems: int | None) -> str:
     return f"{problems:,}"
 
 
-def result_cell(row: TargetRow) -> str:
-    return " ".join(f"{row.pull_request or row.branch} {row.reason}".split())
+def result_cell(row: TargetRow, now: int) -> str:
+    notes = "; ".join(filter(None, (row.reason, row.pull_status.describe(now) if row.pull_status else "")))
+    return plain(" ".join(f"{row.pull_request or row.branch} {notes}".split()))
 
 
 def aligned(rows: Iterable[Sequence[str]]) -> Iterator[str]:

@@ -63,7 +63,10 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
         yield "problem", one_line(inbox.problem)
     if inbox.is_idle:
         yield "problem", "no fleet works on it"
-    if inbox.pull_request is not None:
+    for pull in inbox.pulls:
+        yield "pr", one_line(pull.url)
+        yield "", one_line(pull.describe(now))
+    if inbox.pull_request is not None and all(pull.url != inbox.pull_request.url for pull in inbox.pulls):
         yield "pr", one_line(inbox.pull_request.url)
     yield from next_rows(inbox)
 
@@ -89,8 +92,8 @@ def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Itera
         yield "drop", f"convoy undo {stopped[0].drop_id[:SHORT_ID]}, to give up {stopped[0].dropped_part}"
 
 
-def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, width: int) -> Iterator[Text]:
-    """Yield one line for each result besides `main` that waits for something."""
+def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, now: int, width: int) -> Iterator[Text]:
+    """Yield a line for each result besides `main` that waits for something, and for its pull requests."""
     pending = [inbox for inbox in inboxes if inbox.is_pending and inbox is not main]
     pending.sort(key=lambda inbox: not inbox.is_own)
     has_many_repositories = len({inbox.repository for inbox in inboxes}) > 1
@@ -100,5 +103,6 @@ def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, width: int) -
         owner = "" if inbox.is_own else inbox.owner or "no owner"
         parts = (name, owner, inbox.progress, inbox.before_next or inbox.next_command)
         yield named_row("also", " · ".join(filter(None, parts)))
+        yield from (named_row("", one_line(f"{pull.url} {pull.describe(now)}")) for pull in inbox.open_pulls)
     if (more := len(pending) - OTHERS_SHOWN) > 0:
         yield named_row("also", f"{counted(more, 'more result')}: convoy jobs")

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_progress
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of, progress
 from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.pull_status import status_with_ci
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of, reason_of, short_goal, subject_of
 from codeconvoy.orchestrator.views.waiting import WaitCause, describe_activity, trouble_of
@@ -139,7 +140,7 @@ def _new_requests(before: JobView | None, view: JobView) -> Iterator[str]:
 def _job_end(before: JobView | None, view: JobView) -> Iterator[str]:
     if (job := view.job).status is not (before.job.status if before else JobStatus.RUNNING):
         reason = reason_of(job, progress(goals_of(view))) if job.reason else ""
-        yield f"job {job.status}" + (f": {short_line(reason)}" if reason else "")
+        yield f"job {status_with_ci(job, view.pull)}" + (f": {short_line(reason)}" if reason else "")
 
 
 def verbose_events(before: JobView | None, view: JobView) -> Iterator[str]:

@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_lines,
 from codeconvoy.orchestrator.views.cost import spending
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState, progress
 from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.pull_status import asks_for_ci
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.reasons import short_form
@@ -52,7 +53,7 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
     parts = []
     if job.status is not JobStatus.RUNNING:
         style = {JobStatus.SUCCEEDED: "green", JobStatus.ENDING: ""}.get(job.status, "red")
-        status_style = "" if view.undone else style
+        status_style = "" if view.undone or view.status != job.status else style
         parts.append(Text(view.status, status_style))
     if (campaign := view.campaign) is not None:
         parts.append(Text(count_line(campaign)))
@@ -65,7 +66,7 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
     if gate is not None and gate.red is not None:
         parts.append(Text("red", "red"))
     elif gate is not None and gate.green is not None:
-        parts.append(Text("green", "green"))
+        parts.append(Text("green locally" if asks_for_ci(job) else "green", "green"))
     parts += (Text(part) for part in (spending(view), clock(view.elapsed_seconds(now))) if part)
     rest = Text(" · ").join(parts)
     branch = one_line(view.branch)

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.views.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.cost import cost_line
 from codeconvoy.orchestrator.views.goals import GoalView, goals_of, progress
 from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.pull_status import has_merged
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, reason_of, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
 from codeconvoy.schemas.events import Strategy
@@ -58,6 +59,8 @@ def summary(
         yield from campaign_summary(campaign, job.job_id)
     yield from _edited_tests(view)
     yield from gate_summary(view)
+    if view.ci_note:
+        yield "check", view.ci_note
     for task in view.tasks:
         if task.answer and campaign is None:  # those of a campaign explain what has resisted
             yield "answer", f"{plain(subject_of(task.state.task))}: {plain(without_mark(task.answer))}"
@@ -82,10 +85,10 @@ def summary(
     for reason, nano_usd in job.ledger.assumed.items():
         yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
     yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
-    yield from _whereabouts(view)
+    yield from _whereabouts(view, now)
 
 
-def _whereabouts(view: JobView) -> Iterator[tuple[str, str]]:
+def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:
     """Yield where the work is, and last the commands that show it and take it."""
     job = view.job
     short = view.job.job_id[:SHORT_ID]
@@ -94,9 +97,15 @@ def _whereabouts(view: JobView) -> Iterator[tuple[str, str]]:
         yield "branch", f"{published.branch}, {counted(published.commits, 'commit')}"
     if (link := view.pull_request) is not None and (described := describe_link(link)):
         yield "pr", plain(described)
+    elif view.pull is not None:
+        yield "pr", plain(view.pull.link.url)
+    if (pull := view.pull_status) and (pull.reported_at or pull.ci):
+        yield "", plain(pull.describe(now))
     if published is None or job.spec is None:
         return
     yield "next", f"convoy diff {short}"
+    if has_merged(view.pull, [job]):
+        return
     if isinstance(where := locate(job.spec.repository), Remote):  # `convoy apply` needs a local one
         yield "", f"git fetch {shlex.quote(where.url)} {shlex.quote(published.branch)}"
     else:

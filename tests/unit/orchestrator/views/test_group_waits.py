@@ -8,11 +8,9 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
 from codeconvoy.orchestrator.views.group import view_group, with_delays
-from codeconvoy.orchestrator.views.pull_states import PullStates
-from codeconvoy.schemas.job.scheduling.group import JobGroup, MemberPull, member_of, needs_command
+from codeconvoy.schemas.job.scheduling.group import JobGroup, member_of, needs_command
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
-from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork
 from codeconvoy.workers.runner import sandbox_tasks
@@ -35,9 +33,9 @@ def test_a_finished_pilot_is_a_success_and_keeps_no_fleet_running():
     assert not needs_command(JobGroup([waiting]))
     assert not needs_command(JobGroup([pilot, waiting]))
     failed = JobGroup([replace(pilot, status=JobStatus.FAILED), waiting])
-    assert not view_group(failed, PullStates({})).is_finished
+    assert not view_group(failed, {}).is_finished
     group = JobGroup([replace(pilot, status=JobStatus.SUCCEEDED), waiting])
-    assert view_group(group, PullStates({})).is_finished
+    assert view_group(group, {}).is_finished
 
     async def follow():
         async with asyncio.timeout(WAIT_SECONDS):
@@ -50,7 +48,7 @@ def test_a_target_at_work_names_a_missing_worker():
     world = JobWorld(spec(group=GROUP))
     world.say(JobAdmitted())
     group = JobGroup([member_of(world.state)])
-    view = view_group(group, PullStates({}))
+    view = view_group(group, {})
     view = asyncio.run(with_delays(fleet_without_workers(world.state, group), view))
     assert "no worker of role git" in view.targets[0].reason
 
@@ -82,20 +80,3 @@ def test_only_a_group_waits_for_the_verdict_of_a_slow_check(monkeypatch, group):
     asyncio.run(sandbox_tasks.SandboxTasks.preflight(runner, *world.one(CheckWork)))
     seconds = preflight.call_args.args[2]
     assert (seconds > sandbox_tasks.CHECK_SECONDS) is bool(group)
-
-
-@pytest.mark.parametrize(
-    ("state", "awaited"),
-    [("open", "fewer open pull requests"), ("merged", "a git worker"), ("closed", "a git worker")],
-)
-def test_a_pull_request_that_has_ended_is_shown_and_makes_room(state, awaited):
-    job = JobWorld(spec(group=GroupSpec(name="types", max_pull_requests=1))).state
-    waiting = replace(member_of(job), target="/second", wants_pull=True)
-    done = replace(waiting, job_id="first", target="/first", is_waiting=False, status=JobStatus.SUCCEEDED)
-    pulls = PullStates({})
-    pulls.known["url"] = PullRequestState(state)
-    first, second = view_group(
-        JobGroup([replace(done, pull=MemberPull("", 1, "url")), waiting]), pulls
-    ).targets
-    assert first.state == state
-    assert second.reason == f"for {awaited}"

@@ -22,8 +22,8 @@ WAITS = {"is_waiting": True}
 WORKS = {}
 CLEAN = {"status": JobStatus.SUCCEEDED}
 RED = {"status": JobStatus.FAILED}
-DONE = {**CLEAN, "ledger": Ledger(spent=Amounts(nano_usd=10 * NANO)), "pull": MemberPull("repo", 1, "open")}
-MERGED = {**DONE, "pull": MemberPull("repo", 2, "merged")}
+DONE = {**CLEAN, "ledger": Ledger(spent=Amounts(nano_usd=10 * NANO)), "pull": MemberPull("open")}
+MERGED = {**DONE, "pull": MemberPull("merged")}
 RETRY = {**WAITS, "target": "0"}
 
 

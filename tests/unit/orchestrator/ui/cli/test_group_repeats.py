@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.client import groups
 from codeconvoy.orchestrator.views.group import view_group
-from codeconvoy.orchestrator.views.pull_states import PullStates
 from codeconvoy.schemas.job.scheduling.group import JobGroup, member_of
 from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
@@ -54,7 +53,7 @@ def test_a_target_without_a_job_stays_in_the_table_until_a_command_leaves_it_out
     monkeypatch.setattr(groups, "write_fact", write_fact)
 
     def status():
-        return view_group(asyncio.run(steering.read()), PullStates({}))
+        return view_group(asyncio.run(steering.read()), {})
 
     asyncio.run(steering.record_unusable({"/gone": "there is no such folder"}))
     asyncio.run(steering.change(usd=5))

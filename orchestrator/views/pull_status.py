@@ -1,0 +1,125 @@
+"""What a pull request waits for, in the words of every screen. It comes from the record, never the forge."""
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+
+import msgspec
+
+from codeconvoy.orchestrator.fleet.wording import ago
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.scheduling.group import JobGroup
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_updates import PullOutcome
+from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+
+_STAGES = {
+    PullStage.UNKNOWN: "state unknown",
+    PullStage.CI: "waits for CI",
+    PullStage.FIX: "waits for a fix",
+    PullStage.CONFLICT: "has a conflict",
+    PullStage.CHANGES_REQUESTED: "waits for requested changes",
+    PullStage.REVIEW: "waits for a review",
+    PullStage.MERGE: "waits for the merge",
+    PullStage.PERSON: "needs you",
+    PullStage.MERGED: "merged",
+    PullStage.CLOSED: "closed",
+}
+_JOB_STATUSES = {
+    PullOutcome.WAITING_FOR_CI: "waiting for CI",
+    PullOutcome.GREEN: JobStatus.SUCCEEDED,
+    PullOutcome.NEEDS_PERSON: "needs you",
+    PullOutcome.MERGED: "merged",
+    PullOutcome.CLOSED: "closed",
+}
+
+
+class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """The latest report on a pull request."""
+
+    url: str
+    """The page of the pull request."""
+    stage: PullStage
+    """What it waits for, or how it has ended."""
+    detail: str
+    """The checks or the job that it waits for, or what a person has to do."""
+    reported_at: int
+    """The time at which the fleet has last seen a change; 0 if it has not looked yet."""
+    ci: PullOutcome | None
+    """The outcome so far, if CI is the last check."""
+
+    @property
+    def lacks_ci(self) -> bool:
+        """Whether CI is the last check, and the pull request is neither green nor merged."""
+        return self.ci not in (None, PullOutcome.GREEN, PullOutcome.MERGED)
+
+    @property
+    def phrase(self) -> str:
+        verdict = "CI is green; " if self.ci is PullOutcome.GREEN else ""
+        return verdict + ": ".join(filter(None, (_STAGES[self.stage], self.detail)))
+
+    def describe(self, now: int) -> str:
+        """Return the phrase with the age of its report. It is not escaped."""
+        if self.reported_at:
+            return f"{self.phrase} (reported {ago(self.reported_at, now)})"
+        return self.phrase
+
+
+def status_of(record: PullRecord) -> PullStatus:
+    report = record.report
+    outcome = PullOutcome.of(report) or PullOutcome.WAITING_FOR_CI
+    return PullStatus(
+        url=record.link.url,
+        stage=report.stage,
+        detail=report.detail,
+        reported_at=report.at,
+        ci=outcome if record.ci else None,
+    )
+
+
+def asks_for_ci(job: JobState) -> bool:
+    return bool(job.spec and job.spec.pull_request and job.spec.pull_request.ci)
+
+
+def status_with_ci(job: JobState, record: PullRecord | None = None) -> str:
+    """Return a job's status for people. If CI is its last check, only a green record makes it a success."""
+    if job.status is not JobStatus.SUCCEEDED:
+        return job.status
+    is_part = record is not None and any(part.job_id == job.job_id for part in record.jobs)
+    if record and is_part and (outcome := status_of(record).ci):
+        return _JOB_STATUSES[outcome]
+    link = job.published.pull_request if job.published else None
+    if asks_for_ci(job) and link is not None and link.commit:
+        return "pushed"
+    return job.status
+
+
+def has_merged(record: PullRecord | None, jobs: Iterable[JobState]) -> bool:
+    """Return whether a pull request was merged with the work of these jobs. It lacks a failed push."""
+    if record is None or record.report.stage is not PullStage.MERGED:
+        return False
+    pushes = (job.ended_at for job in record.jobs if job.link and not job.link.problem)
+    last_push = max(pushes, default=0)
+    return all(job.ended and job.updated_at <= last_push for job in jobs)
+
+
+async def read_job_pulls(projection: Jobs, jobs: Iterable[JobState]) -> Mapping[str, PullRecord]:
+    """Return the pull requests of the workspaces of ended jobs, by the job's id."""
+    workspaces = {job.job_id: job.spec.workspace for job in jobs if job.spec and job.imported and job.ended}
+    records: Mapping[str, PullRecord] = {}
+    with suppress(Unavailable):  # without its record, no job with CI is shown as a success
+        records = await projection.pull_requests(set(workspaces.values()))
+    opened = {name: record for name, record in records.items() if record.link.number}
+    return {job_id: opened[name] for job_id, name in workspaces.items() if name in opened}
+
+
+async def read_group_pulls(projection: Jobs, group: JobGroup) -> Mapping[str, PullRecord]:
+    """Return the pull requests of a group's targets, by URL."""
+    records = await projection.pull_requests({pull.workspace for pull in group.pulls})
+    return {record.link.url: record for record in records.values()}
+
+
+def ended_urls(pulls: Mapping[str, PullRecord]) -> set[str]:
+    return {url for url, record in pulls.items() if record.report.stage.has_ended}

@@ -1,0 +1,189 @@
+"""What screens and groups make of the reports on a pull request. There is no forge that they could ask."""
+
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from msgspec.structs import replace
+from prometheus_client import CollectorRegistry
+
+from codeconvoy.orchestrator.actions.pull_requests import poller
+from codeconvoy.orchestrator.client import groups
+from codeconvoy.orchestrator.fleet.fleet import now_ms
+from codeconvoy.orchestrator.service.pull_metrics import PullMetrics
+from codeconvoy.orchestrator.ui.board.rendering import Renderer
+from codeconvoy.orchestrator.ui.board.visit import PageView
+from codeconvoy.orchestrator.ui.cli import group_commands
+from codeconvoy.orchestrator.ui.cli.common import Output
+from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
+from codeconvoy.orchestrator.views.group import awaits_ci, view_group
+from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.views.job_report import report_of
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.schemas.job.scheduling.group import GroupMember, JobGroup, MemberPull
+from codeconvoy.schemas.job.state_parts.features import PullNotes
+from codeconvoy.schemas.job_facts import JobStatus, PullLinked, PullReported
+from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec
+from codeconvoy.schemas.pull_records import PullReport, PullStage, Upkeep
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.schemas.results import PullRequestLink
+from tests.support.samples.git_repos import repository
+from tests.support.worlds.daily_jobs import daily_jobs
+
+URL = "https://forge.example/shop/pulls/7"
+LINK = PullRequestLink(number=7, url=URL, commit="c", settings=PullRequestSpec(ci=CiSpec()))
+DONE = GroupMember(
+    job_id="first",
+    target="/first",
+    group=GroupSpec(name="types", max_pull_requests=1),
+    status=JobStatus.SUCCEEDED,
+    branch="types",
+    wants_pull=True,
+    pull=MemberPull(URL, "shop"),
+)
+
+
+def reported(stage, **fields):
+    job = PullJob(job_id="first", workspace="shop", status=DONE.status, link=LINK, own_upkeep=Upkeep(id="u"))
+    report = PullReport(stage=PullStage(stage), revision=PullRecord([job]).revision, at=now_ms(), **fields)
+    return PullRecord([replace(job, notes=PullNotes(report=report))])
+
+
+@pytest.mark.parametrize(
+    ("stage", "state", "is_awaited", "is_finished"),
+    [
+        ("unknown", "published", True, False),
+        ("ci", "open", True, False),
+        ("fix", "open", True, False),
+        ("person", "open", False, False),
+        ("review", "open", False, True),
+        ("merged", "merged", False, True),
+        ("closed", "closed", False, False),
+    ],
+)
+def test_a_group_follows_the_report(stage, state, is_awaited, is_finished):
+    pulls = {URL: reported(stage, is_green=stage == "review")}
+    assert view_group(JobGroup([DONE]), pulls).is_finished is is_finished
+    assert awaits_ci(pulls[URL], now_ms()) is is_awaited
+    waiting = GroupMember(
+        job_id="second", target="/second", group=DONE.group, is_waiting=True, wants_pull=True
+    )
+    first, second = view_group(JobGroup([DONE, waiting]), pulls).targets
+    assert first.state == state
+    assert (second.reason == "for a git worker") is (stage in ("merged", "closed"))
+
+
+def test_the_wait_for_a_silent_forge_ends():
+    assert not awaits_ci(reported("unknown"), now_ms() + 1000 * CiSpec().deadline_seconds)
+
+
+def test_both_tables_of_a_group_have_the_detail_and_the_age():
+    view = view_group(JobGroup([DONE]), {URL: reported("ci", detail="<b> is running")})
+    assert (
+        "waits for CI: <b> is running (reported 2 h ago)" in list(group_lines(view, now_ms() + 7_200_000))[1]
+    )
+    page = Renderer(str, is_read_only=True).content(PageView("group.html", "", {"view": view}))
+    assert "waits for CI: &lt;b&gt; is running (reported " in page
+
+
+def test_a_group_is_watched_until_ci_is_green(monkeypatch):
+    monkeypatch.setattr(group_commands, "POLL_SECONDS", 0)
+    records = iter(map(reported, ["unknown"] * 5 + ["ci"] * 5 + ["fix"] * 5))
+    green = reported("review", is_green=True)
+    read = AsyncMock(side_effect=lambda: (JobGroup([DONE]), {URL: next(records, green)}))
+    commands = group_commands.GroupCommands("", "types", Output.TEXT)
+    commands.steer = lambda work: asyncio.run(work(Mock(read_with_pulls=read)))
+    commands.watch(group_commands.FleetKind.STANDING)
+    assert next(records, None) is None
+
+
+@pytest.mark.parametrize("plan", [groups.GroupSteering.plan_retries, groups.GroupSteering.plan_updates])
+@pytest.mark.parametrize("stage", ["review", "closed", "merged", "unknown"])
+def test_only_a_pull_request_that_is_known_to_be_open_gets_more_work(monkeypatch, plan, stage):
+    for name in ("retry", "update", "find_job"):
+        monkeypatch.setattr(groups, name, AsyncMock())
+    jobs = AsyncMock(**{"pull_requests.return_value": {"shop": reported(stage)}})
+    steering = groups.GroupSteering(Mock(jobs=lambda: jobs, topics=Mock(partitions=1)), "", "types")
+    steering.find = AsyncMock(return_value=JobGroup([replace(DONE, status=JobStatus.PARTIAL)]))
+    assert bool(asyncio.run(plan(steering))) is (stage == "review")
+    assert bool(steering.problems) is (stage == "unknown")
+
+
+@pytest.mark.parametrize(("has_lease", "expected"), [(True, [0, 2, 0]), (False, [0, 0, 0])])
+def test_pull_requests_are_counted_only_while_a_process_polls_them(monkeypatch, has_lease, expected):
+    monkeypatch.setattr(poller, "TURN_SECONDS", 0)
+    monkeypatch.setattr(poller, "IDLE_SECONDS", 0)
+    monkeypatch.setattr(poller, "HostPolls", lambda *_: AsyncMock())
+    registry = CollectorRegistry()
+    counts = []
+
+    def scrape():
+        counts.append(registry.get_sample_value("convoy_pull_requests", {"stage": "ci"}))
+
+    async def open_records():
+        scrape()
+        if len(counts) == 3:
+            raise asyncio.CancelledError
+        return [reported("ci"), reported("ci"), reported("review")]
+
+    fleet = Mock(**{"redis.lock.return_value": AsyncMock(**{"acquire.return_value": has_lease})})
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(
+            poller.PullPoller(fleet, Mock(open_records=open_records), PullMetrics(registry).count).run()
+        )
+    scrape()
+    assert counts[1:] == expected
+
+
+@pytest.fixture
+def jobs(tmp_path):
+    with daily_jobs(repository(tmp_path / "repo", {"a.txt": b"a"})) as running:
+        yield running
+
+
+def inbox_after(jobs, job, stage, **fields):
+    jobs.wait(jobs.fleet.settle())
+    (record,) = jobs.wait(jobs.fleet.jobs().pull_requests([job.spec.workspace])).values()
+    report = PullReport(
+        number=record.last_report.number + 1, revision=record.revision, at=1, stage=PullStage(stage), **fields
+    )
+    jobs.wait(jobs.fleet.tell(job.job_id, PullReported(report=report)))
+    jobs.wait(jobs.fleet.settle())
+    return jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+
+
+def test_a_job_is_a_success_only_once_ci_is_green(jobs):
+    job = jobs.end_of(jobs.submit("a.txt"))
+    jobs.wait(jobs.fleet.tell(job.job_id, PullLinked(link=LINK)))
+    inbox = inbox_after(jobs, job, "ci", detail="lint is running")
+    (view,) = inbox.views
+    for screen in (inbox_lines(inbox, 300_001, 200, 50, can_review=False), summary(view, 300_001)):
+        text = " ".join(map(str, screen))
+        assert "waits for CI: lint is running (reported 5 min ago)" in text
+        assert "succeeded" not in text
+    result = ToolResults(str).job(report_of(view, 0), inbox=inbox)
+    assert (result["status"], result["ci"]) == ("succeeded", "waiting_for_ci")
+    assert "CI has not passed" in result["next"]
+    assert "lint is running" in result["data"]["pull_request"]["state"]
+    assert inbox_after(jobs, job, "review", is_green=True).views[0].status == "succeeded"
+
+    for check, note in (("", "CI is the only check"), ("make", "a local check ran first")):
+        spec = replace(job.spec, check=check, pull_request=LINK.settings)
+        unread = JobView(replace(job, spec=spec, published=replace(job.published, pull_request=LINK)))
+        rows = dict(summary(unread, 0))
+        assert rows["status"] == "pushed"
+        assert note in rows["check"]
+
+
+def test_the_goals_that_a_merged_pull_request_had_are_not_offered(jobs):
+    _, pushed, late = (jobs.end_of(jobs.submit(path)) for path in ("a.txt", "b.txt", "late.txt"))
+    jobs.wait(jobs.fleet.tell(pushed.job_id, PullLinked(link=LINK)))
+    jobs.wait(jobs.fleet.tell(late.job_id, PullLinked(link=replace(LINK, problem="it was merged"))))
+    assert len(inbox_after(jobs, pushed, "closed").to_apply) == 3
+    inbox = inbox_after(jobs, pushed, "merged")
+    assert [goal.title for goal in inbox.to_apply] == ["late.txt"]
+    assert inbox.goals[0].detail == "merged in pull request #7"
+    assert ["convoy apply" in str(list(summary(view, 0))) for view in inbox.views] == [False, False, True]

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from redis.asyncio.lock import Lock
@@ -25,7 +25,11 @@ logger = logging.getLogger(__name__)
 class PullPoller:
     """One git worker's part in the polls."""
 
-    def __init__(self, fleet: Fleet, work: PolledFleet) -> None:
+    def __init__(
+        self, fleet: Fleet, work: PolledFleet, count: Callable[[Sequence[PullRecord]], None]
+    ) -> None:
+        """`count` gets the records that this worker polls: none while another one has the lease."""
+        self._count = count
         self._fleet = fleet
         self._work = work
         self._hosts: dict[str, HostPolls] = {}
@@ -49,11 +53,13 @@ class PullPoller:
         try:
             async with asyncio.TaskGroup() as tasks:
                 while records := await self._renew(lease):
+                    self._count(records)
                     for host in set(map(host_of, records)):
                         if host not in polling or polling[host].done():
                             polling[host] = tasks.create_task(self._poll(host, records))
                     await asyncio.sleep(TURN_SECONDS)
         finally:
+            self._count(())
             with suppress(*_OUTAGES):
                 async with asyncio.timeout(TURN_SECONDS):
                     await lease.release()

@@ -325,6 +325,10 @@ class PullRequestSettings(Shape, source=job_spec.PullRequestSpec):
     allow_uncommitted = "Not kept from one job to the next."
 
 
+class CiSettings(Shape, source=job_spec.CiSpec):
+    """The settings of CI as the last check."""
+
+
 class IssueLink(Shape, source=job_spec.IssueLink):
     issue = "The issue's number."
 

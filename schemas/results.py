@@ -196,7 +196,7 @@ class PullRequestLink(_Result, frozen=True, kw_only=True):
     repository: str = ""
     """The URL of the repository that gets the pull request."""
     settings: PullRequestSpec = PullRequestSpec()
-    """The latest remotes and the base branch, without the `allow_` settings."""
+    """The latest remotes, the base branch and `ci`, without the `allow_` settings."""
     commit: str = ""
     """The commit that was pushed last."""
     number: int = 0
@@ -204,7 +204,7 @@ class PullRequestLink(_Result, frozen=True, kw_only=True):
     url: str = ""
     """The page of the pull request. Without a number: the link that the remote printed, if any."""
     is_draft: bool = False
-    """Whether codeconvoy has last asked for a draft. A person may have changed the state since."""
+    """Whether the work is unfinished. A finished pull request may still be a draft, as until CI passes."""
     jobs: tuple[str, ...] = ()
     """The jobs that the text describes."""
     note: str = ""

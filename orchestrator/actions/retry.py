@@ -127,7 +127,9 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
     without_drafts = {name for name, role in fleet.roles.items() if role.needs_path}
     landed = {change.task_id for change in changes}
     is_outdated = await _is_outdated(fleet, job, jobs)
-    spec = Leftovers(job, job.spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
+    # A person's retry does not count against the limits of an upkeep.
+    spec = replace(job.spec, retry=replace(job.spec.retry, upkeep="", cause=""))
+    spec = Leftovers(job, spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
     return await plan_successor(fleet, job, on_account_of(job, spec), usd)
 
 

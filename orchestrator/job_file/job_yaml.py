@@ -69,6 +69,8 @@ def as_spec(raw: object) -> JobSpec:
         warn_deprecated(name)
     if isinstance(wanted := checked.get("pull_request"), bool):
         checked = {**checked, "pull_request": {} if wanted else None}
+    elif isinstance(wanted, dict) and isinstance(wanted.get("ci"), bool):
+        checked = {**checked, "pull_request": {**wanted, "ci": {} if wanted["ci"] else None}}
     if checked.get("until"):
         checked = {"deadline_seconds": CAMPAIGN_SECONDS, **checked}
     if isinstance(named := checked.get("check"), dict):

@@ -3,18 +3,27 @@
 from collections.abc import Iterator
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import CiSpec, JobSpec
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Remote, locate
 
 MAX_TITLE_CHARS = 200
 MAX_ISSUES = 200
 MAX_ISSUE_NUMBER = 2**31 - 1
+MAX_CI_NAMES = 200
+MAX_CI_NAME_CHARS = 300
+MAX_CI_ROUNDS = 1_000
+MAX_CI_SECONDS = 30 * 24 * 3_600
 
 
 def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
+    for field, value in (("retry.upkeep", spec.retry.upkeep), ("retry.cause", spec.retry.cause)):
+        if value:
+            yield BadInput(field, "only the fleet sets it", "Leave it out")
     if (wanted := spec.pull_request) is None:
         return
+    if wanted.ci is not None:
+        yield from ci_problems(wanted.ci)
     yield from _remote_problems(spec.repository, wanted.remote, wanted.fork)
     try:
         check_branch(wanted.base or "main")
@@ -35,6 +44,23 @@ def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
             yield BadInput(f"{field}.issue", f"{link.issue} is out of range", "Give the issue's number")
         if link.task not in names and not is_continued:
             yield BadInput(f"{field}.task", f"no task has the id {link.task!r}", "Give a task this `id`")
+
+
+def ci_problems(ci: CiSpec) -> Iterator[BadInput]:
+    for key, number, least, most in (
+        ("deadline_seconds", ci.deadline_seconds, 1, MAX_CI_SECONDS),
+        ("rounds", ci.rounds, 0, MAX_CI_ROUNDS),
+    ):
+        if not least <= number <= most:
+            yield BadInput(f"pull_request.ci.{key}", f"{number} is out of range", f"Give {least} to {most:,}")
+    for key, names in (("checks", ci.checks), ("trust", ci.trust)):
+        field = f"pull_request.ci.{key}"
+        if len(names) > MAX_CI_NAMES:
+            yield BadInput(field, f"it has more than {MAX_CI_NAMES} names", "Give fewer")
+        for i, name in enumerate(names):
+            if not name.strip() or len(name) > MAX_CI_NAME_CHARS or "\n" in name:
+                reason = f"it is not a single line of 1 to {MAX_CI_NAME_CHARS} characters"
+                yield BadInput(f"{field}[{i}]", reason, "Give the name as the forge shows it")
 
 
 def _remote_problems(repository: str, remote: str, fork: str) -> Iterator[BadInput]:

@@ -16,7 +16,7 @@ from codeconvoy.schemas.job.reviews.voting import ballots_of
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import CiSpec, JobSpec
 from codeconvoy.schemas.results import Checked, Published
 from codeconvoy.workers.git.forge.markdown import block, inline
 from codeconvoy.workers.git.references import defuse
@@ -68,7 +68,7 @@ class WorkspaceReport:
             "goals": f"### Goals\n\n{_listed(list(self._goal_lines()))}",
             "issues": "\n".join(f"Closes #{number}" for number in self._resolved_issues()),
             "reviews": f"### Reviews\n\n{_listed(self._review_lines()) or 'No agent has reviewed the work.'}",
-            "check": f"### Check\n\n{self._check()}{self._weakened()}{self._changed_tests()}",
+            "check": f"### Check\n\n{self._last_check()}{self._check()}{self._weakened()}{self._changed_tests()}",
             "cost": f"### Cost\n\n{self._cost()}",
         }
 
@@ -134,20 +134,32 @@ class WorkspaceReport:
             for ballot in ballots_of([state])
         ]
 
+    @property
+    def _ci(self) -> CiSpec | None:
+        link = self.published.pull_request
+        return link.settings.ci if link else None
+
+    def _last_check(self) -> str:
+        if self._ci is None:
+            return ""
+        required = f" Required: {inline(', '.join(self._ci.checks), _LINE_CHARS)}." if self._ci.checks else ""
+        return f"CI is the last check.{required}\n\n"
+
     def _check(self) -> str:
+        check = "local check" if self._ci else "check"
         for job in reversed(self.jobs):
             for command, result in reversed(_checks(job)):
                 when = "" if job is self.jobs[-1] else ", before the latest job"
                 outcome = "passed" if result.passed else f"failed with exit status {result.exit_code}"
-                parts = [f"The check {outcome if result.executed else 'could not run'}{when}."]
+                parts = [f"The {check} {outcome if result.executed else 'could not run'}{when}."]
                 parts += [block(command, _OUTPUT_CHARS)] if command else []
                 if not result.passed and result.detail.strip():
                     parts.append(block(last_lines(result.detail, _OUTPUT_CHARS), _OUTPUT_CHARS))
                 return "\n\n".join(parts)
         has_check = any(_spec_of(job).check for job in self.jobs)
         if has_check:
-            return "The job ended before its last check."
-        return "No check is set."
+            return f"The job ended before its last {check}."
+        return f"No {check} is set."
 
     def _changed_tests(self) -> str:
         states = (state for job in self.jobs for state in _in_order(job) if state.task.task_id in self.landed)
@@ -191,7 +203,8 @@ def _is_complete(goal: GoalView) -> bool:
 
 
 def _has_done_its_work(job: JobState) -> bool:
-    if job.ends_as not in (JobStatus.SUCCEEDED, JobStatus.FAILED) or not (job.units or job.campaign.curve):
+    has_begun = job.units or job.campaign.curve or _spec_of(job).retry.is_update
+    if job.ends_as not in (JobStatus.SUCCEEDED, JobStatus.FAILED) or not has_begun:
         return False
     results = [state.result for state in _in_order(job) if _is_final_check(state)]
     has_passed = all(isinstance(result, Checked) and result.passed for result in results[-1:])

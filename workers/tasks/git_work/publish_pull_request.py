@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.results import Published, PullRequestLink
@@ -81,7 +81,7 @@ async def publish_pull_request(
         proposed = await publish_changes(access, task, work)
         published = proposed.result
         assert isinstance(published, Published), "publishing has no other result"
-        update = _Update(jobs, describe, task, await access.view(task.workspace), published)
+        update = _Update(jobs, describe, task, await access.view(task.workspace), published, wanted.ci)
         if remote is not None and failure is None:
             try:
                 await update.run(remote)
@@ -106,7 +106,13 @@ class _Update:
     """One update of a pull request. `link` records the steps that are done."""
 
     def __init__(
-        self, jobs: Jobs, describe: Describe, task: Task, view: WorkspaceView, published: Published
+        self,
+        jobs: Jobs,
+        describe: Describe,
+        task: Task,
+        view: WorkspaceView,
+        published: Published,
+        ci: CiSpec | None,
     ) -> None:
         self._jobs = jobs
         self._task = task
@@ -115,7 +121,9 @@ class _Update:
         self._describe = describe
         known = link_of(view)
         job_ids = tuple(dict.fromkeys(filter(None, (*known.jobs, task.job_id))))
-        self.link: PullRequestLink = replace(known, jobs=job_ids, note="", problem="")
+        self._ci = ci or known.settings.ci
+        settings = replace(known.settings, ci=self._ci)
+        self.link: PullRequestLink = replace(known, settings=settings, jobs=job_ids, note="", problem="")
 
     async def run(self, remote: PullRequestRemote) -> None:
         repo = remote.source.repo
@@ -135,7 +143,7 @@ class _Update:
                 raise BadInput("pull_request", f"{pull.url} was {pull.state}", remedy)
         pushed, printed = await remote.push(self._view, tip)
         settings = PullRequestSpec(
-            remote=remote.wanted.remote, fork=remote.wanted.fork, base=remote.target.base
+            remote=remote.wanted.remote, fork=remote.wanted.fork, base=remote.target.base, ci=self._ci
         )
         self.link = replace(self.link, repository=remote.repository, settings=settings, commit=pushed)
         if remote.forge is None:
@@ -145,7 +153,7 @@ class _Update:
         landed = {change.task_id for change in changes if any(file.path in paths for file in change.files)}
         job_ids = dict.fromkeys(filter(None, (*(change.job_id for change in changes), *self.link.jobs)))
         jobs = await self._read_jobs(list(job_ids))
-        report = self._describe(jobs, self._published, landed, changes)
+        report = self._describe(jobs, replace(self._published, pull_request=self.link), landed, changes)
         if pull is None:
             await self._open(remote, remote.forge, report)
         else:
@@ -174,9 +182,10 @@ class _Update:
         title = remote.wanted.title or report.title()
         branch = self._published.branch
         body = f"{new_body(report.sections())}\n\n{await remote.signature(self._view)}"
+        wants_draft = report.is_draft or self._ci is not None
         try:
             pull = await forge.create(
-                remote.head, branch, remote.target.base, title, body, is_draft=report.is_draft
+                remote.head, branch, remote.target.base, title, body, is_draft=wants_draft
             )
         except (BadInput, Unavailable):
             # Another job was faster, or only the reply was lost.
@@ -184,8 +193,8 @@ class _Update:
                 raise
             await self._edit(forge, existing, report)
             return
-        lacks_draft = report.is_draft and not pull.is_draft
-        note = "the job has not succeeded, but the forge has made no draft" if lacks_draft else ""
+        why = "the job has not succeeded" if report.is_draft else "CI has not passed yet"
+        note = f"{why}, but the forge has made no draft" if wants_draft and not pull.is_draft else ""
         self.link = replace(self.link, number=pull.number, url=pull.url, is_draft=report.is_draft, note=note)
 
     async def _edit(
@@ -205,11 +214,13 @@ class _Update:
         else:
             notes = []
         is_draft = report.is_draft
-        if is_update and is_draft:  # merging the base does not take back the request for a review
+        awaits_ci = self._ci is not None and pull.is_draft  # only the upkeep ends such a draft
+        # Merging the base does not take back the request for a review.
+        if is_update and is_draft and not awaits_ci:
             is_draft = known.is_draft if known.number else pull.is_draft
         # A person's choice stays until the outcome of the work changes.
         is_new = is_draft != known.is_draft if known.number else has_sections(pull.body)
-        if is_new and pull.is_draft != is_draft:
+        if is_new and pull.is_draft != is_draft and not awaits_ci:
             try:
                 await forge.set_draft(pull, is_draft=is_draft)
             except BadInput as error:  # not every repository can have drafts

@@ -82,6 +82,10 @@ class PullRequestRemote:
         """
         if branch == self.target.base:
             raise BadInput("branch", f"{branch!a} is the base of the pull request", "Choose another branch")
+        if self.wanted.ci is not None and self.forge is None:
+            reason = f"{self.repository} is not on a forge with a token, so its CI can't be read"
+            remedy = "Give the git worker the forge's token (docs/guides/pull-requests.md), or leave out --ci"
+            raise BadInput("pull_request.ci", reason, remedy)
         if self.is_local:
             await asyncio.to_thread(self.server.check_push, self.source, branch)
         if self.forge is not None and self.head is not None:

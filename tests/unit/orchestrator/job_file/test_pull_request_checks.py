@@ -5,13 +5,20 @@ import pytest
 from codeconvoy.orchestrator.job_file.job_yaml import as_spec
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec
 
 JOB = {"repository": "https://forge.invalid/ann/shop", "tasks": [{"role": "r", "id": "one"}]}
 
 
 @pytest.mark.parametrize(
-    ("given", "wanted"), [(True, PullRequestSpec()), ({}, PullRequestSpec()), (False, None)]
+    ("given", "wanted"),
+    [
+        (True, PullRequestSpec()),
+        ({}, PullRequestSpec()),
+        (False, None),
+        ({"ci": True}, PullRequestSpec(ci=CiSpec())),
+        ({"ci": False}, PullRequestSpec()),
+    ],
 )
 def test_it_may_be_a_boolean(given, wanted):
     assert as_spec({**JOB, "pull_request": given}).pull_request == wanted
@@ -28,6 +35,11 @@ def test_it_may_be_a_boolean(given, wanted):
         ({"title": "a\nb"}, "pull_request.title"),
         ({"remote": "origin"}, "pull_request.remote: 'origin' is not a URL"),
         ({"remote": "https://ann:secret@forge.invalid/a/b"}, "pull_request.remote: the URL holds a password"),
+        ({"ci": {"round": 1}}, "pull_request.ci.round: there is no such field. Did you mean rounds?"),
+        ({"ci": {"rounds": -1}}, "pull_request.ci.rounds: -1 is out of range"),
+        ({"ci": {"deadline_seconds": 0}}, "pull_request.ci.deadline_seconds: 0 is out of range"),
+        ({"ci": {"checks": ["test", " "]}}, "pull_request.ci.checks[1]: it is not a single line"),
+        ({"ci": {"trust": ["ann"] * 201}}, "pull_request.ci.trust: it has more than 200"),
         ({"fork": "mine"}, "Give the fork's URL as `repository`"),
     ],
 )
@@ -35,3 +47,8 @@ def test_a_mistake_is_named(given, message):
     with pytest.raises(BadInput) as refused:
         raise next(pull_request_problems(as_spec({**JOB, "pull_request": given})))
     assert message in str(refused.value)
+
+
+@pytest.mark.parametrize("key", ["upkeep", "cause"])
+def test_a_submitter_cannot_pose_as_an_upkeep(key):
+    assert next(pull_request_problems(as_spec({**JOB, "retry": {key: "x"}}))).field == f"retry.{key}"

@@ -1,6 +1,7 @@
 """Jobs with a pull request, on a fleet in memory and a stub of GitHub."""
 
 import os
+from unittest.mock import patch
 
 import msgspec
 import pytest
@@ -8,8 +9,9 @@ import pytest
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
 from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
-from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
+from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
@@ -17,6 +19,7 @@ from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 
 pytestmark = pytest.mark.node
 PR = {"pull_request": PullRequestSpec()}
+WITH_CI = {"pull_request": PullRequestSpec(ci=CiSpec(checks=("test",)))}
 
 
 @pytest.fixture
@@ -48,6 +51,18 @@ def push_as_a_person(server, branch, files, *, amend=False):
         git(work, "reset", "--quiet", "--soft", "HEAD~")
     commit(work, files)
     git(work, "push", "--quiet", "--force", str(server), f"HEAD:refs/heads/{branch}")
+
+
+def run_spec(jobs, key, spec):
+    jobs.wait(jobs.fleet.write(Outgoing(jobs.fleet.topics.submissions, key, msgspec.json.encode(spec))))
+    job = jobs.end_of(ids.job_id(key.encode(), 0, 0))
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    return job
+
+
+def run_update(jobs, job):
+    view = jobs.wait(jobs.fleet.workspaces().view(job.spec.workspace))
+    return run_spec(jobs, "update", plan_update(view, [job], [job]))
 
 
 @pytest.mark.parametrize("amend", [False, True])
@@ -124,12 +139,28 @@ def test_an_update_that_needs_no_agent_leaves_the_pull_request_ready(jobs, githu
             job.published.commit, git(server, "rev-parse", "main"), lacks_base=True
         )
 
-    update = msgspec.json.encode(plan_update(view, [job], [job]))
-    jobs.wait(jobs.fleet.write(Outgoing(jobs.fleet.topics.submissions, "update", update)))
-    updated = jobs.end_of(ids.job_id(b"update", 0, 0))
-    assert updated.status is JobStatus.SUCCEEDED, updated.reason
+    run_update(jobs, job)
     assert not fetch_tips(*asked, follows_user=True).lacks_base
     assert not github.pulls[0]["draft"]
+
+
+def test_with_ci_finished_work_stays_a_draft(jobs, github):
+    first = jobs.end_of(jobs.submit("a.txt", **WITH_CI))
+    updated = run_update(jobs, first)
+    with patch.object(jobs, "write", side_effect=AgentError("it gives up")):
+        failed = jobs.end_of(jobs.submit("b.txt", max_rounds=1, **PR))
+    later = jobs.end_of(jobs.submit("b.txt", **PR))
+    links = [job.published.pull_request for job in (first, updated, failed, later)]
+    assert [link.is_draft for link in links] == [False, False, True, False]
+    assert {link.settings.ci for link in links} == {CiSpec(checks=("test",))}
+    assert github.pulls[0]["draft"]
+    assert "CI is the last check. Required: test.\n\nNo local check is set." in github.pulls[0]["body"]
+
+
+def test_ci_without_a_forge_costs_nothing(jobs, server):
+    git(jobs.repo, "remote", "set-url", "origin", str(server))
+    assert "its CI can't be read" in jobs.fail("a.txt", **WITH_CI)
+    assert jobs.seen == []
 
 
 ON_MAIN = {"pull_request": PullRequestSpec(base="main")}

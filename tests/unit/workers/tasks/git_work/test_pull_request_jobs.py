@@ -157,8 +157,9 @@ def test_with_ci_finished_work_stays_a_draft(jobs, github):
     assert "CI is the last check. Required: test.\n\nNo local check is set." in github.pulls[0]["body"]
 
 
-def test_ci_without_a_forge_costs_nothing(jobs, server):
-    git(jobs.repo, "remote", "set-url", "origin", str(server))
+def test_ci_without_a_forge_costs_nothing(jobs, github, monkeypatch):
+    for name in github.environment:
+        monkeypatch.delenv(name)
     assert "its CI can't be read" in jobs.fail("a.txt", **WITH_CI)
     assert jobs.seen == []
 

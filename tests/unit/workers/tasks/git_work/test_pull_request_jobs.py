@@ -160,6 +160,7 @@ def test_with_ci_finished_work_stays_a_draft(jobs, github):
 def test_ci_without_a_forge_costs_nothing(jobs, github, monkeypatch):
     for name in github.environment:
         monkeypatch.delenv(name)
+    github.token = ""  # git needs no login
     assert "its CI can't be read" in jobs.fail("a.txt", **WITH_CI)
     assert jobs.seen == []
 

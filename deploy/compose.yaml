@@ -21,6 +21,7 @@ x-process: &process
     CONVOY_CEILING_JOB_USD: ${CONVOY_CEILING_JOB_USD:-0}
     CONVOY_CEILING_OWNER_DAY_USD: ${CONVOY_CEILING_OWNER_DAY_USD:-0}
     CONVOY_CEILING_FLEET_DAY_USD: ${CONVOY_CEILING_FLEET_DAY_USD:-0}
+    CONVOY_ALLOW_CI: ${CONVOY_ALLOW_CI:-true}
     CONVOY_ROLES: /etc/codeconvoy/roles.toml
     CONVOY_CACHE: /var/cache/codeconvoy
     # Running agents get this long to finish when their container is stopped.

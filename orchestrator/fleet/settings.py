@@ -240,6 +240,8 @@ class Settings(BaseSettings):
     google_gemini_base_url: str = Field("", validation_alias=_vendor("GOOGLE_GEMINI_BASE_URL"))
     gemini_api_key: SecretStr | None = Field(None, validation_alias=_vendor("GEMINI_API_KEY"))
     """The key for Gemini CLI."""
+    allow_ci: bool = True
+    """Jobs may make CI their last check, which runs unread code on its runners again and again."""
     gate_checks: Annotated[int, Field(ge=1, le=64)] = 1
     """Checks that a runner starts side by side for the gate of one workspace."""
     grace_seconds: Annotated[float, Field(ge=0, le=MAX_GRACE_SECONDS)] = GRACE_SECONDS

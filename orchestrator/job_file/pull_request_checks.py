@@ -46,6 +46,17 @@ def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
             yield BadInput(f"{field}.task", f"no task has the id {link.task!r}", "Give a task this `id`")
 
 
+def check_ci_allowed(ci: CiSpec | None, *, allows_ci: bool) -> None:
+    """Apply the operator's setting.
+
+    Raises:
+        BadInput: it forbids CI as the last check.
+    """
+    if ci is not None and not allows_ci:
+        reason = "this fleet forbids it with CONVOY_ALLOW_CI=false"
+        raise BadInput("pull_request.ci", reason, "Start a job without --ci, or ask the fleet's operator")
+
+
 def ci_problems(ci: CiSpec) -> Iterator[BadInput]:
     for key, number, least, most in (
         ("deadline_seconds", ci.deadline_seconds, 1, MAX_CI_SECONDS),

@@ -13,6 +13,7 @@ from typing_extensions import override
 from codeconvoy.orchestrator.job_file.job_json import decode_submission, parse_json
 from codeconvoy.orchestrator.job_file.loading import check, check_absolute
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
+from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.job_file.task_commands import read_command
 from codeconvoy.orchestrator.service.spread import TurnCounter
 from codeconvoy.schemas import ids
@@ -84,10 +85,13 @@ class Submissions(FoldConsumer[int]):
 
     name = SUBMISSIONS
 
-    def __init__(self, codec: Codec, topics: Topics, roles: Mapping[str, Role]) -> None:
+    def __init__(
+        self, codec: Codec, topics: Topics, roles: Mapping[str, Role], *, allows_ci: bool = True
+    ) -> None:
         self._codec = codec
         self._topics = topics
         self._roles = roles
+        self._allows_ci = allows_ci
         self.topic = topics.submissions
         self._turns = TurnCounter()
 
@@ -147,6 +151,7 @@ class Submissions(FoldConsumer[int]):
         else:
             job_id = ids.job_id(submission.key, submission.partition, submission.offset)
             spec = read_job(value, self._roles)
+            check_ci_allowed(spec.pull_request.ci if spec.pull_request else None, allows_ci=self._allows_ci)
             fact = submitted_job(job_id, spec, submission, now)
             headers = self._turns.header_for(job_id, spec, self._topics.partitions)
         try:

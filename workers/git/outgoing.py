@@ -7,7 +7,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.incoming import walk
-from codeconvoy.workers.git.references import has_references
+from codeconvoy.workers.git.references import has_references, skips_ci
 from codeconvoy.workers.git.trailers import of_commit, text_of
 from codeconvoy.workers.git.trees import changed_files
 
@@ -21,6 +21,7 @@ CI_GLOBS = (
     *("Jenkinsfile*", "azure-pipelines*", "/.azure-pipelines", "/bitbucket-pipelines.yml", "cloudbuild.y*ml"),
 )
 _PATHS_SHOWN = 5
+_REWORD = "Reword or amend it with git, or use another --workspace"
 
 
 def check_outgoing(
@@ -46,7 +47,9 @@ def check_outgoing(
             raise BadInput("pull_request", reason, "Commit them, or push them with --allow-uncommitted")
         if of_commit(commit) is not None and has_references(text):  # from a job without a pull request
             reason = f"an agent's message of commit {short} mentions a person or an issue"
-            raise BadInput("pull_request", reason, "Reword or amend it with git, or use another --workspace")
+            raise BadInput("pull_request", reason, _REWORD)
+        if wanted.ci is not None and of_commit(commit) is not None and skips_ci(text):
+            raise BadInput("pull_request", f"an agent's message of commit {short} would skip CI", _REWORD)
     if not wanted.allow_ci_changes and (paths := _changed_ci_files(repo, tip, base, pushed)):
         reason = f"the branch changes CI configuration: {first_names([*map(ascii, paths)], _PATHS_SHOWN)}"
         remedy = "Read the changes, then add --allow-ci-changes to `convoy publish` or `convoy run`"

@@ -16,11 +16,25 @@ _GITLAB_COMMAND = re.compile(
     r"(?!(?:UTF|SHA|ISO|RFC|CVE|PEP)-)[A-Z][A-Z0-9_]+-(?=\d)",
     re.MULTILINE | re.ASCII,
 )
+_SKIP_CI = re.compile(
+    r"\[(?=(?:skip[ _-](?:ci|actions)|(?:ci|actions)[ _-]skip|no[ _-]ci)\])"
+    r"|skip-(?=checks\s*:\s*true)",  # a trailer on GitHub
+    re.IGNORECASE,
+)
 
 
 def defuse(text: str) -> str:
     """Put a zero-width space into each mention, reference and command. The text looks the same."""
+    text = defuse_ci_skips(text)
     return _GITLAB_COMMAND.sub(rf"\g<0>{_BREAK}", _REFERENCE.sub(rf"\g<0>{_BREAK}", text))
+
+
+def defuse_ci_skips(text: str) -> str:
+    return _SKIP_CI.sub(rf"\g<0>{_BREAK}", text)
+
+
+def skips_ci(text: str) -> bool:
+    return _SKIP_CI.search(text) is not None
 
 
 def has_references(text: str) -> bool:

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, 
 from codeconvoy.orchestrator.actions.pull_requests.polls import PolledFleet
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
+from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
@@ -127,6 +128,7 @@ class FleetPullWork(PolledFleet):
         upkeep = record.upkeep
         assert upkeep is not None, "only an upkeep starts jobs"
         assert spec.pull_request is not None, "the job is for a pull request"
+        check_ci_allowed(record.ci, allows_ci=self._fleet.settings.allow_ci)
         latest = await self.current(record.workspace)
         if latest is None or latest.revision != record.revision:
             return  # a user has acted while the forge was read, so the next visit decides again

@@ -289,7 +289,7 @@ def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
     codec = fleet.codec
     topics = fleet.topics
     if kind == "orchestrator":
-        submissions = Submissions(codec, topics, fleet.roles)
+        submissions = Submissions(codec, topics, fleet.roles, allows_ci=fleet.settings.allow_ci)
         orchestrator = Orchestrator(codec, topics, has_ceilings=fleet.settings.ceilings.has_any)
         return {kind: orchestrator, f"{kind}.{submissions.name}": submissions}
     if kind == "detector":

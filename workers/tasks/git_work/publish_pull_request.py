@@ -21,6 +21,7 @@ from codeconvoy.workers.git.forge.markdown import has_sections, new_body, update
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.git.outgoing import fork_point
 from codeconvoy.workers.git.pruned import open_base
+from codeconvoy.workers.git.references import defuse_ci_skips
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, WorkspaceView
 from codeconvoy.workers.tasks.git_work.forge_pause import rate_limit_seconds
@@ -180,6 +181,8 @@ class _Update:
     async def _open(self, remote: PullRequestRemote, forge: Forge, report: Description) -> None:
         assert remote.head is not None, "a forge has the repository of the branch"
         title = remote.wanted.title or report.title()
+        if self._ci is not None:  # otherwise a user may skip CI by the title
+            title = defuse_ci_skips(title)
         branch = self._published.branch
         body = f"{new_body(report.sections())}\n\n{await remote.signature(self._view)}"
         wants_draft = report.is_draft or self._ci is not None

@@ -275,3 +275,12 @@ def test_no_more_submissions_wait_than_the_limit() -> None:
     assert [reply.submission.offset for reply in world.taken()] == [MAX_WAITING]
     world.imports("a.py")
     assert len(world.taken()) == MAX_WAITING
+
+
+def test_an_operator_can_forbid_ci() -> None:
+    submissions = Submissions(CODEC, TOPICS, ROLES, allows_ci=False)
+    with_ci = text(pull_request={"ci": True})
+    _, (refused,) = submissions.step(0, Record(TOPICS.submissions, 0, 0, "k", with_ci), 0)
+    _, (plain,) = submissions.step(0, Record(TOPICS.submissions, 0, 1, "k", text(pull_request=True)), 0)
+    assert b"CONVOY_ALLOW_CI" in refused.value
+    assert plain.topic == submit(with_ci).topic == TOPICS.jobs

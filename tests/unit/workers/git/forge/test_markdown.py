@@ -70,3 +70,10 @@ def test_gitlab_finds_no_command_and_no_issue(live):
 def test_paths_and_standards_stay_as_they_are():
     text = "Fix UTF-8 in webgl-2\n/usr/bin/env 2>&1"
     assert defuse(text) == text
+
+
+@pytest.mark.parametrize(
+    "text", ["[skip ci]", "[CI_Skip]", "[no ci]", "[skip actions]", "[actions skip]", "skip-checks:true"]
+)
+def test_no_text_skips_ci(text):
+    assert text not in defuse(f"Fix it\n\n{text}")

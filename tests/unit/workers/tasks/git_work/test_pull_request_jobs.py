@@ -165,6 +165,15 @@ def test_ci_without_a_forge_costs_nothing(jobs, github, monkeypatch):
     assert jobs.seen == []
 
 
+def test_neither_a_commit_nor_the_title_skips_ci(jobs, github, server):
+    wanted = PullRequestSpec(title="Tidy [skip ci]", ci=CiSpec())
+    branch, _ = jobs.run("a.txt", "Tidy [skip ci]", pull_request=wanted)
+    for text in (git(server, "log", branch), github.pulls[0]["title"]):
+        assert "[\N{ZERO WIDTH SPACE}skip ci]" in text
+    jobs.run("a.txt", "Tidy [skip ci]", workspace="earlier")
+    assert "would skip CI" in jobs.fail("b.txt", workspace="earlier", **WITH_CI)
+
+
 ON_MAIN = {"pull_request": PullRequestSpec(base="main")}
 
 

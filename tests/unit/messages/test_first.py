@@ -5,7 +5,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, TaskSpec
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.tasks import CheckWork, EditWork, PlanWork, ReviewWork, TestWork
@@ -87,6 +87,12 @@ def test_author_in_a_folder_with_named_checks(message):
         protect=("web/migrations/",),
     )
     message("first/author_in_folder", first_message(task, task.work, briefing))
+
+
+def test_an_author_hears_that_ci_will_judge():
+    task, briefing = briefed(check="", pull_request=PullRequestSpec(ci=CiSpec()))
+    assert "CI judges the work" in first_message(task, task.work, briefing)
+    assert not briefed(pull_request=PullRequestSpec())[1].has_ci
 
 
 def test_a_check_that_was_stopped_has_no_duration():

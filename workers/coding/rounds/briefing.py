@@ -56,6 +56,7 @@ def briefing_of(
     preflights = [*filter(None, (_preflight_with(job, checks) for job in jobs))]
     durations = preflights[0].durations if preflights else {}
     scratch_seconds = preflights[0].scratch_seconds if preflights else 0.0
+    wanted = next((job.spec.pull_request for job in jobs if job.job_id == task.job_id and job.spec), None)
     return Briefing(
         checks=checks,
         check_seconds=next((preflight.seconds for preflight in preflights if _is_complete(preflight)), 0.0),
@@ -65,6 +66,7 @@ def briefing_of(
         network=network,
         other_goals=tuple(_described(goal) for goal in goals[:MAX_OTHER_GOALS]),
         more_goals=len(goals[MAX_OTHER_GOALS:]),
+        has_ci=wanted is not None and wanted.ci is not None,
     )
 
 

@@ -67,6 +67,8 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """The titles of the other goals in progress."""
     more_goals: int = 0
     """The number of those that `other_goals` leaves out."""
+    has_ci: bool = False
+    """CI is the job's last check."""
 
 
 def standing_rules(may_ask: bool) -> str:
@@ -115,6 +117,7 @@ def project_notes(task: Task, briefing: Briefing, check_notice: str = "") -> str
         _check_note(briefing),
         *(f"To run only some tests: {_code(command)}" for command in briefing.some_tests),
         check_notice if briefing.checks else "",
+        _CI_NOTE if briefing.has_ci else "",
         _installation_note(task.prepare),
         _services_note(task),
         _NETWORK_NOTES.get(briefing.network, ""),
@@ -122,6 +125,11 @@ def project_notes(task: Task, briefing: Briefing, check_notice: str = "") -> str
     return f"About your copy of the project:\n{_bullets(filter(None, notes))}"
 
 
+_CI_NOTE = (
+    "The project's CI judges the work after it is pushed, and the author gets the log of a failure. Some "
+    "tests may not run in this sandbox, such as those that need a server. Run those that you can, and don't "
+    "skip or change the others to make them pass here."
+)
 _NETWORK_NOTES = {
     Network.REGISTRIES: "You can download from package registries, but reach nothing else on the internet.",
     Network.NONE: "You have no internet access, so you can't download packages.",

@@ -106,7 +106,7 @@ class GitTasks(Executor):
             ) from used
 
     async def _waits_for_forge(self, task: Task, work: ImportWork | PublishWork) -> bool:
-        return work.pull_request is not None and bool(task.terms.group) and await self._may_wait(task)
+        return work.pull_request is not None and await self._may_wait(task)
 
     async def _job_of(self, task: Task) -> JobState | None:
         if task.job_id and self._jobs is not None:

@@ -1,8 +1,4 @@
-"""Pauses the jobs of groups while a forge's rate limit is used up.
-
-A single job ends instead, and names the command that publishes it. In a group, the next target would then be
-paid for and fail likewise.
-"""
+"""Pauses jobs with a pull request while a forge's rate limit is used up. That costs time, and no round."""
 
 import time
 from collections.abc import Callable, Iterator

@@ -14,6 +14,7 @@ from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.forge_stub import Failure, Reply
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 
@@ -51,6 +52,16 @@ def push_as_a_person(server, branch, files, *, amend=False):
         git(work, "reset", "--quiet", "--soft", "HEAD~")
     commit(work, files)
     git(work, "push", "--quiet", "--force", str(server), f"HEAD:refs/heads/{branch}")
+
+
+def while_working(jobs, happen):
+    write = jobs.write
+
+    def interrupted(context):
+        happen()
+        return write(context)
+
+    return patch.object(jobs, "write", interrupted)
 
 
 def run_spec(jobs, key, spec):
@@ -172,6 +183,16 @@ def test_neither_a_commit_nor_the_title_skips_ci(jobs, github, server):
         assert "[\N{ZERO WIDTH SPACE}skip ci]" in text
     jobs.run("a.txt", "Tidy [skip ci]", workspace="earlier")
     assert "would skip CI" in jobs.fail("b.txt", workspace="earlier", **WITH_CI)
+
+
+def test_a_job_waits_for_a_rate_limit_at_its_start_and_at_its_end(jobs, github, monkeypatch):
+    monkeypatch.setattr("codeconvoy.workers.git.forge.api.MAX_WAIT_SECONDS", 0)
+    limit = Failure("POST .*/pulls", Reply(429, {"message": "rate limit"}, {"Retry-After": "1"}))
+    github.failures.append(limit)
+    with while_working(jobs, lambda: setattr(limit, "times", 1)):
+        jobs.run("a.txt", max_rounds=1, **PR)
+    assert [status for _, status, _ in github.requests].count(429) == 2
+    assert len(jobs.seen) == len(github.pulls) == 1
 
 
 ON_MAIN = {"pull_request": PullRequestSpec(base="main")}

@@ -23,6 +23,7 @@ def why_outdated(
     tip: str | None,
     ref: str,
     may_conflict: bool = False,
+    upstream: str = "",
 ) -> str:
     """Return why the ref can't be merged into a workspace.
 
@@ -33,8 +34,9 @@ def why_outdated(
         tip: the commit of its result branch; None: there is no such branch.
         ref: the commit that its ref names now.
         may_conflict: a conflict with the ref is resolved within the workspace.
+        upstream: the tip of its pull request's base. A clone that lacks commits of it has not dropped them.
     """
-    if dropped := _dropped_commit(repo, base, lineage, tip, ref):
+    if dropped := _dropped_commit(repo, base, lineage, tip, {ref, upstream or ref}):
         return f"{base.ref} no longer contains commit {dropped[:12]}, which {base.branch} builds on"
     if tip is not None and not may_conflict and (paths := conflicting_paths(repo, tip, ref)):
         named = first_names([*map(ascii, paths)], _PATHS_SHOWN)
@@ -91,14 +93,16 @@ def why_surplus(ledger: ResultLedger, *, is_update: bool) -> str:
     return ""
 
 
-def _dropped_commit(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:
+def _dropped_commit(
+    repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, refs: set[str]
+) -> str:
     """Return a commit that the workspace has from the ref, and that was since amended, reset or rebased
     away."""
-    if not contains(repo, ref, base.commit):
+    if not any(contains(repo, ref, base.commit) for ref in refs):
         return base.commit
     published = lineage.published.change if lineage.published else 0
     for change in lineage.changes:
-        if change.commit and not contains(repo, ref, change.commit):
+        if change.commit and not any(contains(repo, ref, change.commit) for ref in refs):
             is_kept = tip is None or change.number > published or contains(repo, tip, change.commit)
             if is_kept and _is_from_ref(repo, base, lineage, change):
                 return change.commit

@@ -104,7 +104,8 @@ async def choose_workspace(
         elif last is not None:
             if remote is not None and remote.is_local and branch_tip(source, last.base.branch) is not None:
                 await remote.pull(last)
-            continued = await _continue(access, task, last.name, work, source, asked)
+            upstream = remote.base_tip if remote and last.has_pull_request else ""
+            continued = await _continue(access, task, last.name, work, source, asked, upstream)
             if isinstance(continued, Entered):
                 return continued
             reason = continued
@@ -181,7 +182,13 @@ async def _leave(access: WorkspaceAccess, task: Task, name: str, source: Source)
 
 
 async def _continue(
-    access: WorkspaceAccess, task: Task, name: str, work: ImportWork, source: Source, asked: Base
+    access: WorkspaceAccess,
+    task: Task,
+    name: str,
+    work: ImportWork,
+    source: Source,
+    asked: Base,
+    upstream: str,
 ) -> Entered | str:
     """Enter a workspace, or return the reason why the job needs a new one."""
     await access.follow(name)
@@ -201,7 +208,7 @@ async def _continue(
     over = why_not_pending(ledger, tip, source.commit)
     if not over:
         over = await asyncio.to_thread(
-            why_outdated, source.repo, view.base, lineage, tip, source.commit, merges
+            why_outdated, source.repo, view.base, lineage, tip, source.commit, merges, upstream
         )
     if not over and work.follows_ref and not merges:
         over = why_surplus(ledger, is_update=work.is_update)

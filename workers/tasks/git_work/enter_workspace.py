@@ -230,7 +230,9 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
             raise BadInput(field, f"{asked!a} differs from {has!a}, which workspace {view.name!a} has", _OWN)
     if work.needs_gate and base.gate is None:
         raise BadInput("until", f"a campaign needs a gate, and workspace {view.name!a} has none", _OWN)
-    if not contains(source.repo, source.commit, base.commit):
+    # A pull request may have begun ahead of the clone. The choice has compared it with the remote's base.
+    is_compared = work.chooses_workspace and view.has_pull_request and not work.branch
+    if not (is_compared or contains(source.repo, source.commit, base.commit)):
         reason = (
             f"{work.ref!a} no longer contains {base.commit[:12]}, which workspace {view.name!a} began with"
         )

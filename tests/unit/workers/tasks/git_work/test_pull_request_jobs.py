@@ -195,6 +195,19 @@ def test_a_job_waits_for_a_rate_limit_at_its_start_and_at_its_end(jobs, github, 
     assert len(jobs.seen) == len(github.pulls) == 1
 
 
+@pytest.mark.parametrize("begins_behind", [False, True])
+def test_a_clone_that_lacks_the_base_continues_the_pull_request(jobs, github, server, begins_behind):
+    if begins_behind:
+        push_as_a_person(server, "main", {"theirs.txt": b"older"})
+    job = jobs.end_of(jobs.submit("a.txt", "one", **PR))
+    push_as_a_person(server, "main", {"theirs.txt": b"theirs"})
+    run_update(jobs, job)
+    commit(jobs.repo, {"own.txt": b"own"})
+    branch, start = jobs.run("b.txt", "two", **PR)
+    assert branch == job.published.branch, start
+    assert list(texts_of(server, branch).values()) == ["one", "two", "own", "theirs"]
+
+
 ON_MAIN = {"pull_request": PullRequestSpec(base="main")}
 
 

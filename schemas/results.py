@@ -157,6 +157,8 @@ class WorkspaceChoice(_Result, frozen=True, kw_only=True):
     """The last change of that workspace."""
     identity: BranchIdentity | None = None
     """None: the repository is at a URL, or the record is of an earlier version."""
+    is_after_merge: bool = False
+    """The job's pull request was merged without some work. This workspace gets that, on another branch."""
 
 
 class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Imported"):
@@ -188,6 +190,8 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The check that the job takes on, because it shares a result that has this check."""
     is_control: bool = False
     """If kept work fails the check, it is compared with `commit` alone. False in old logs."""
+    has_pull_request: bool = False
+    """The workspace has a pull request already, which people may merge while the job works."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

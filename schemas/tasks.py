@@ -190,6 +190,8 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The job's `retry.workspace`."""
     replaces_check: bool = False
     """The job's `retry.replaces_check`."""
+    only_if_merged: bool = False
+    """Do nothing, unless the workspace's pull request was merged without some work."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):

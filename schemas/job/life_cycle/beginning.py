@@ -105,12 +105,15 @@ def _import(
     step.send_to_service(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), work)
 
 
-def import_again(step: Step, check_failure: str = "") -> None:
+def import_again(step: Step, check_failure: str = "", *, only_if_merged: bool = False) -> None:
     """Read the ref once more. `check_failure` is the output of a check that its commits have broken."""
     following = step.job.following
-    is_chosen = step.job.imported is not None and step.job.imported.choice is not None
+    choice = step.job.imported.choice if step.job.imported else None
+    is_chosen = choice is not None and not choice.is_after_merge
     work = _import_work(step, (), (), chooses_workspace=is_chosen)
-    work = msgspec.structs.replace(work, is_again=True, check_failure=check_failure, test_directory="")
+    work = msgspec.structs.replace(
+        work, is_again=True, check_failure=check_failure, test_directory="", only_if_merged=only_if_merged
+    )
     following = following.updated(imports=following.imports + 1, seen_changes=step.tally.changes)
     step.change(following=following)
     step.send_to_service(ids.task_id(step.job.job_id, "follow", GIT_ROLE, "", following.imports), work)
@@ -151,7 +154,8 @@ def on_imported(step: Step, state: TaskState, result: Imported) -> None:
     if result.inherited_check:
         step.change(spec=msgspec.structs.replace(step.spec, check=result.inherited_check))
     if isinstance(state.task.work, ImportWork) and state.task.work.is_again:
-        _on_imported_again(step, result)
+        if result.choice is not None or not state.task.work.only_if_merged:
+            _on_imported_again(step, result)
         return
     step.change(since=step.job.since or state.change)
     _enter_chosen(step, result)
@@ -184,7 +188,9 @@ def _on_imported_again(step: Step, result: Imported) -> None:
     _note_work_to_follow(step, result)
     imported = msgspec.structs.replace(before, commit=result.commit, has_gate=result.has_gate)
     if result.choice is not None:
-        imported = msgspec.structs.replace(imported, choice=result.choice, start=result.start)
+        imported = msgspec.structs.replace(
+            imported, choice=result.choice, start=result.start, has_pull_request=result.has_pull_request
+        )
         step.change(published=None)
     step.change(imported=imported)
 
@@ -193,6 +199,10 @@ def _enter_chosen(step: Step, result: Imported) -> None:
     if (choice := result.choice) is not None:
         # The import was answered in the workspace that the job leaves: its change numbers don't count.
         spec = msgspec.structs.replace(step.spec, workspace=choice.workspace, ref=choice.ref)
+        if choice.is_after_merge and spec.pull_request is not None:
+            wanted = msgspec.structs.replace(spec.pull_request, feedback=())
+            retry = msgspec.structs.replace(spec.retry, since=-1)
+            spec = msgspec.structs.replace(spec, branch="", pull_request=wanted, retry=retry)
         step.change(spec=spec, since=choice.change, change=choice.change)
 
 

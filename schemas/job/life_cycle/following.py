@@ -93,7 +93,7 @@ def _take_step(step: Step) -> bool:
         step.change(following=following.updated(delays_start=False))
         _begin_own_work(step)
     elif _may_have_moved(step):
-        import_again(step)
+        import_again(step, only_if_merged=step.spec.pull_request is not None)
     else:
         return False
     return True
@@ -102,13 +102,15 @@ def _take_step(step: Step) -> bool:
 def _may_have_moved(step: Step) -> bool:
     """Return whether the job should read its ref again.
 
-    A campaign never does, because its counts belong to its workspace. Nor does a job with a pull request,
-    which must not get the user's unpushed commits.
+    A campaign never does, because its counts belong to its workspace. A job with a pull request must not get
+    the user's unpushed commits, so it only asks whether that was merged.
     """
     following = step.job.following
     spec = step.spec
     has_worked = step.tally.changes > following.seen_changes
-    return has_worked and following.imports < MAX_IMPORTS and not spec.until and spec.pull_request is None
+    imported = step.job.imported
+    may_move = spec.pull_request is None or (imported is not None and imported.has_pull_request)
+    return has_worked and following.imports < MAX_IMPORTS and not spec.until and may_move
 
 
 def _start_check(step: Step) -> None:

@@ -36,6 +36,7 @@ from codeconvoy.workers.tasks.git_work.enter_workspace import (
     enter_workspace,
     open_workspace,
 )
+from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
 from codeconvoy.workers.tasks.git_work.ownership import (
     owned_by,
     owner_of,
@@ -82,9 +83,21 @@ async def choose_workspace(
         BadInput: the branch that the job names can't be used.
         Unavailable: the repository or the projection can't be read.
     """
-    ref = f"commit {asked.commit[:12]}" if asked.ref == asked.commit else asked.ref
     if work.is_again and (stayed := await _stay(access, task, work, source, asked)) is not None:
         return stayed
+    return await enter_last_or_next(access, task, work, source, asked, remote)
+
+
+async def enter_last_or_next(
+    access: WorkspaceAccess,
+    task: Task,
+    work: ImportWork,
+    source: Source,
+    asked: Base,
+    remote: PullRequestRemote | None,
+) -> Entered:
+    """Choose among the workspaces of a ref. A running job stays where it is if its own is not among them."""
+    ref = f"commit {asked.commit[:12]}" if asked.ref == asked.commit else asked.ref
     for _ in range(_TRIES):
         known, name, owner, why_foreign = await _find_candidates(access, task, work, source, asked)
         last = _last([view for view in known if work.branch in ("", view.base.branch)], task.workspace)
@@ -101,6 +114,11 @@ async def choose_workspace(
         carries_from = ""
         if last is not None and remote is not None and (over := await remote.why_over(last)):
             reason = over
+            if work.follows_ref and await has_missed_merge(remote, last):
+                carries_from = last.name
+                if not contains(source.repo, source.commit, remote.base_tip):  # the rest builds on the merge
+                    source = remote.base_source
+                    asked = msgspec.structs.replace(asked, commit=source.commit)
         elif last is not None:
             if remote is not None and remote.is_local and branch_tip(source, last.base.branch) is not None:
                 await remote.pull(last)
@@ -111,7 +129,7 @@ async def choose_workspace(
             reason = continued
             carries_from = await _leave(access, task, last.name, source) if work.follows_ref else ""
         taken = remote.branches if remote else ()
-        branch = work.branch or await asyncio.to_thread(_unused_branch, source, name, taken)
+        branch = work.branch or await asyncio.to_thread(unused_branch, source, name, taken)
         follows = last.name if last else ""
         base = msgspec.structs.replace(
             asked, branch=branch, follows=follows, owner=owner, identity=opened_after(asked, known)
@@ -123,7 +141,7 @@ async def choose_workspace(
         if (await open_workspace(access, name, base, source)).base == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
             kept = f", with the kept work of {last.base.branch}" if last and carries_from else ""
-            return entered._replace(start=f"starts {branch} from {ref}{kept}: {reason}")
+            return entered._replace(start=f"starts {branch} from {ref}{kept}: {reason}", commit=source.commit)
     raise Unavailable("git", f"other jobs keep opening workspaces on {asked.ref!a}", "Submit the job again")
 
 
@@ -312,7 +330,7 @@ def _last(known: Sequence[WorkspaceView], spelled: str) -> WorkspaceView | None:
     return next((view for view in reversed(known) if view.name not in replaced), None)
 
 
-def _unused_branch(source: Source, workspace: str, taken: Container[str]) -> str:
+def unused_branch(source: Source, workspace: str, taken: Container[str]) -> str:
     """Name the branch of a new workspace. Another fleet, or one whose log is gone, may have used the name."""
     names = _numbered(f"convoy/{workspace}")
     return next(name for name in names if name not in taken and branch_tip(source, name) is None)

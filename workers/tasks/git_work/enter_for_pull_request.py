@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import msgspec
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
@@ -15,10 +16,17 @@ from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.remotes import branch_on_server
 from codeconvoy.workers.git.source import Source, open_source, ref_name, ref_tip
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
-from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
+from codeconvoy.workers.tasks.git_work.choose_workspace import (
+    choose_workspace,
+    enter_last_or_next,
+    unused_branch,
+)
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace, take_in_ref
+from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+
+_STEM_CHARS = 80
 
 
 async def open_target(
@@ -63,11 +71,15 @@ async def enter_for_pull_request(
     """
     await remote.check_rights(asked.branch)
     await _check_ref_of_group(remote, task, work, asked.ref)
-    if work.chooses_workspace:
+    if work.chooses_workspace and not work.only_if_merged:
         source = remote.newest_source
         asked = msgspec.structs.replace(asked, commit=source.commit)
-        view, start, _ = await choose_workspace(remote.access, task, work, source, asked, remote)
-        entered = Entered(view, start + _describe_ref(remote, asked.ref), source.commit)
+        chosen = await choose_workspace(remote.access, task, work, source, asked, remote)
+        commit = chosen.commit or source.commit
+        note = _describe_ref(remote, asked.ref)
+        if commit != source.commit:
+            note = f"; {asked.ref} lacks that merge, so the remote's {remote.target.base} is used instead"
+        entered = Entered(chosen.view, chosen.start + note, commit)
     else:
         entered = await _enter_named(remote, task, work, asked)
     view = entered.view
@@ -77,7 +89,7 @@ async def enter_for_pull_request(
         await remote.check_branch(view, commit)
     only_pushed = "; the remote is not on a forge with a token, so the branch will only be pushed"
     start = entered.start + only_pushed if remote.forge is None else entered.start
-    return Entered(await remote.access.view(view.name), start, entered.commit)
+    return entered._replace(view=await remote.access.view(view.name), start=start)
 
 
 async def _check_ref_of_group(remote: PullRequestRemote, task: Task, work: ImportWork, ref: str) -> None:
@@ -106,6 +118,10 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
     await access.workspaces.catch_up(task.workspace)
     if (known := await access.workspaces.view(task.workspace)) is not None and known.changes:
         if over := await remote.why_over(known):
+            if work.follows_ref and await has_missed_merge(remote, known):
+                entered = await _enter_after_merge(remote, task, work, asked, known)
+                start = f"{over}, so the rest goes to {entered.view.base.branch}"
+                return Entered(entered.view, start, remote.base_tip, is_after_merge=True)
             raise BadInput("workspace", over, "A workspace has one pull request: use another workspace")
         await remote.pull(known)
         if work.is_update or work.is_again:
@@ -122,12 +138,36 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
     return Entered(entered.view, start or entered.start + _describe_ref(remote, asked.ref), source.commit)
 
 
+async def _enter_after_merge(
+    remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base, merged: WorkspaceView
+) -> Entered:
+    """Enter the workspace for the work that has missed a merge. It begins at the remote's base."""
+    access = remote.access
+    source = remote.base_source
+    work = msgspec.structs.replace(work, branch="", is_again=True)
+    asked = msgspec.structs.replace(asked, commit=source.commit, prepare=merged.base.prepare)
+    entered = await enter_last_or_next(access, task, work, source, asked, remote)
+    if entered.view.name != merged.name:
+        return entered
+    # The user has named the workspace, and may have other plans for NAME-2.
+    name = f"{merged.name[:_STEM_CHARS]}.rest.{ids.sha256(merged.name.encode())[:6]}"
+    task = msgspec.structs.replace(task, workspace=name)
+    await access.workspaces.catch_up(name)
+    if (known := await access.workspaces.view(name)) is not None and known.changes:
+        return await _enter_named(remote, task, work, asked)
+    branch = await asyncio.to_thread(unused_branch, source, name, remote.branches)
+    asked = msgspec.structs.replace(
+        asked, branch=branch, follows=merged.name, carried_by=task.job_id, carries_from=merged.name
+    )
+    return await enter_workspace(access, task, work, source, asked)
+
+
 async def _merge_base(
     remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base, view: WorkspaceView
 ) -> Entered:
     """Merge the remote's base branch. The job's ref may have commits that its user has not pushed."""
     access = remote.access
-    base = replace(remote.source, commit=remote.base_tip)
+    base = remote.base_source
     await enter_workspace(access, task, work, replace(base, commit=view.base.commit), asked)
     await take_in_ref(access, await access.view(view.name), base, asked.ref, displaces=True)
     start = f"continues {view.base.branch}, up to date with the remote's {remote.target.base}"

@@ -55,6 +55,8 @@ class Entered(NamedTuple):
     """A sentence for the user on the job's starting point."""
     commit: str = ""
     """The commit that it starts from, if that is not the one that its ref names."""
+    is_after_merge: bool = False
+    """It replaces the job's workspace, whose pull request was merged."""
 
 
 async def enter_workspace(

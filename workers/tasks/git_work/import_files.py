@@ -43,8 +43,9 @@ from codeconvoy.workers.tasks.git_work.carry_plan import add_carry_plan
 from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_pull_request, open_target
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
+from codeconvoy.workers.tasks.git_work.merged_early import is_merged_early
 from codeconvoy.workers.tasks.git_work.ownership import shared_check
-from codeconvoy.workers.tasks.git_work.pull_request_remote import open_remote
+from codeconvoy.workers.tasks.git_work.pull_request_remote import link_of, open_remote
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, files_after
 
 MAX_HOPS = 40
@@ -91,6 +92,8 @@ async def import_files(
             edited.
         Unavailable: the repository can't be read, or the workspace does not open in time.
     """
+    if work.only_if_merged and not await is_merged_early(access, task, work, environment or {}):
+        return Proposed(snapshot=0, result=Imported(commit="", files=()), role=GIT_ROLE)
     continued = task.workspace if work.is_again or _is_for_plan(task) else work.earlier_workspace
     if continued and (earlier := await access.follow(continued)) is not None:
         work = redirect(work, earlier.base)
@@ -101,7 +104,7 @@ async def import_files(
     else:
         source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
         ref = await asyncio.to_thread(ref_name, source, work.ref)
-    view, start, commit = await _enter(access, task, work, source, ref, environment or {})
+    view, start, commit, is_after_merge = await _enter(access, task, work, source, ref, environment or {})
     await asyncio.to_thread(protect, source, view.base.commit, access.cache)
     selection, seen, linked = await _select(access, view, work, source)
     parts = list(_parts(selection.files, seen))
@@ -112,8 +115,14 @@ async def import_files(
         task_id = ids.derived("carried", task.task_id, task.round, *(file.path for file in part))
         carried = Proposed(snapshot=view.changes, carried=part, result=Imported(commit="", files=()))
         await access.record(access.writer.of_round(view.name, task.job_id, task_id, 1, carried))
-    choice = WorkspaceChoice(workspace=view.name, ref=ref, change=view.changes, identity=view.base.identity)
-    reported_choice = choice if work.chooses_workspace and (is_elsewhere or not work.is_again) else None
+    choice = WorkspaceChoice(
+        workspace=view.name,
+        ref=ref,
+        change=view.changes,
+        identity=view.base.identity,
+        is_after_merge=is_after_merge,
+    )
+    reported_choice = choice if is_elsewhere or (work.chooses_workspace and not work.is_again) else None
     result = Imported(
         commit=commit or source.commit,
         files=tuple(file.path for file in selection.files),
@@ -125,6 +134,7 @@ async def import_files(
         protected=linked,
         is_control=work.follows_ref,
         inherited_check=await shared_check(access, view, task, work),
+        has_pull_request=link_of(view).number > 0,
     )
     if work.follows_ref and not _is_for_plan(task):
         source = replace(source, commit=result.commit)

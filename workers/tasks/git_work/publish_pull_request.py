@@ -25,6 +25,7 @@ from codeconvoy.workers.git.references import defuse_ci_skips
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, WorkspaceView
 from codeconvoy.workers.tasks.git_work.forge_pause import rate_limit_seconds
+from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge, missed_changes
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of, open_remote
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
@@ -33,6 +34,14 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 _PROJECTION_SECONDS = 60.0
 _MAX_PROBLEM_CHARS = 9_500
 _NO_FORGE = "the host is not a forge with a token, so the branch was only pushed"
+
+
+class _MissedMerge(BadInput):
+    """The pull request was merged without the latest work, so publishing again does not help."""
+
+
+def _missed_merge(pull: PullRequest) -> _MissedMerge:
+    return _MissedMerge("pull_request", f"{pull.url} was merged", "The rest needs a new pull request")
 
 
 class Description(Protocol):
@@ -92,7 +101,8 @@ async def publish_pull_request(
         raise failure
     link = update.link
     if failure is not None and published.change:
-        command = f"convoy publish {task.job_id[:8]}".strip()
+        verb = "update" if isinstance(failure, _MissedMerge) else "publish"
+        command = f"convoy {verb} {task.job_id[:8]}".strip()
         if not task.job_id and not link.commit:  # nothing else records that a pull request is wanted
             command += " --pr"
         step = "the pull request was not updated" if link.number else "it has no pull request yet"
@@ -139,9 +149,13 @@ class _Update:
         await remote.check_branch(self._view, tip)
         if pull is not None:
             self.link = replace(self.link, repository=remote.repository, number=pull.number, url=pull.url)
-            if pull.state is not PullRequestState.OPEN:
-                remedy = "Reopen it" if pull.state is PullRequestState.CLOSED else "Push the branch yourself"
-                raise BadInput("pull_request", f"{pull.url} was {pull.state}", remedy)
+            if pull.state is PullRequestState.CLOSED:
+                raise BadInput("pull_request", f"{pull.url} was closed", "Reopen it")
+            if pull.state is PullRequestState.MERGED:
+                if await has_missed_merge(remote, self._view):
+                    raise _missed_merge(pull)
+                self.link = replace(self.link, note="it was merged, and no work is left to propose")
+                return
         pushed, printed = await remote.push(self._view, tip)
         settings = PullRequestSpec(
             remote=remote.wanted.remote, fork=remote.wanted.fork, base=remote.target.base, ci=self._ci
@@ -151,8 +165,9 @@ class _Update:
             self.link = replace(self.link, url=printed or self.link.url, note=_NO_FORGE)
             return
         changes = await remote.access.workspaces.changes(self._view.name, 0, self._published.change)
-        landed = {change.task_id for change in changes if any(file.path in paths for file in change.files)}
-        job_ids = dict.fromkeys(filter(None, (*(change.job_id for change in changes), *self.link.jobs)))
+        described = [*await missed_changes(remote.access, self._view), *changes]
+        landed = {change.task_id for change in described if any(file.path in paths for file in change.files)}
+        job_ids = dict.fromkeys(filter(None, (*(change.job_id for change in described), *self.link.jobs)))
         jobs = await self._read_jobs(list(job_ids))
         report = self._describe(jobs, replace(self._published, pull_request=self.link), landed, changes)
         if pull is None:
@@ -206,6 +221,8 @@ class _Update:
         known = link_of(self._view)
         self.link = replace(self.link, number=pull.number, url=pull.url)
         pull = await forge.pull_request(pull.number)  # a person may have edited it during the push
+        if pull.state is PullRequestState.MERGED and pull.commit != self.link.commit:
+            raise _missed_merge(pull)
         body, kept = updated_body(pull.body, report.sections())
         if not known.number and not has_sections(pull.body):  # a person has opened it
             body = f"{pull.body}\n\n{new_body(report.sections())}".lstrip()

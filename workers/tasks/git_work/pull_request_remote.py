@@ -64,13 +64,18 @@ class PullRequestRemote:
         return isinstance(self.source.location, Local)
 
     @property
+    def base_source(self) -> Source:
+        """The source at the tip of the remote's base branch."""
+        return replace(self.source, commit=self.base_tip)
+
+    @property
     def newest_source(self) -> Source:
         """The source at a group's start, or at the tip of the base branch if the clone is only behind it."""
         if self.group_start:
             return replace(self.source, commit=self.group_start.tip)
         is_behind = self.is_local and contains(self.source.repo, self.base_tip, self.source.commit)
         if is_behind:
-            return replace(self.source, commit=self.base_tip)
+            return self.base_source
         return self.source
 
     async def check_rights(self, branch: str) -> None:

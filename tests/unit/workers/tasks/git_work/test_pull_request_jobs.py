@@ -208,6 +208,45 @@ def test_a_clone_that_lacks_the_base_continues_the_pull_request(jobs, github, se
     assert list(texts_of(server, branch).values()) == ["one", "two", "own", "theirs"]
 
 
+def squash(github, server):
+    push_as_a_person(server, "main", {"a.txt": b"one"})
+    github.pulls[0].update(state="closed", merged_at="2026-01-01T00:00:00Z")
+
+
+def assert_has_the_rest(jobs, github, server, job):
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    branch = job.published.branch
+    assert git(server, "rev-parse", f"{branch}~") == git(server, "rev-parse", "main")
+    assert texts_of(server, branch) == {"a.txt": "two", "b.txt": "b"}
+    assert [pull["title"] for pull in github.pulls] == ["one", "two"]
+    assert not job.published.pull_request.is_draft
+    assert len(jobs.seen) == 2
+    assert jobs.audit().clean
+
+
+@pytest.mark.parametrize("fields", [{}, {"workspace": "ticket-1", "branch": "ticket"}])
+def test_work_that_misses_the_merge_gets_a_new_pull_request(jobs, github, server, fields):
+    jobs.run("a.txt", "one", **fields, **PR)
+    with while_working(jobs, lambda: squash(github, server)):
+        job = jobs.end_of(jobs.submit("a.txt", "two", **fields, **PR))
+    assert_has_the_rest(jobs, github, server, job)
+    assert jobs.run("b.txt", **fields, **PR)[0] == job.published.branch
+
+
+def test_an_update_brings_the_rest_if_only_the_publisher_sees_the_merge(jobs, github, server):
+    def merge_unseen():
+        squash(github, server)
+        github.failures.append(Failure("GET .*/pulls/", Reply(404, {"message": "Not Found"})))
+
+    jobs.run("a.txt", "one", **WITH_CI)
+    with while_working(jobs, merge_unseen):
+        job = jobs.end_of(jobs.submit("a.txt", "two", **PR))
+    assert f"`convoy update {job.job_id[:8]}`" in job.reason
+    commit(jobs.repo, {"private.txt": b"notes"})
+    updated = run_update(jobs, job)
+    assert_has_the_rest(jobs, github, server, updated)
+
+
 ON_MAIN = {"pull_request": PullRequestSpec(base="main")}
 
 

@@ -1,0 +1,68 @@
+"""Finds the work that has missed the merge of its pull request. It is carried into a new workspace."""
+
+import asyncio
+from collections.abc import Mapping
+
+from codeconvoy.schemas.applied import AppliedChanges
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.proposals import ChangesApplied
+from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.pruned import open_base
+from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of, open_remote
+from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_ledger
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+
+
+async def has_missed_merge(remote: PullRequestRemote, view: WorkspaceView) -> bool:
+    """Return whether a workspace's pull request was merged without some of its work.
+
+    The merged changes are recorded, since git may not recognise them in a squash.
+    """
+    access = remote.access
+    source = remote.base_source
+    merged = link_of(view).commit
+    pull = await remote.find(view)
+    if pull is None or pull.state is not PullRequestState.MERGED:
+        return False
+    if merged and merged in source.repo:
+        # The last push may have come too late. A later commit is no evidence: it may be the branch's tip.
+        if pull.commit and contains(source.repo, merged, pull.commit):
+            merged = pull.commit
+        lineage = await access.lineage(view, source)
+        _, number = await asyncio.to_thread(lineage.newest_in, source.repo, merged)
+        if number > view.applied.through:
+            applied = ChangesApplied(applied=AppliedChanges(through=number, commits=(merged,)))
+            await access.record(access.writer.ownerless(view.name, "", applied))
+    tip = await asyncio.to_thread(branch_tip, source, view.base.branch)
+    ledger = await read_ledger(access, await access.view(view.name), source, tip)
+    return bool(ledger.pending)
+
+
+async def is_merged_early(
+    access: WorkspaceAccess, task: Task, work: ImportWork, environment: Mapping[str, str]
+) -> bool:
+    """Return whether a running job's work has missed the merge. If that is unknown, publishing says why."""
+    assert work.pull_request is not None, "the job has a pull request"
+    await access.workspaces.catch_up(task.workspace)
+    view = await access.view(task.workspace)
+    try:
+        source = await asyncio.to_thread(open_base, view.base, access.cache)
+        async with open_remote(access, source, view.base.ref, work.pull_request, environment) as remote:
+            return await has_missed_merge(remote, view)
+    except (BadInput, Unavailable):
+        return False
+
+
+async def missed_changes(access: WorkspaceAccess, view: WorkspaceView) -> list[Change]:
+    """Return the agents' changes that a workspace has inherited from earlier pull requests."""
+    return [
+        change
+        for earlier in await predecessors(access, view)
+        if earlier.has_pull_request
+        for change in await access.workspaces.changes(earlier.name)
+        if not change.commit and change.number not in earlier.applied
+    ]

@@ -407,7 +407,7 @@ class TaskHandler(Handler):
 def should_wait(task: Task, unavailable: Unavailable) -> bool:
     """Return whether a task waits out an outage. Failures of git and the sandbox may be permanent."""
     kind = kind_of(task.work)
-    if kind.continues_round or unavailable.service in kind.waits_for:
+    if isinstance(unavailable, Paused) or kind.continues_round or unavailable.service in kind.waits_for:
         return True
     return not unavailable.service.startswith(("git", "Sandbox"))
 

@@ -265,6 +265,7 @@ class Settings(BaseSettings):
             own_machine=self.own_machine,
             sandbox=self.sandbox,
             identity=self.identity,
+            allow_ci=self.allow_ci,
             gate_checks=self.gate_checks,
             grace_seconds=self.grace_seconds,
             ceilings=self.ceilings,

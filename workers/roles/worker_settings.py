@@ -44,6 +44,7 @@ class WorkerSettings:
     sandbox: SandboxSettings = field(default_factory=SandboxSettings)
     identity: IdentitySettings = field(default_factory=IdentitySettings)
     """The name and key with which git workers commit and sign."""
+    allow_ci: bool = True
     gate_checks: int = 1
     """The number of checks that a runner starts side by side for the gate of one workspace."""
     grace_seconds: float = GRACE_SECONDS

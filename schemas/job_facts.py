@@ -441,6 +441,8 @@ class PullReported(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """A git worker has seen a change of the job's pull request."""
 
     report: PullReport
+    workspace: str = ""
+    """The workspace of the pull request. After a merge, a running job may have moved on to another one."""
 
 
 PullFact = PullLinked | UpkeepAsked | UpkeepEnded | PullReported

@@ -66,6 +66,7 @@ from codeconvoy.schemas.job_facts import (
     JobSubmitted,
     MergeBegun,
     PullFact,
+    PullReported,
     Queued,
     RefMoved,
     RoundAnswered,
@@ -141,6 +142,8 @@ def _on_fact_without_passes(step: Step, payload: _WithoutPasses) -> None:
             on_admitted(step, payload)
         case CostsForgotten():
             step.change(forgotten_usd={**step.job.forgotten_usd, **payload.usd_by_job})
+        case PullReported() if step.job.spec and payload.workspace not in ("", step.spec.workspace):
+            pass
         case _:
             step.change(pull=pull_notes.with_fact(step.job.pull, payload, step.timestamp))
 

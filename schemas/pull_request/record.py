@@ -96,9 +96,14 @@ def pull_job_of(job: JobState) -> PullJob | None:
 
 
 def _upkeep_of(job: JobState, spec: JobSpec) -> Upkeep | None:
-    """Return the upkeep that a job asks for. A follow-up renews no limit, and revives none that has ended."""
+    """Return the upkeep that a job asks for.
+
+    A follow-up renews no limit, and revives none that has ended. It gets one only for a new pull request.
+    """
+    link = job.published.pull_request if job.published else None
+    is_first = link is not None and link.jobs == (job.job_id,)
     wanted = spec.pull_request
-    if wanted is None or wanted.ci is None or spec.retry.follow_up:
+    if wanted is None or wanted.ci is None or (spec.retry.follow_up and not is_first):
         return None
     own_usd = job.ledger.total.usd if job.ended else 0.0
     return Upkeep(

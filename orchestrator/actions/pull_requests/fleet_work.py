@@ -82,10 +82,15 @@ class FleetPullWork(PolledFleet):
     @override
     async def write(self, record: PullRecord, report: PullReport) -> None:
         facts = self._fleet.facts(SOURCE)
-        fact = PullReported(report=report)
+        fact = PullReported(report=report, workspace=record.workspace)
         await self._producer.write(
             [
-                facts.outgoing(job.job_id, ids.derived(SOURCE, job.job_id, report.number), fact, report.at)
+                facts.outgoing(
+                    job.job_id,
+                    ids.derived(SOURCE, job.job_id, record.workspace, report.number),
+                    fact,
+                    report.at,
+                )
                 for job in record.receivers_of(report)
             ]
         )

@@ -20,7 +20,7 @@ from codeconvoy.schemas.job.scheduling.membership import admit, join_group
 from codeconvoy.schemas.job.scheduling.needs import order_tasks
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job.state import GIT_ROLE, TaskState
-from codeconvoy.schemas.job.state_parts.features import GateUse, Switches
+from codeconvoy.schemas.job.state_parts.features import GateUse, PullNotes, Switches
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, TaskKind, TaskSpec, complete
@@ -203,6 +203,7 @@ def _enter_chosen(step: Step, result: Imported) -> None:
             wanted = msgspec.structs.replace(spec.pull_request, feedback=())
             retry = msgspec.structs.replace(spec.retry, since=-1)
             spec = msgspec.structs.replace(spec, branch="", pull_request=wanted, retry=retry)
+            step.change(pull=PullNotes())
         step.change(spec=spec, since=choice.change, change=choice.change)
 
 

@@ -10,8 +10,9 @@ from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, 
 from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
+from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, PullReported
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec
+from codeconvoy.schemas.pull_records import PullReport, PullStage
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.forge_stub import Failure, Reply
@@ -245,6 +246,13 @@ def test_an_update_brings_the_rest_if_only_the_publisher_sees_the_merge(jobs, gi
     commit(jobs.repo, {"private.txt": b"notes"})
     updated = run_update(jobs, job)
     assert_has_the_rest(jobs, github, server, updated)
+
+    late = PullReported(report=PullReport(number=9, stage=PullStage.MERGED), workspace=job.spec.workspace)
+    jobs.wait(jobs.fleet.tell(updated.job_id, late))
+    jobs.wait(jobs.fleet.settle())
+    record = jobs.wait(jobs.fleet.jobs().open_pull_requests())[updated.spec.workspace]
+    assert record.link.number == github.pulls[1]["number"]
+    assert record.upkeep.id == updated.job_id
 
 
 ON_MAIN = {"pull_request": PullRequestSpec(base="main")}

@@ -64,11 +64,12 @@ class WorkspaceReport:
         return defuse(one_line(title, _TITLE_CHARS)) + (f" (and {len(others)} more)" if others else "")
 
     def sections(self) -> dict[str, str]:
+        check = f"{self._last_check()}{self._check()}"
         return {
             "goals": f"### Goals\n\n{_listed(list(self._goal_lines()))}",
             "issues": "\n".join(f"Closes #{number}" for number in self._resolved_issues()),
             "reviews": f"### Reviews\n\n{_listed(self._review_lines()) or 'No agent has reviewed the work.'}",
-            "check": f"### Check\n\n{self._last_check()}{self._check()}{self._weakened()}{self._changed_tests()}",
+            "check": f"### Check\n\n{check}{self._weakened()}{self._changed_tests()}",
             "cost": f"### Cost\n\n{self._cost()}",
         }
 

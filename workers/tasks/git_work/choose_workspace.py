@@ -116,9 +116,9 @@ async def enter_last_or_next(
             reason = over
             if work.follows_ref and await has_missed_merge(remote, last):
                 carries_from = last.name
-                if not contains(source.repo, source.commit, remote.base_tip):  # the rest builds on the merge
-                    source = remote.base_source
-                    asked = msgspec.structs.replace(asked, commit=source.commit)
+                has_merge = contains(source.repo, source.commit, remote.base_tip)
+                source = source if has_merge else remote.base_source
+                asked = msgspec.structs.replace(asked, commit=source.commit)
         elif last is not None:
             if remote is not None and remote.is_local and branch_tip(source, last.base.branch) is not None:
                 await remote.pull(last)

@@ -8,8 +8,9 @@ from contextlib import suppress
 from redis.asyncio.lock import Lock
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.actions.pull_requests.polls import HostPolls, PolledFleet, host_of
+from codeconvoy.orchestrator.actions.pull_requests.polls import HostPolls, PolledFleet
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.poll_marks import host_of, lease_key, mark_polled
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.pull_request.record import PullRecord
 
@@ -36,7 +37,7 @@ class PullPoller:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        key = f"{{{self._fleet.redis_prefix}:upkeep}}"
+        key = lease_key(self._fleet)
         while True:
             try:
                 if await self._work.open_records():
@@ -75,6 +76,7 @@ class PullPoller:
             self._hosts[host] = HostPolls(self._work, self._fleet.now, self._fleet.redact)
         try:
             await self._hosts[host].poll([record for record in records if host_of(record) == host])
+            await mark_polled(self._fleet, host, self._hosts[host].oldest_visit)
         except _OUTAGES as error:
             logger.warning("polling the pull requests on %s later: %s", host, error)
         except Exception:  # no answer of a forge may stop the worker, whose other tasks don't need it

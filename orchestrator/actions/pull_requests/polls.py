@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Protocol
-from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
@@ -60,10 +59,6 @@ class _LastPoll:
     glances: int = 0
 
 
-def host_of(record: PullRecord) -> str:
-    return urlsplit(record.link.repository).netloc
-
-
 class HostPolls:
     """The polls of the pull requests on one host."""
 
@@ -101,6 +96,10 @@ class HostPolls:
 
     def _due(self, records: Sequence[PullRecord], busy: int) -> list[PullRecord]:
         return sorted((record for record in records if self._is_due(record, busy)), key=self._urgency)
+
+    @property
+    def oldest_visit(self) -> int:
+        return min((last.at for last in self._last.values()), default=0)
 
     def _is_due(self, record: PullRecord, busy: int) -> bool:
         last = self._last[record.workspace]

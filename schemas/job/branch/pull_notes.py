@@ -11,7 +11,8 @@ def with_fact(notes: PullNotes, fact: PullFact, timestamp: int) -> PullNotes:
         case UpkeepAsked() if fact.upkeep not in notes.upkeeps:
             return notes.updated(upkeeps=(*notes.upkeeps, fact.upkeep), is_over=False)
         case UpkeepEnded():
-            return notes.updated(ended_upkeeps=tuple(dict.fromkeys((*notes.ended_upkeeps, *fact.upkeeps))))
+            ended = tuple(dict.fromkeys((*notes.ended_upkeeps, *fact.upkeeps)))
+            return notes.updated(ended_upkeeps=ended, is_over=False)
         case PullReported() if notes.report is None or fact.report.number > notes.report.number:
             return notes.updated(report=fact.report, is_over=fact.report.stage.has_ended)
     return notes

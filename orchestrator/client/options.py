@@ -20,7 +20,14 @@ from codeconvoy.orchestrator.actions.project.job_of_goals import (
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import GivenSettings, IssueLink, JobSpec, PullRequestSpec, parse_label
+from codeconvoy.schemas.job_spec import (
+    CiSpec,
+    GivenSettings,
+    IssueLink,
+    JobSpec,
+    PullRequestSpec,
+    parse_label,
+)
 from codeconvoy.schemas.paths import check_workspace
 from codeconvoy.workers.git.remotes import find_remotes
 from codeconvoy.workers.git.source import open_source, ref_name
@@ -61,6 +68,8 @@ class JobOptions(TypedDict, total=False):
     issue: Sequence[int] | None
     trust: Sequence[str] | None
     pr: bool
+    ci: bool
+    ci_check: Sequence[str] | None
     pr_base: str
     pr_remote: str
     pr_fork: str
@@ -169,11 +178,26 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
 def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullRequestSpec | None:
     names = ("pr_base", "pr_remote", "pr_fork", "allow_ci_changes", "allow_uncommitted")
     overrides = {name.removeprefix("pr_"): value for name in names if (value := options.get(name))}
+    if (ci := _ci_of(known.ci if known else None, options)) is not None:
+        overrides["ci"] = ci
     if known is not None or options.get("pr"):
         return replace(known or PullRequestSpec(), **overrides)
     if overrides.keys() - {"remote"}:  # the remote also has the issues
         raise BadInput("--pr", "it is missing, and other options need it", "Add --pr")
     return None
+
+
+def _ci_of(known: CiSpec | None, options: JobOptions) -> CiSpec | None:
+    checks = _names_in(options.get("ci_check"))
+    if known is None and not (checks or options.get("ci")):
+        return None
+    return _with_given(known or CiSpec(), checks=checks, trust=_names_in(options.get("trust")))
+
+
+def _names_in(given: Sequence[str] | None) -> tuple[str, ...] | None:
+    if isinstance(given, str):
+        return (given,)
+    return tuple(dict.fromkeys(given or ())) or None
 
 
 def _check_names(options: Mapping[str, object]) -> None:

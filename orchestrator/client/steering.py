@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
+from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps, record_of, running_fixes
 from codeconvoy.orchestrator.actions.retry import retry, retry_task
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.actions.tell import add_rule, add_rules, tell
@@ -186,12 +187,25 @@ class Steering:
 
     async def cancel(self, wanted: str | None, reason: str = "", *, waits: bool = True) -> JobState | Stopped:
         """Stop a task, and wait for that if `waits`. Or ask a job to end, and return it as it was."""
+        return (await self.cancel_with_upkeep(wanted, reason, waits=waits))[0]
+
+    async def cancel_with_upkeep(
+        self, wanted: str | None, reason: str, *, waits: bool
+    ) -> tuple[JobState | Stopped, bool]:
+        """Do what `cancel` does. Also return whether that has ended the upkeep of a pull request."""
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if state is not None:
-            return await cancel_task(self.fleet, state.task.task_id, reason, waits=waits)
+            return await cancel_task(self.fleet, state.task.task_id, reason, waits=waits), False
         if not (job.ended or job.is_cancel_requested):
             await cancel(self.fleet, job.job_id, user_name(), reason)
-        return job
+        known = await record_of(self.fleet, job)
+        records = await cancel_upkeeps(self.fleet, [known.workspace], reason) if known else []
+        for record in records:
+            self.on_note(f"The fleet no longer looks after {record.link.url}")
+            for fix in running_fixes(record):
+                if waits and fix.job_id != job.job_id:
+                    await self.wait_for_end(fix.job_id)
+        return job, bool(records)
 
     async def interrupt(self, job_id: str) -> bool:
         """Cancel a job whose fleet is about to stop, and return whether it has ended in time."""

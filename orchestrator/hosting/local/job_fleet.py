@@ -233,7 +233,7 @@ def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterato
     for job in jobs_of_roles(jobs, starting):
         if job.waits_for_group and (group := job.membership.group):
             yield f"Group {group.name} goes on while this fleet runs: convoy status {group.name}"
-        elif job.ends_as is None:
+        elif job.ends_as is None and not (job.spec and job.spec.retry.upkeep):
             yield (
                 f"Job {job.job_id} was interrupted. It resumes while this fleet runs, and may cost money.\n"
                 f"Cancel it: convoy cancel {job.job_id}"

@@ -2,7 +2,8 @@
 
 `convoy up` and the demo run it in the foreground, with fixed processes and without an idle limit. In the
 background, it starts the components that commands ask for, and stops when it is idle. `reservations.py` has
-the protocol. An idle fleet works on no job: if one is open, its workers are stopped.
+the protocol. An idle fleet works on no job: if one is open, its workers are stopped. A fleet whose git
+worker runs also starts the workers for the fixes of pull requests, and stays until it has caught up with them.
 """
 
 import asyncio
@@ -20,7 +21,7 @@ import msgspec
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.connection import Connection, connect
-from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.disk_use import housekeeping
 from codeconvoy.orchestrator.hosting.local.fingerprints import (
@@ -50,10 +51,12 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
 )
 from codeconvoy.orchestrator.hosting.local.service_choice import Force
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State, Supervisor
+from codeconvoy.orchestrator.hosting.local.upkeep_needs import UpkeepNeeds
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
 
@@ -111,6 +114,10 @@ class LocalFleet:
         """The connected commands, each with its request once its components have been started."""
         self._detached_jobs: set[asyncio.Task[None]] = set()
         self._follow_job: FollowJob | None = None
+        self._upkeep: UpkeepNeeds | None = None
+        """None while no git worker runs."""
+        self._git_request: FleetRequest | None = None
+        """The latest request for the git worker. The workers of fixes get its environment."""
         self._lingers_until = 0.0
         self._all_ended_at: list[int] | None = None
         """The offsets of the projection of jobs at which no job was open."""
@@ -168,6 +175,7 @@ class LocalFleet:
                         if self._is_idle and not _is_same_file(address, self._settings.data / SOCKET):
                             self._skip_grace.set()  # the next fleet may start at once
                             break
+                        await self._provide_for_fixes()
                         await self._stop_if_idle()
                         await sleep_unless(self.stopping, _IDLE_POLL_SECONDS)
         finally:
@@ -225,7 +233,7 @@ class LocalFleet:
             return FleetGrant(frozenset(), None, differences(self._fingerprint, request.fingerprint) & shared)
         began = time.monotonic()
         async with self._changing:
-            was_idle = not (self._requests or self._detached_jobs)
+            was_idle = not (self._requests or self._has_own_work)
             if was_idle and self._identity is not None and request.identity not in (None, self._identity):
                 self.stopping.set()
             outdated = await self._provide(request)
@@ -252,7 +260,7 @@ class LocalFleet:
         Returns the parts of the fingerprint in which the remaining workers differ from the request.
         """
         others = self._requests
-        is_busy = self._detached_jobs or any(other.has_roles for other in others)
+        is_busy = self._has_own_work or any(other.has_roles for other in others)
         if request.fingerprint and request.fingerprint != self._fingerprint and not is_busy:
             await self._stop_processes(self._workers)
             self._fingerprint = request.fingerprint
@@ -267,7 +275,31 @@ class LocalFleet:
             self._fingerprint = merge_fingerprints(self._fingerprint, request.fingerprint, missing)
         self._start("core", 1, [name for name in missing if name in FOLDS], request)
         self._start("workers", 0, [name for name in missing if name not in FOLDS], request)
+        if GIT_ROLE in missing:
+            self._upkeep = UpkeepNeeds(now_ms())
+        if GIT_ROLE in request.components:
+            self._git_request = request
         return outdated
+
+    async def _provide_for_fixes(self) -> None:
+        async with self._changing:
+            if self._fleet is None or self._upkeep is None or (request := self._git_request) is None:
+                return
+            await self._upkeep.refresh(self._fleet)
+            # Each role gets a process of its own, so that one which can't run here stops no other.
+            for role in sorted(self._upkeep.roles - self._children.keys()):
+                await self._provide(msgspec.structs.replace(request, components=(*FOLDS, role)))
+
+    @property
+    def _has_own_work(self) -> bool:
+        return bool(self._detached_jobs) or (self._upkeep is not None and self._upkeep.has_fixes)
+
+    async def _is_catching_up(self) -> bool:
+        if self._fleet is None or self._upkeep is None:
+            return False
+        if not self._upkeep.keeps_fleet(now_ms()):
+            await self._upkeep.refresh(self._fleet, is_exact=True)
+        return self._upkeep.keeps_fleet(now_ms())
 
     def _start(self, name: str, stage: int, components: Sequence[str], request: FleetRequest) -> None:
         """Start one process for these components, in the environment of a request."""
@@ -292,6 +324,8 @@ class LocalFleet:
     async def _stop_processes(self, children: Collection[Child]) -> None:
         if not self.stopping.is_set():  # otherwise the supervisor drains them
             self._children = {name: child for name, child in self._children.items() if child not in children}
+            if GIT_ROLE not in self._children:
+                self._upkeep = None
             await self.supervisor.remove(children, self._skip_grace)
 
     async def _is_ready(self, children: Collection[Child | None]) -> bool:
@@ -351,11 +385,13 @@ class LocalFleet:
                 return
             is_broken = any(child.state is State.CRASH_LOOP for child in self.supervisor.children)
             if is_broken or time.monotonic() >= self._lingers_until:
+                if not is_broken and await self._is_catching_up():
+                    return
                 if self._copy is not None and "projector" in self._children:
                     await self._copy.let_projector_catch_up()
                 if self._is_idle:  # a command may have come meanwhile
                     self.stopping.set()
-            elif self._workers and await self._may_have_open_job():
+            elif self._workers and await self._may_have_open_job() and not await self._is_catching_up():
                 await self._stop_processes(self._workers)
 
     async def _may_have_open_job(self) -> bool:

@@ -17,6 +17,7 @@ import msgspec
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.poll_marks import has_poller
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.views.as_json import job_json
@@ -157,6 +158,7 @@ async def follow_detached(
     fleet: Fleet, job_id: str, environment: Mapping[str, str], stop: asyncio.Event
 ) -> None:
     notifier = Notifier(fleet, environment)
+    job = None
     missing = 0
     waiting_polls = count()
     while missing < MISSING_POLLS:
@@ -172,7 +174,27 @@ async def follow_detached(
         if is_last:
             break
         await sleep_unless(stop, JOB_POLL_SECONDS)
+    if job is not None and job.ended and job.spec is not None and job.spec.pull_request is not None:
+        await _stay_for_ci(fleet, job, stop)
     await notifier.finish()
+
+
+async def _stay_for_ci(fleet: Fleet, job: JobState, stop: asyncio.Event) -> None:
+    """Return when a command that watches the job would."""
+    from codeconvoy.orchestrator.client.pull_watch import PullPatience, read_ci  # slow to import
+
+    patience = PullPatience()
+    while not stop.is_set():
+        with suppress(Unavailable, RedisError):  # the fleet reports its outages itself
+            if (state := await read_ci(fleet, job)) is None or not state.is_waiting:
+                return
+            is_polled = await has_poller(fleet)
+            try:
+                patience.check(state.record, is_polled=is_polled)
+            except Unavailable as error:
+                print_note(f"The fleet no longer stays for job {job.job_id}: {error}")
+                return
+        await sleep_unless(stop, JOB_POLL_SECONDS)
 
 
 async def _is_held_back(fleet: Fleet, job: JobState) -> bool:

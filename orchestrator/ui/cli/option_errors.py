@@ -17,6 +17,8 @@ _OPTIONS = {
     "accept.arbiter": "arbiter",
     "budget.usd": "budget",
     "budget.task_usd": "task_budget",
+    "pull_request.ci.checks": "ci_check",
+    "pull_request.ci.trust": "trust",
 }
 """The options whose names are not those of their fields."""
 _PULL_REQUEST = re.compile(r"pull_request\.(base|remote|fork)")

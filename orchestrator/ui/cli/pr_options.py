@@ -7,7 +7,32 @@ import typer
 
 from codeconvoy.orchestrator.job_file.pull_request_checks import MAX_ISSUE_NUMBER
 from codeconvoy.orchestrator.ui.cli.arguments import Panel
+from codeconvoy.schemas.errors import BadInput
 
+
+def _named_checks(names: list[str] | None) -> list[str] | None:
+    if not all(name.strip() for name in names or ()):
+        raise BadInput("--ci-check", "it is empty", "Give the name of a check, as the forge shows it")
+    return names
+
+
+CiOption = Annotated[
+    bool,
+    typer.Option(
+        "--ci",
+        help="Wait until CI is green. The fleet fixes red checks, conflicts and review comments.",
+        rich_help_panel=Panel.PULL_REQUEST,
+    ),
+]
+CiCheckOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="NAME",
+        help="Make CI the last check, and require this check of it. May be repeated.",
+        callback=_named_checks,
+        rich_help_panel=Panel.PULL_REQUEST,
+    ),
+]
 AllowCiOption = Annotated[
     bool,
     typer.Option(

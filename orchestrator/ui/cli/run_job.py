@@ -6,6 +6,7 @@ from rich.console import Console
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
+from codeconvoy.orchestrator.client.pull_watch import CiState
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, Routine, counted, plain
 from codeconvoy.orchestrator.ui.cli.boards import show_link
@@ -22,7 +23,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.interrupts import attend
 from codeconvoy.orchestrator.ui.cli.own_fleet import FATES, Interrupted
 from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
-from codeconvoy.orchestrator.ui.cli.watching import exit_with, offer_review, show_to_end
+from codeconvoy.orchestrator.ui.cli.watching import exit_with, offer_review, show_ci, show_to_end
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.life_cycle.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
@@ -32,7 +33,13 @@ _START_UNCHECKED = "Start the agents anyway, and accept their changes unchecked 
 
 
 def run_spec(
-    spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id: str = "", offers_review: bool = False
+    spec: JobSpec,
+    output: Output,
+    *,
+    is_verbose: bool = False,
+    job_id: str = "",
+    offers_review: bool = False,
+    waits_for_ci: bool = False,
 ) -> JobState:
     """Submit a job, unless it is the open job `job_id`, and watch it. Exit with 1 unless it succeeds."""
 
@@ -51,19 +58,20 @@ def run_spec(
         preamble.erase()
         return begun
 
-    async def work(fleet: Fleet) -> JobState:
-        return await attend(
+    async def work(fleet: Fleet) -> tuple[JobState, CiState | None]:
+        ended = await attend(
             fleet,
             show_link(begin(fleet)),
             lambda begun: show_to_end(fleet, begun, output, is_new=True, is_verbose=is_verbose),
             FATES[job.fleet_kind],
         )
+        return ended, await show_ci(fleet, ended, output, is_verbose=is_verbose) if waits_for_ci else None
 
     with (
         Preamble(is_brief=has_live_view(output, is_verbose=is_verbose)) as preamble,
         terminal_control(preamble.note).attend(spec, job_id) as job,
     ):
-        ended = with_fleet(work, prepares=True)
+        ended, ci = with_fleet(work, prepares=True)
         if offers_review:
             offer_review(ended, output, is_verbose=is_verbose)
     if (
@@ -74,8 +82,10 @@ def run_spec(
     ):
         human = replace(spec.human, confirms_unchecked=False)
         unchecked = replace(spec, human=human, preflight=False)
-        return run_spec(unchecked, output, is_verbose=is_verbose, offers_review=offers_review)
-    exit_with(ended)
+        return run_spec(
+            unchecked, output, is_verbose=is_verbose, offers_review=offers_review, waits_for_ci=waits_for_ci
+        )
+    exit_with(ended, ci)
     return ended
 
 
@@ -91,7 +101,7 @@ def run_continuation(continuation: Continuation, output: Output, *, is_verbose: 
             print_note(
                 f"Job {continuation.job.job_id} takes no more work. A new job continues {subject}{budget}"
             )
-    run_spec(spec, output, is_verbose=is_verbose, job_id=job_id, offers_review=True)
+    run_spec(spec, output, is_verbose=is_verbose, job_id=job_id, offers_review=True, waits_for_ci=True)
 
 
 def submit_detached(spec: JobSpec, output: Output) -> None:

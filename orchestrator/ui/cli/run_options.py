@@ -30,7 +30,13 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, is_interactive, print_note
 from codeconvoy.orchestrator.ui.cli.goal_checks import check_goals, check_quotes
-from codeconvoy.orchestrator.ui.cli.pr_options import IssueOption, PullRequestOptions, TrustOption
+from codeconvoy.orchestrator.ui.cli.pr_options import (
+    CiCheckOption,
+    CiOption,
+    IssueOption,
+    PullRequestOptions,
+    TrustOption,
+)
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, JobSpec
@@ -200,6 +206,8 @@ class RunOptions:
     issue: IssueOption = None
     trust: TrustOption = None
     pull_request: PullRequestOptions = field(default_factory=PullRequestOptions)
+    ci: CiOption = False
+    ci_check: CiCheckOption = None
 
     def for_client(self) -> JobOptions:
         values = asdict(self) | asdict(self.pull_request)

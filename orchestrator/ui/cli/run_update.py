@@ -28,7 +28,7 @@ def run_update(
             spec, job_id = continuation.next_job
             run_spec(spec, output, is_verbose=is_verbose, job_id=job_id, offers_review=offers_review)
         elif output is Output.JSON:
-            watch_job(latest.job_id, output, is_verbose=is_verbose)
+            watch_job(latest.job_id, output, is_verbose=is_verbose, waits_for_ci=False)
         else:
             assert latest.spec is not None, "the job has a result"
             stdout().print(plain(f"The result is up to date with {latest.spec.ref}"))

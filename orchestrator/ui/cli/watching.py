@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, NoReturn
 import typer
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.client.pull_watch import CiState, read_ci
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.board.timelines import Timelines
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -28,6 +29,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
+from codeconvoy.orchestrator.ui.cli.pull_watching import ending_line, wait_for_ci
 from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary, is_worth_review
 from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, printable
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
@@ -63,9 +65,34 @@ PILOT_LINES = 500
 Show = Callable[[JobView | None, JobView], None]
 
 
-def exit_with(job: JobState) -> None:
-    if job.status is not JobStatus.SUCCEEDED:
+def exit_with(job: JobState, ci: CiState | None = None) -> None:
+    """Exit with 1 unless all is done. Green CI makes up for a failed push, but not for unfinished work."""
+    is_done = job.status is JobStatus.SUCCEEDED
+    if ci is not None:
+        link = job.published.pull_request if job.published else None
+        is_done = ci.has_passed and (is_done or bool(link and link.problem and not link.is_draft))
+    if not is_done:
         raise typer.Exit(1)
+
+
+async def show_ci(fleet: Fleet, job: JobState, output: Output, *, is_verbose: bool) -> CiState | None:
+    """If CI is the last check of an ended job, wait for its verdict. All lines of JSON are about that job."""
+
+    async def show(job_id: str) -> None:
+        if output is Output.TEXT:
+            await show_to_end(fleet, job_id, output, is_new=True, is_verbose=is_verbose)
+        else:
+            await follow(fleet, job_id, lambda _before, _view: None)
+
+    if (first := await terminal_control().read_through_outage(lambda: read_ci(fleet, job))) is None:
+        return None
+    state = await wait_for_ci(fleet, job.job_id, first, show)
+    if output is Output.JSON:
+        print_note(ending_line(state))
+        await follow(fleet, job.job_id, lambda _, view: _print_json(view))
+    else:
+        stdout().print(plain(ending_line(state)), soft_wrap=True)
+    return state
 
 
 async def show_to_end(
@@ -255,11 +282,13 @@ async def _poll(
         await asyncio.sleep(POLL_SECONDS)
 
 
-def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> None:
+def watch_job(
+    job: str | None, output: Output, *, is_verbose: bool = False, waits_for_ci: bool = True
+) -> None:
     was_down = not terminal_control().is_working
     began = now_ms()
 
-    async def work(fleet: Fleet) -> JobState:
+    async def work(fleet: Fleet) -> tuple[JobState, CiState | None]:
         projection = fleet.jobs()
         if was_down and not (state := await find_job(projection, job)).ended:
             reason = f"none is working on job {state.job_id}"
@@ -268,11 +297,12 @@ def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> N
         whole = job if job is not None and len(job) == ID_LENGTH else ""
         job_id = whole or (await find_job(projection, job)).job_id
         with interruptible(job_id):
-            return await show_to_end(fleet, job_id, output, is_verbose=is_verbose)
+            ended = await show_to_end(fleet, job_id, output, is_verbose=is_verbose)
+        return ended, await show_ci(fleet, ended, output, is_verbose=is_verbose) if waits_for_ci else None
 
-    ended = with_fleet(work)
+    ended, ci = with_fleet(work)
     offer_review(ended, output, is_verbose=is_verbose, waits=ended.updated_at >= began)
-    exit_with(ended)
+    exit_with(ended, ci)
 
 
 async def _explain_quiet(fleet: Fleet, view: JobView | None, seconds: float) -> tuple[str, bool]:

@@ -44,7 +44,8 @@ _MAX_COUNT_WIDTH = 28
 def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: VerboseOption = False) -> None:
     """Watch a job to its end.
 
-    The exit code is 0 if the job succeeded, else 1.
+    The exit code is 0 if the job succeeded, else 1. If CI is its last check, the command waits for that,
+    and the pull request must be green or merged.
 
     ```sh
     convoy watch
@@ -151,7 +152,7 @@ def cancel_job(
 ) -> None:
     """Cancel a job, or stop one task.
 
-    With a group's name, all its jobs are cancelled.
+    With a group's name, all its jobs are cancelled. The fleet stops looking after their pull requests.
     Changes that are ready stay in the result. A stopped task keeps its edits for `convoy retry`, and its
     job continues. The exit code is 1 if the job or task has ended in another way.
 
@@ -167,16 +168,17 @@ def cancel_job(
             group.cancel(reason, waits=not no_wait)
             return
 
-    async def work(fleet: Fleet) -> "JobState | Stopped":
-        cancelled = await terminal_control().steering(fleet).cancel(job, reason, waits=not no_wait)
+    async def work(fleet: Fleet) -> "tuple[JobState | Stopped, bool]":
+        steering = terminal_control().steering(fleet)
+        cancelled, had_upkeep = await steering.cancel_with_upkeep(job, reason, waits=not no_wait)
         if not isinstance(cancelled, JobState) or cancelled.ended or no_wait:
-            return cancelled
-        return await show_to_end(fleet, cancelled.job_id, output, is_verbose=is_verbose)
+            return cancelled, had_upkeep
+        return await show_to_end(fleet, cancelled.job_id, output, is_verbose=is_verbose), had_upkeep
 
-    ended = with_fleet(work, writes=True)
+    ended, had_upkeep = with_fleet(work, writes=True)
     if not isinstance(ended, JobState):
         _show_stopped(ended, output)
-    elif ended.ended and ended.status is not JobStatus.CANCELLED:
+    elif ended.ended and ended.status is not JobStatus.CANCELLED and not had_upkeep:
         when = "has ended with another status" if ended.is_cancel_requested else "had ended already"
         stderr().print(f"The job {when}: {ended.status}")
         raise typer.Exit(1)

@@ -53,13 +53,14 @@ def run(
     Goals take their defaults from convoy.toml, which `convoy init` writes. Options override both convoy.toml
     and a job file.
 
-    The exit code is 0 if the job succeeded, else 1.
+    The exit code is 0 if the job succeeded, else 1. With --ci, its pull request must also be green or merged.
 
     ```sh
     convoy run job.yaml --budget 5
     convoy run --agent claude-code "Add type hints to storage" "Fix test_retry"
     convoy run --until "mypy --strict src" --budget 200 "Add the missing types"
     convoy run --agent claude-code --issue 12 --issue 15 --pr
+    convoy run --pr --ci "Add paging to the orders API"
     ```
     """
     if options.each:
@@ -75,12 +76,14 @@ def run(
         if options.is_detached:
             submit_detached(spec, options.output)
             return
-        asks = options.output is Output.TEXT and is_interactive() and not spec.retry.job
+        has_ci = spec.pull_request is not None and spec.pull_request.ci is not None
+        asks = options.output is Output.TEXT and is_interactive() and not (spec.retry.job or has_ci)
         run_spec(
             replace(spec, human=replace(spec.human, confirms_unchecked=asks)),
             options.output,
             is_verbose=options.is_verbose,
             offers_review=True,
+            waits_for_ci=True,
         )
 
 

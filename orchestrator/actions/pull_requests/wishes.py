@@ -1,0 +1,65 @@
+"""Asks the fleet to look after a pull request, and takes that back."""
+
+import uuid
+from collections.abc import Collection, Mapping, Sequence
+
+from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import UpkeepAsked, UpkeepEnded
+from codeconvoy.schemas.pull_records import Upkeep
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
+
+
+async def record_of(fleet: Fleet, job: JobState) -> PullRecord | None:
+    """Return the record of the pull request of a job's workspace, if it has one."""
+    if job.spec is None or not (job.imported or job.spec.retry.upkeep):
+        return None
+    return (await fleet.jobs().pull_requests([job.spec.workspace])).get(job.spec.workspace)
+
+
+async def current_records(fleet: Fleet, workspaces: Collection[str]) -> Mapping[str, PullRecord]:
+    """Return records with all that has been written to the log before this call."""
+    if not workspaces:
+        return {}
+    reader = fleet.bus.reader()
+    try:
+        ends = await LogEnds(reader, fleet.topics.jobs, fleet.topics.partitions).of_all()
+    finally:
+        await reader.close()
+    return await fleet.jobs().pull_requests(workspaces, ends)
+
+
+async def ask_for_upkeep(fleet: Fleet, record: PullRecord, upkeep: Upkeep) -> None:
+    await write_fact(fleet, record.jobs[-1].job_id, UpkeepAsked(upkeep=upkeep), upkeep.id)
+
+
+async def end_upkeeps(fleet: Fleet, record: PullRecord, upkeeps: Sequence[Upkeep]) -> None:
+    if upkeeps:
+        fact = UpkeepEnded(upkeeps=tuple(upkeep.id for upkeep in upkeeps))
+        await write_fact(fleet, record.jobs[-1].job_id, fact, uuid.uuid4().hex)
+
+
+async def cancel_upkeeps(fleet: Fleet, workspaces: Collection[str], reason: str) -> list[PullRecord]:
+    """End all upkeeps of some pull requests, and cancel their fixes. Return the records that had either."""
+    active = [record for record in (await current_records(fleet, workspaces)).values() if _is_kept(record)]
+    for record in active:
+        await end_upkeeps(fleet, record, record.open_upkeeps)
+    # The fleet may have started a fix in the meantime.
+    records = list((await current_records(fleet, [record.workspace for record in active])).values())
+    for record in records:
+        for job in running_fixes(record):
+            await cancel(fleet, job.job_id, user_name(), reason)
+    return records
+
+
+def running_fixes(record: PullRecord) -> list[PullJob]:
+    """Return the open jobs that the fleet has started."""
+    return [job for job in record.jobs if job.serves and not job.status.ended]
+
+
+def _is_kept(record: PullRecord) -> bool:
+    is_open = record.link.number > 0 and not record.report.stage.has_ended
+    return bool(running_fixes(record) or (is_open and record.open_upkeeps))

@@ -1,0 +1,103 @@
+"""Shows what a pull request waits for after its job's end, and the jobs that the fleet starts for it."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack, aclosing
+
+from codeconvoy.orchestrator.client.pull_watch import CiState, follow_ci
+from codeconvoy.orchestrator.client.threads import in_thread
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.ui.cli.common import print_note, terminal_control
+from codeconvoy.schemas.job_updates import PullOutcome
+from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+
+ShowJob = Callable[[str], Awaitable[object]]
+"""Shows the job with this id until it has ended."""
+_ENDINGS: dict[PullOutcome | None, str] = {
+    PullOutcome.GREEN: "has passed CI",
+    PullOutcome.MERGED: "is merged",
+    PullOutcome.CLOSED: "is closed",
+    PullOutcome.NEEDS_PERSON: "needs a person",
+}
+_AWAITED = {
+    PullStage.UNKNOWN: "an answer of the forge",
+    PullStage.CI: "CI",
+    PullStage.FIX: "a fix",
+    PullStage.CONFLICT: "the merge of its base",
+    PullStage.CHANGES_REQUESTED: "requested changes",
+    PullStage.REVIEW: "a review",
+    PullStage.MERGE: "the merge",
+    PullStage.PERSON: "a person",
+}
+
+
+class PullProgress:
+    """Shows each change of one pull request once."""
+
+    def __init__(self, record: PullRecord) -> None:
+        self._shown = {job.job_id for job in record.jobs if job.status.ended}
+        self._line = ""
+
+    def note_wait(self, record: PullRecord) -> None:
+        report = record.report
+        if report.stage.has_ended or not (record.is_reported or record.running):
+            return
+        line = _with_detail(f"{record.link.url} waits for {_AWAITED[report.stage]}", record)
+        if line != self._line:
+            self._line = line
+            print_note(line)
+
+    async def show_jobs(self, fleet: Fleet, record: PullRecord, show: ShowJob) -> None:
+        for job in record.jobs:
+            if job.job_id not in self._shown:
+                self._shown.add(job.job_id)
+                await _show_job(fleet, job, show)
+
+
+async def _show_job(fleet: Fleet, job: PullJob, show: ShowJob) -> None:
+    if job.serves and not job.cause:
+        for sent in job.feedback:
+            print_note(f"The {sent.title} goes to the agent of task {sent.task_id[:SHORT_ID]}")
+    print_note(f"Waiting for job {job.job_id}")
+    control = terminal_control()
+    async with AsyncExitStack() as stack:
+        # This raises at once if a role can't run here, and resumes a user's job that was interrupted.
+        if control.starts_workers and not job.status.ended and (spec := await fleet.jobs().spec(job.job_id)):
+            await stack.enter_async_context(in_thread(control.attend(spec, job.job_id)))
+        await show(job.job_id)
+
+
+async def wait_for_ci(fleet: Fleet, job_id: str, first: CiState, show: ShowJob) -> CiState:
+    """Follow a pull request until it no longer waits for CI. Raises as `follow_ci`."""
+    progress = PullProgress(first.record)
+    if first.is_waiting:
+        print_note(f"Waiting until {first.record.link.url} has passed CI")
+    try:
+        async with aclosing(follow_ci(terminal_control(), fleet, first)) as states:
+            async for state in states:
+                if state.is_waiting and not state.is_stale:
+                    progress.note_wait(state.record)
+                    await progress.show_jobs(fleet, state.record, show)
+    except asyncio.CancelledError:
+        short = job_id[:SHORT_ID]
+        print_note(
+            f"Whenever the fleet runs, it looks after the pull request. Watch that: convoy watch {short}\n"
+            f"End it: convoy cancel {short}"
+        )
+        raise
+    return state
+
+
+def ending_line(state: CiState) -> str:
+    link = state.record.link
+    if not link.number:
+        return "No pull request was opened, so CI has given no verdict"
+    if state.outcome in _ENDINGS:
+        return _with_detail(f"{link.url} {_ENDINGS[state.outcome]}", state.record)
+    return f"The wait for CI was cancelled. Continue it: convoy pr fix {link.url} --watch"
+
+
+def _with_detail(line: str, record: PullRecord) -> str:
+    return ": ".join(filter(None, (line, record.report.detail)))

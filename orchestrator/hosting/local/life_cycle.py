@@ -3,7 +3,7 @@
 `convoy up` and the demo run it in the foreground, with fixed processes and without an idle limit. In the
 background, it starts the components that commands ask for, and stops when it is idle. `reservations.py` has
 the protocol. An idle fleet works on no job: if one is open, its workers are stopped. A fleet whose git
-worker runs also starts the workers for the fixes of pull requests, and stays until it has caught up with them.
+worker runs also starts the workers for the fixes of pull requests, and stays until it has caught up.
 """
 
 import asyncio

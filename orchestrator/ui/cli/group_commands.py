@@ -1,7 +1,7 @@
 """What the commands do if they are given a group. Each ends with the group's table."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack
 from functools import cache
 from itertools import count
@@ -10,6 +10,7 @@ from typing import TypeVar
 import msgspec
 import typer
 
+from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
 from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import counted
@@ -70,8 +71,15 @@ class GroupCommands:
             self.watch(kind)
 
     def cancel(self, reason: str, *, waits: bool) -> None:
+        async def end_work(group: GroupSteering) -> None:
+            await group.cancel(reason)
+            workspaces = {pull.workspace for pull in (await group.read()).pulls}
+            if await cancel_upkeeps(group.fleet, workspaces, reason) and waits:
+                await self._follow(group)
+                await self._await_reports(group)
+
         with stored_fleet(writes=True):
-            self.steer(lambda group: group.cancel(reason))
+            self.steer(end_work)
             action = self._follow if waits else self._view
             self._end(self.steer(action))
 
@@ -86,19 +94,14 @@ class GroupCommands:
     def update(self, budget: float | None) -> None:
         self._continue(GroupSteering.plan_updates, budget)
 
-    def fix(self, fix_one: Callable[[str], None]) -> None:
-        """Call `fix_one` with the workspace of each pull request that is not known to have ended."""
-        with stored_fleet(writes=True):
-            for spec in self.steer(GroupSteering.specs_with_pull):
-                try:
-                    fix_one(spec.workspace)
-                except ConvoyError as error:
-                    self.problems[target_of(spec)] = str(error)
-                except typer.Exit as ended:
-                    if ended.exit_code != 1:
-                        raise
-                    self.problems[target_of(spec)] = "feedback is left"
-            self._end(self.steer(self._view))
+    def fix(self, fix_all: Callable[[Sequence[str]], Mapping[str, ConvoyError | None]]) -> None:
+        """Call `fix_all` with the workspaces of the pull requests that are not known to have ended."""
+        specs = self.steer(GroupSteering.specs_with_pull)
+        targets = {spec.workspace: target_of(spec) for spec in specs}
+        for workspace, error in fix_all(list(targets)).items():
+            self.problems[targets[workspace]] = str(error or "feedback is left")
+        self.steer(self._await_reports)
+        self._end(self.steer(self._view))
 
     def _continue(
         self, plan: Callable[[GroupSteering], Awaitable[list[JobSpec]]], budget: float | None

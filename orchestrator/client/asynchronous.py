@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.actions.cancel import Stopped
 from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.client.control import JobControl, Steer, is_idle
 from codeconvoy.orchestrator.client.options import JobOptions, make_job, read_job
+from codeconvoy.orchestrator.client.pull_watch import follow_ci, read_ci
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import find_data, load_settings
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
@@ -86,7 +87,10 @@ class AsyncClient:
             return report_of(await read_job_view(fleet, await find_job(fleet.jobs(), job)), fleet.now())
 
     async def wait(self, job: str, timeout: float | None = None) -> JobReport:
-        """Wait until a job ends or newly needs a person, at most `timeout` seconds. Return its state."""
+        """Wait until a job ends or newly needs a person, at most `timeout` seconds. Return its state.
+
+        If CI is the job's last check, also wait for that. The outcome is in the report's `pull_status.ci`.
+        """
         async with aclosing(self._reports(job, timeout)) as reports:
             async for report in reports:
                 if not report.requests <= self._returned:
@@ -95,7 +99,7 @@ class AsyncClient:
         return report
 
     async def events(self, job: str) -> AsyncGenerator[JobEvent, None]:
-        """Yield the present state of each goal, and then the changes up to the job's end.
+        """Yield the present state of each goal, and then the changes up to the job's end, or CI's verdict.
 
         The job is polled, so a state that lasts only a moment may be left out.
         """
@@ -186,5 +190,16 @@ class AsyncClient:
                 if seen != (seen := (view.job.facts, view.observed, view.undone)):
                     yield report_of(view, fleet.now())
                 if view.job.ended or clock() >= deadline:
-                    return
+                    break
                 await asyncio.sleep(POLL_SECONDS)
+            if clock() >= deadline:
+                return
+            if (first := await self._control.read_through_outage(lambda: read_ci(fleet, view.job))) is None:
+                return
+            reported = None
+            async with aclosing(follow_ci(self._control, fleet, first)) as states:
+                async for state in states:
+                    if reported != (reported := state.record.report):
+                        yield report_of(await self._control.read_through_outage(read), fleet.now())
+                    if clock() >= deadline:
+                        return

@@ -176,7 +176,11 @@ class Project(LocalProject):
 
 @pytest.fixture
 def project(world, tmp_path):
-    return Project(world, tmp_path)
+    project = Project(world, tmp_path)
+    yield project
+    for pull in project.pulls():  # otherwise the fleet polls it during all later tests
+        if pull["state"] == "open":
+            world.ann("PATCH", f"{project.api}/pulls/{pull['number']}", state="closed")
 
 
 def edit(old, new):
@@ -377,12 +381,7 @@ def test_missing_rights_cost_nothing_and_a_fork_needs_none(world, tmp_path):
     assert not project.tip(job["branch"])
 
     project.review(world.ann, pull, body="RUN echo 2 > one.txt")
-    read_only = world.bot.new_token("read:repository", "read:issue", "read:user")
-    refused = project.convoy("pr", "fix", GITEA_TOKEN=read_only)
-    assert refused.status == 2
-    assert "HTTP 403" in refused.err
-    assert "Job " not in refused.err
-    project.convoy("pr", "fix").good()
+    project.convoy("pr", "fix", job["job_id"][:8], GITEA_TOKEN="").good()  # only the fleet needs a token
     assert git(project.clone, "show", f"{project.tip(job['branch'], fork)}:one.txt") == "2"
 
 
@@ -540,7 +539,7 @@ def test_github_with_outages(world, tmp_path):
     # The fix is pushed, but its reply fails. The next command only replies.
     tip = git(project.clone, "rev-parse", job["branch"])
     comment = github.comment_on_line("ann", "RUN echo 2 >> one.txt", "one.txt", 1, original_commit_id=tip)
-    github.failures = [Failure("POST .*/replies$", Reply(503, {"message": "down"}))]
+    github.failures = [Failure("POST .*/replies$", Reply(503, {"message": "down"}), 999)]
     assert project.convoy("pr", "fix", pull["html_url"]).status == 3
 
     # The token's user has begun a review, and the token may not read commit statuses.
@@ -549,8 +548,8 @@ def test_github_with_outages(world, tmp_path):
         "errors": ["user_id can only have one pending review per pull request"],
     }
     github.failures = [
-        Failure("POST .*/replies$", Reply(422, pending), 3),
-        Failure("/status$", Reply(403, {"message": "No"}), 99),
+        Failure("POST .*/replies$", Reply(422, pending), 999),
+        Failure("/status$", Reply(403, {"message": "No"}), 999),
     ]
     waiting = project.convoy("pr", "fix", pull["html_url"], "-o", "json")
     assert waiting.status == 1
@@ -560,9 +559,12 @@ def test_github_with_outages(world, tmp_path):
 
     watch = project.start("pr", "fix", pull["html_url"], "--watch", "--interval", "1")
     try:
+        until(lambda: "pending review" in watch.errors(), watch.errors)
+        github.failures = []
         until(lambda: len(github.line_comments) == 2, watch.errors)
-        github.failures = [Failure("GET .*/pulls/1$", Reply(500, {"message": "down"}), 3)]
-        until(lambda: "Trying again" in watch.errors(), watch.errors)
+        github.failures = [Failure("GET .*/pulls/1$", Reply(500, {"message": "still down"}), 999)]
+        until(lambda: "still down" in watch.errors(), watch.errors)
+        github.failures = []
         pull.update(state="closed", merged_at="2026-01-01T00:00:00Z")
         ended = watch.end()
     finally:

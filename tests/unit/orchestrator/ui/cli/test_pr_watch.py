@@ -1,90 +1,125 @@
-"""`convoy pr fix --watch`, while the forge lags behind and people end the pull request."""
+"""When the commands that wait on the record of a pull request end, and how."""
 
-import asyncio
-from contextlib import nullcontext
-from dataclasses import replace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock
 
 import pytest
 import typer
+from msgspec.structs import replace
 
-from codeconvoy.orchestrator.ui.cli.commands import pr
+from codeconvoy.orchestrator.client.fix_request import NO_MONEY, FixRequest
+from codeconvoy.orchestrator.client.options import pull_request_of
+from codeconvoy.orchestrator.client.pull_watch import NO_POLLER_SECONDS, OUTAGE_SECONDS, CiState, PullPatience
+from codeconvoy.orchestrator.ui.cli.watching import exit_with
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import PullRequestSpec
-from codeconvoy.schemas.pull_records import PullRequestState
-from codeconvoy.workers.git.forge.protocol import PullRequest
-from tests.support.worlds.job_world import spec
+from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec
+from codeconvoy.schemas.pull_records import PullMemory, PullReport, PullStage, Upkeep
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.schemas.results import PullRequestLink
 
-MERGEABLE = PullRequest(1, "url", PullRequestState.OPEN, "", "", is_draft=False, author="bot", commit="tip")
-OUTDATED = replace(MERGEABLE, needs_update=True)
-MERGED = replace(MERGEABLE, state=PullRequestState.MERGED)
-CLOSED = replace(MERGEABLE, state=PullRequestState.CLOSED)
-
-
-def watch(monkeypatch, answers, outcome, tips=lambda *_: ("tip", "base")):
-    """Watch a forge that gives these answers, and return the number of updates, which all have `outcome`."""
-    forge = Mock(pull_request=AsyncMock(side_effect=answers))
-    work = Mock(jobs=[])
-
-    def run_spec(update, *_, **__):
-        if isinstance(outcome, BadInput):
-            raise outcome
-        work.jobs.append(Mock(status=outcome, reason="its reason", **{"ledger.total.usd": 0}))
-        work.jobs[-1].spec = update
-
-    monkeypatch.setattr(pr, "open_forge", lambda *_: nullcontext(forge))
-    monkeypatch.setattr(pr, "read_feedback", AsyncMock(return_value=Mock(items=[], skipped=[], ignored=[])))
-    monkeypatch.setattr(pr, "named_group", lambda *_: nullcontext())
-    monkeypatch.setattr(pr, "stored_fleet", lambda writes: nullcontext())
-    monkeypatch.setattr(pr, "with_fleet", lambda use: asyncio.run(use(None)))
-    monkeypatch.setattr(pr, "find_workspace", AsyncMock())
-    monkeypatch.setattr(pr, "read_work", AsyncMock(return_value=work))
-    monkeypatch.setattr(pr, "plan_merge", AsyncMock(return_value=spec(pull_request=PullRequestSpec())))
-    monkeypatch.setattr(pr, "fetch_unmerged_tips", Mock(side_effect=tips))
-    monkeypatch.setattr(pr, "require_host", Mock())
-    monkeypatch.setattr(pr, "run_spec", run_spec)
-    pr.fix("1", watch=True, budget=0, interval=0)
-    return len(work.jobs)
+WATCH = Upkeep(id="watch", ci=CiSpec())
+ONCE = Upkeep(id="once", is_lasting=False, usd=5)
+SERVED = PullMemory(served={ONCE.id: ""})
 
 
-@pytest.mark.parametrize("ended", [MERGED, CLOSED])
-def test_a_watch_succeeds_if_the_pull_request_ends_during_its_update(monkeypatch, capsys, ended):
-    assert watch(monkeypatch, [OUTDATED, ended], JobStatus.FAILED) == 1
-    assert f"is {ended.state}" in capsys.readouterr().out
-
-
-def test_a_failed_update_of_an_open_pull_request_fails_the_watch(monkeypatch, capsys):
-    with pytest.raises(typer.Exit) as ended:
-        watch(monkeypatch, [OUTDATED, OUTDATED], JobStatus.FAILED)
-    assert ended.value.exit_code == 1
-    assert "ended failed: its reason" in capsys.readouterr().out
-
-
-def test_a_refused_update_is_an_error_only_while_the_pull_request_is_open(monkeypatch, capsys):
-    refusal = BadInput("workspace", "its reason", "Its remedy")
-    watch(monkeypatch, [OUTDATED, MERGED], refusal)
-    assert "is merged" in capsys.readouterr().out
-    for answer in (OUTDATED, Unavailable(pr.SERVICE, "it is down", "Wait")):
-        with pytest.raises(BadInput, match="its reason"):
-            watch(monkeypatch, [OUTDATED, answer, MERGED], refusal)
-
-
-def test_a_tip_is_updated_once_while_the_forge_lags(monkeypatch):
-    assert watch(monkeypatch, [OUTDATED, OUTDATED, OUTDATED, MERGED], JobStatus.SUCCEEDED) == 1
-
-
-def test_a_false_alarm_does_not_hide_a_later_conflict_of_the_same_tip(monkeypatch):
-    assert watch(monkeypatch, [OUTDATED, MERGEABLE, OUTDATED, MERGED], JobStatus.SUCCEEDED) == 2
+def record(stage, upkeeps=(WATCH,), *, ended=(), fix=None, usd=0, **reported):
+    """Return a record with a current report. `fix` is the status of a job for the first request."""
+    notes = PullNotes(upkeeps=upkeeps, ended_upkeeps=ended)
+    link = PullRequestLink(number=1, url="url")
+    first = PullJob(job_id="first", workspace="w", status=JobStatus.SUCCEEDED, link=link, notes=notes)
+    fixes = [PullJob(job_id="fix", workspace="w", status=fix, serves=upkeeps[0].id, usd=usd)] if fix else []
+    report = PullReport(revision=PullRecord([first, *fixes]).revision, stage=stage, **reported)
+    return PullRecord([replace(first, notes=notes.updated(report=report)), *fixes])
 
 
 @pytest.mark.parametrize(
-    ("tips", "updates"),
+    ("upkeep", "seen", "ending", "has_failed"),
     [
-        pytest.param([(), ()], 0, id="resolved already"),
-        pytest.param([("tip", "base"), ("tip", "newer base")], 2, id="a new conflict"),
-        pytest.param(BadInput("repository", "it is elsewhere", "Clone it"), 1, id="no access"),
+        (WATCH, record(PullStage.MERGED, fix=JobStatus.FAILED), "", False),
+        (WATCH, record(PullStage.CLOSED, fix=JobStatus.FAILED), "", False),
+        (WATCH, record(PullStage.PERSON, stopped="no rounds"), "no rounds", True),
+        (WATCH, record(PullStage.PERSON), None, False),
+        (WATCH, record(PullStage.PERSON, (WATCH, ONCE), stopped="the other's rounds"), None, False),
+        (WATCH, record(PullStage.CI, ended=(WATCH.id,)), "it was cancelled", True),
+        (ONCE, record(PullStage.FIX, (ONCE,)), None, False),
+        (ONCE, record(PullStage.CI, (ONCE,), memory=SERVED, fix=JobStatus.SUCCEEDED), "", False),
+        (ONCE, record(PullStage.CI, (ONCE,), memory=SERVED, fix=JobStatus.FAILED), "", True),
+        (ONCE, record(PullStage.CI, (ONCE,), memory=SERVED, unsent={"key": "refused"}), "", True),
+        (ONCE, record(PullStage.FIX, (ONCE, WATCH)), None, False),
+        (ONCE, record(PullStage.REVIEW, (ONCE, WATCH)), "", False),
     ],
 )
-def test_git_overrules_a_stale_flag(monkeypatch, tips, updates):
-    assert watch(monkeypatch, [OUTDATED, OUTDATED, MERGED], JobStatus.SUCCEEDED, tips) == updates
+def test_the_end_of_a_request(upkeep, seen, ending, has_failed):
+    request = FixRequest(upkeep, seen)
+    assert (request.ending, request.has_failed) == (ending, has_failed)
+
+
+def test_only_a_watch_outlasts_an_outage_and_nothing_outlasts_a_refusal():
+    FixRequest(WATCH, record(PullStage.UNKNOWN)).check_forge()
+    with pytest.raises(Unavailable, match="it is down"):
+        FixRequest(ONCE, record(PullStage.UNKNOWN, (ONCE,), detail="it is down")).check_forge()
+    with pytest.raises(BadInput, match="HTTP 403"):
+        FixRequest(WATCH, record(PullStage.UNKNOWN, is_refused=True, detail="HTTP 403")).check_forge()
+
+
+@pytest.mark.parametrize(
+    ("status", "usd", "left"),
+    [
+        (JobStatus.SUCCEEDED, 2, 3),
+        (JobStatus.SUCCEEDED, 5, NO_MONEY),
+        (JobStatus.BUDGET_EXHAUSTED, 4, NO_MONEY),
+    ],
+)
+def test_a_used_up_budget_does_not_become_no_limit(status, usd, left):
+    assert FixRequest(ONCE, record(PullStage.CI, (ONCE,), fix=status, usd=usd)).left_usd == left
+
+
+@pytest.mark.parametrize(
+    ("state", "is_waiting", "has_passed"),
+    [
+        (CiState(record(PullStage.REVIEW, is_green=True)), False, True),
+        (CiState(record(PullStage.REVIEW, is_green=True), is_stale=True), True, False),
+        (CiState(record(PullStage.MERGED)), False, True),
+        (CiState(record(PullStage.CI)), True, False),
+        (CiState(record(PullStage.UNKNOWN)), True, False),
+        (CiState(record(PullStage.PERSON, is_green=True)), False, False),
+        (CiState(record(PullStage.CLOSED)), False, False),
+        (CiState(record(PullStage.CI, ended=(WATCH.id,))), False, False),
+    ],
+)
+def test_the_end_of_a_wait_for_ci(state, is_waiting, has_passed):
+    assert (state.is_waiting, state.has_passed) == (is_waiting, has_passed)
+
+
+def test_green_ci_does_not_hide_a_failed_follow_up():
+    green = CiState(record(PullStage.REVIEW, is_green=True))
+    exit_with(Mock(status=JobStatus.SUCCEEDED, published=None), green)
+    with pytest.raises(typer.Exit):
+        exit_with(Mock(status=JobStatus.FAILED, published=None), green)
+
+
+@pytest.mark.parametrize(
+    ("stage", "is_polled", "limit"),
+    [(PullStage.UNKNOWN, True, OUTAGE_SECONDS), (PullStage.CI, False, NO_POLLER_SECONDS)],
+)
+def test_a_wait_ends_after_an_unbroken_silence(stage, is_polled, limit):
+    clock = Mock(return_value=0)
+    patience = PullPatience(clock)
+    patience.check(record(stage), is_polled=is_polled)
+    patience.check(record(PullStage.CI), is_polled=True)
+    clock.return_value += limit + 1
+    patience.check(record(stage), is_polled=is_polled)
+    clock.return_value += limit + 1
+    with pytest.raises(Unavailable):
+        patience.check(record(stage), is_polled=is_polled)
+
+
+def test_the_options_for_ci():
+    assert pull_request_of(None, {"pr": True, "trust": ["eve"]}).ci is None
+    wanted = pull_request_of(None, {"pr": True, "ci_check": ["lint"], "trust": ["eve"]})
+    assert wanted.ci == CiSpec(checks=("lint",), trust=("eve",))
+    of_file = PullRequestSpec(ci=CiSpec(checks=("test",), rounds=2))
+    assert pull_request_of(of_file, {"ci": True}) == of_file
+    with pytest.raises(BadInput, match="Add --pr"):
+        pull_request_of(None, {"ci": True})

@@ -20,6 +20,7 @@ from tests.support.processes.own_fleet import link_jars
 from tests.support.processes.terminal_command import TerminalCommand
 from tests.support.processes.tmux import terminal
 from tests.support.samples.git_repos import git, repository, tree_of
+from tests.support.servers.github_stub import github_stub
 from tests.support.servers.ports import CLOSED
 from tests.support.waits import WAIT_SECONDS
 
@@ -362,3 +363,33 @@ def test_a_user_takes_over_a_task_hands_it_back_and_applies_it_on_the_board(retu
     assert user.fleet() is None
     assert (result / "mine").exists()
     assert not worktree.exists()
+
+
+@pytest.mark.node
+def test_a_fleet_stays_for_ci_and_catches_up_with_a_pull_request_at_its_next_start(user, tmp_path):
+    def report(state, description=""):
+        tip = git(bare, "rev-parse", github.pulls[0]["head"]["ref"])
+        github.statuses[tip] = [{"context": "test", "state": state, "description": description}]
+
+    (tmp_path / "agent" / "script").write_text(AGENT.replace("head", "tail"))
+    with github_stub(tmp_path / "github") as github:
+        user.environment |= github.environment
+        bare = github.root / "acme" / "shop.git"
+        git(user.repository, "clone", "--quiet", "--bare", ".", str(bare))
+        git(user.repository, "remote", "add", "origin", f"{github.url}/acme/shop.git")
+        options = ("--agent", "script", "--pr", "--ci-check", "test", "--detach")
+        job_id = user.script("run", *options, "RUN echo 1 > one.txt").strip()
+        fleet = user.fleet()
+        until(lambda: github.pulls, "the pull request is open")
+        report("failure", "It fails\nRUN echo 2 > one.txt")
+        until(lambda: github.comments, "the red check has its reply")
+        report("success")
+        until(lambda: has_ended(fleet), "the fleet has stopped after the verdict")
+        assert user.published("one.txt") == "2"
+
+        # This command starts a git worker, asks for no agent, and ends at once.
+        github.comment_on_line("ann", "RUN echo 3 > one.txt", "one.txt", 1)
+        user.script("publish", job_id)
+        until(lambda: not user.fleet(), "the fleet has caught up")
+        assert user.published("one.txt") == "3"
+        assert len(github.line_comments) == 2

@@ -3,12 +3,15 @@
 import asyncio
 import json
 import re
+import signal
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 
 import httpx2
 import pytest
 
+from codeconvoy.orchestrator.actions.pull_requests.wishes import current_records
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas import ids
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
@@ -575,6 +578,38 @@ def test_github_with_outages(world, tmp_path):
     assert [one.get("in_reply_to_id") for one in github.line_comments] == [None, comment["id"]]
     assert [ended.stderr.count(note) for note in ("pending review", "Skipping the commit statuses")] == [1, 1]
     assert TOKEN not in (world.fleet.directory / "credentials").read_text() + world.fleet["git"].log()
+
+
+def test_commands_wait_for_ci_until_it_is_green_or_cancelled(world, project):
+    def waiting(*arguments):
+        command = project.start(*arguments)
+        started.callback(command.kill)
+        until(lambda: "waits for CI: test is missing" in command.errors(), command.errors)
+        return command
+
+    def open_upkeeps():
+        records = world.fleet.ask(lambda fleet: current_records(fleet, [job["workspace"]]))
+        return [upkeep.id for upkeep in records[job["workspace"]].open_upkeeps]
+
+    with ExitStack() as started:
+        run = waiting("run", "--agent", "script", "--pr", "--ci-check", "test", "-o", "json", "RUN touch one")
+        job = json.loads(run.output().splitlines()[-1])
+        fix = waiting("pr", "fix", "--watch")
+        fix.signal(signal.SIGINT)
+        assert fix.end().returncode == 130
+        assert open_upkeeps() == [job["job_id"]]
+
+        assert "no longer looks after" in project.convoy("cancel", job["job_id"]).good().err
+        cancelled = run.end()
+        assert cancelled.returncode == 1
+        assert "The wait for CI was cancelled" in cancelled.stderr
+
+        waiting("pr", "fix", "--watch").kill()
+        watch = waiting("watch", job["job_id"])
+        world.ann("POST", f"{project.api}/statuses/{job['commit']}", state="success", context="test")
+        green = watch.end()
+        assert green.returncode == 0
+        assert "has passed CI" in green.stdout
 
 
 def test_gitlab_from_an_issue_to_a_fixed_merge_request(world, tmp_path):

@@ -139,7 +139,7 @@ class TargetPlanner:
         if not (defaults.agents or self.options.get("agent")):
             defaults = replace(defaults, agent=self._default_agent)
         spec = replace(make_job_at(start, defaults, self.goal, self.options), pull_request=wanted)
-        if not spec.check and self.options.get("check") is None:
+        if not spec.check and self.options.get("check") is None and not (wanted and wanted.ci):
             raise BadInput(
                 "check", "none was found", f"Add a {FILE_NAME}, or give --check; '' checks nothing"
             )

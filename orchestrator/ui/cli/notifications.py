@@ -174,7 +174,7 @@ async def follow_detached(
         if is_last:
             break
         await sleep_unless(stop, JOB_POLL_SECONDS)
-    if job is not None and job.ended and job.spec is not None and job.spec.pull_request is not None:
+    if job is not None and job.ended and job.spec and job.spec.pull_request:
         await _stay_for_ci(fleet, job, stop)
     await notifier.finish()
 

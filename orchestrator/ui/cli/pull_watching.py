@@ -9,8 +9,8 @@ from codeconvoy.orchestrator.client.threads import in_thread
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.common import print_note, terminal_control
+from codeconvoy.orchestrator.views.pull_status import status_of
 from codeconvoy.schemas.job_updates import PullOutcome
-from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 
 ShowJob = Callable[[str], Awaitable[object]]
@@ -20,16 +20,6 @@ _ENDINGS: dict[PullOutcome | None, str] = {
     PullOutcome.MERGED: "is merged",
     PullOutcome.CLOSED: "is closed",
     PullOutcome.NEEDS_PERSON: "needs a person",
-}
-_AWAITED = {
-    PullStage.UNKNOWN: "an answer of the forge",
-    PullStage.CI: "CI",
-    PullStage.FIX: "a fix",
-    PullStage.CONFLICT: "the merge of its base",
-    PullStage.CHANGES_REQUESTED: "requested changes",
-    PullStage.REVIEW: "a review",
-    PullStage.MERGE: "the merge",
-    PullStage.PERSON: "a person",
 }
 
 
@@ -44,7 +34,7 @@ class PullProgress:
         report = record.report
         if report.stage.has_ended or not (record.is_reported or record.running):
             return
-        line = _with_detail(f"{record.link.url} waits for {_AWAITED[report.stage]}", record)
+        line = f"{record.link.url}: {status_of(record).phrase}"
         if line != self._line:
             self._line = line
             print_note(line)
@@ -95,9 +85,5 @@ def ending_line(state: CiState) -> str:
     if not link.number:
         return "No pull request was opened, so CI has given no verdict"
     if state.outcome in _ENDINGS:
-        return _with_detail(f"{link.url} {_ENDINGS[state.outcome]}", state.record)
+        return ": ".join(filter(None, (f"{link.url} {_ENDINGS[state.outcome]}", state.record.report.detail)))
     return f"The wait for CI was cancelled. Continue it: convoy pr fix {link.url} --watch"
-
-
-def _with_detail(line: str, record: PullRecord) -> str:
-    return ": ".join(filter(None, (line, record.report.detail)))

@@ -207,6 +207,11 @@ class Steering:
                     await self.wait_for_end(fix.job_id)
         return job, bool(records)
 
+    async def withdraw(self, job_id: str, reason: str) -> None:
+        """End a job that another will replace. The upkeep of its pull request goes on."""
+        await cancel(self.fleet, job_id, user_name(), reason)
+        await self.wait_for_end(job_id)
+
     async def interrupt(self, job_id: str) -> bool:
         """Cancel a job whose fleet is about to stop, and return whether it has ended in time."""
         await cancel(self.fleet, job_id, user_name(), "interrupted")

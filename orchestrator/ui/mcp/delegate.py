@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 
 from typing_extensions import override
 
-from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.delegation import (
     delegated_job,
@@ -21,7 +20,6 @@ from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer
 from codeconvoy.orchestrator.client.launches import Launch, Launches
 from codeconvoy.orchestrator.client.options import JobOptions, make_job
 from codeconvoy.orchestrator.client.steering import Steering
-from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.job_result import JobDiff
@@ -172,8 +170,7 @@ class Delegate(AsyncClient):
             if continuation.is_in_new_job and continuation.successor is None:
                 # The job has ended while a message was on its way, so the fleet has given it a new budget.
                 reason = "it is started again with the rest of the budget"
-                await cancel(steering.fleet, continuation.job_id, user_name(), reason)  # an upkeep goes on
-                await steering.wait_for_end(continuation.job_id)
+                await steering.withdraw(continuation.job_id, reason)
                 continuation = await steering.retry(continuation.job_id)
             if (successor := continuation.successor) is not None:
                 jobs = await family_of(steering.fleet.jobs(), continuation.job)

@@ -106,12 +106,6 @@ class PullRequestWork:
         specs = [job.spec for job in reversed(self.jobs) if job.spec]
         return next((spec for spec in specs if not spec.retry.follow_up), specs[0])
 
-    @property
-    def is_pushed(self) -> bool:
-        """Whether the pull request has all that is published."""
-        published = self.view.published
-        return not self.link.problem and published is not None and published.commit == self.link.commit
-
     def reply_to(self, item: Feedback, job_id: str, task_id: str) -> str:
         """Return the reply to the feedback that a job has taken to the agent of a task."""
         # A retry repeats only the tasks that had not finished.

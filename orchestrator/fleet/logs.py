@@ -77,6 +77,8 @@ def log_to_stderr(level: str, redact: Redact, traced: logging.Filter | None = No
     if traced is not None:
         handler.addFilter(traced)
     logging.basicConfig(level=level.upper(), handlers=[handler])
+    if level.upper() == "INFO":  # it logs each request, and a pull request is polled for days
+        logging.getLogger("httpx2").setLevel(logging.WARNING)
     threading.excepthook = _thread_ended
     kafka_client().setLevel(logging.NOTSET)
     for logger in (kafka_client(), *map(logging.getLogger, EXPORTERS)):

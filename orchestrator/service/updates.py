@@ -105,13 +105,16 @@ def _updates_of_pull_request(earlier: PullReport | None, job: JobState, spec: Jo
     if report is None or not (spec.pull_request and spec.pull_request.ci) or spec.retry.follow_up:
         return
     state = PullOutcome.of(report)
-    is_known = earlier is not None and (PullOutcome.of(earlier), earlier.memory.head) == (
-        state,
-        report.memory.head,
-    )
+    is_known = earlier is not None and _news_in(earlier) == _news_in(report)
     if state is not None and not is_known:
         fields = _common_fields(job, spec, f"pull/{report.number}") | {"timestamp": report.at}
         yield PullChanged(**fields, state=state, commit=report.memory.head, detail=report.detail)
+
+
+def _news_in(report: PullReport) -> tuple[PullOutcome | None, str, str]:
+    """Return the parts whose change is announced. A person who has removed one cause must hear the next."""
+    state = PullOutcome.of(report)
+    return state, report.memory.head, report.detail if state is PullOutcome.NEEDS_PERSON else ""
 
 
 def _outcome(job: JobState, goal: GoalView) -> GoalOutcome:

@@ -212,6 +212,14 @@ def test_only_who_has_asked_for_ci_hears_each_state_of_the_pull_request_once(ci,
     assert {output.key for output in written(world)} == {"ticket"}
 
 
+@pytest.mark.parametrize(("stage", "heard"), [(PullStage.PERSON, ["a", "b"]), (PullStage.CI, ["a"])])
+def test_another_reason_is_announced_only_if_it_needs_a_person(stage, heard):
+    world = ended_with(CiSpec())
+    for number, detail in enumerate("aab", 1):
+        world.say(PullReported(report=PullReport(number=number, stage=stage, detail=detail)))
+    assert [update["detail"] for update in read(world)[1:]] == heard
+
+
 def test_a_submitter_cancels_the_upkeep_after_the_end_of_its_job():
     world = ended_with(CiSpec())
     assert PullRecord([pull_job_of(world.state)]).upkeep

@@ -234,8 +234,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """The job's check is the one that convoy.toml has now. It replaces that of the job's workspace."""
     upkeep: str = ""
     """The id of the upkeep for which the fleet has started this job. It counts against its limits."""
-    cause: str = ""
-    """The cause of an update that the fleet has started. No second one is started for it."""
+    cause: tuple[str, ...] = ()
+    """The cause of an update that the fleet has started: the head, and any tip of the base that it lacks."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):

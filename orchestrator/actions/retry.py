@@ -128,7 +128,7 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
     landed = {change.task_id for change in changes}
     is_outdated = await _is_outdated(fleet, job, jobs)
     # A person's retry does not count against the limits of an upkeep.
-    spec = replace(job.spec, retry=replace(job.spec.retry, upkeep="", cause=""))
+    spec = replace(job.spec, retry=replace(job.spec.retry, upkeep="", cause=()))
     spec = Leftovers(job, spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
     return await plan_successor(fleet, job, on_account_of(job, spec), usd)
 

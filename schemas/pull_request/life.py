@@ -54,7 +54,7 @@ class StartFix(NamedTuple):
 class StartUpdate(NamedTuple):
     """Merge the base into the pull request, and push it."""
 
-    cause: str
+    cause: tuple[str, ...]
     usd: float
 
 
@@ -147,8 +147,8 @@ def _push_has_failed(situation: PullSituation) -> PullStep | None:
     if not link.problem:
         return None
     upkeep = situation.lasting_upkeep
-    cause = f"push after {link.commit}"
-    if upkeep and not _updates_for(situation, upkeep, cause):
+    cause = (link.commit,)
+    if upkeep and all(job.cause != cause for job in _updates_of(situation, upkeep, link.commit)):
         step = _round(situation, upkeep, PullStage.FIX, "the push", lambda usd: StartUpdate(cause, usd))
         if step.action:
             return step
@@ -176,8 +176,8 @@ def _needs_its_base(situation: PullSituation) -> PullStep | None:
         return PullStep(PullStage.CONFLICT, f"it needs the new commits of {base}: {advice}")
     work = f"the merge of {base}"
     # If a merge into this head has failed, each further commit of a busy base would pay for that again.
-    earlier = _updates_for(situation, upkeep, seen.head)
-    cause = f"{seen.head} {seen.unmerged_base}"
+    earlier = _updates_of(situation, upkeep, seen.head)
+    cause = (seen.head, seen.unmerged_base)
     for job in earlier:
         if job.status is not JobStatus.SUCCEEDED or job.cause == cause:
             return _stop(f"{work} ended {job.status}: {job.reason}")
@@ -302,8 +302,8 @@ def _round(
     return PullStep(stage, work, start(left_usd))
 
 
-def _updates_for(situation: PullSituation, upkeep: Upkeep, cause: str) -> list[PullJob]:
-    return [job for job in situation.record.jobs_of(upkeep) if job.has_begun and job.cause.startswith(cause)]
+def _updates_of(situation: PullSituation, upkeep: Upkeep, head: str) -> list[PullJob]:
+    return [job for job in situation.record.jobs_of(upkeep) if job.has_begun and job.cause[:1] == (head,)]
 
 
 def _stop(reason: str, advice: str = "") -> PullStep:

@@ -35,7 +35,7 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The upkeep that its submission has asked for."""
     serves: str = ""
     """The id of the upkeep for which the fleet has started it."""
-    cause: str = ""
+    cause: tuple[str, ...] = ()
     retry_of: str = ""
     feedback: tuple[SentFeedback, ...] = ()
     weakens_tests: bool = False

@@ -125,7 +125,7 @@ class FleetPullWork(PolledFleet):
         )
 
     @override
-    async def start_update(self, record: PullRecord, cause: str, usd: float) -> None:
+    async def start_update(self, record: PullRecord, cause: tuple[str, ...], usd: float) -> None:
         spec = await plan_merge(self._fleet, await read_work(self._fleet, record.workspace), usd)
         await self._start(record, replace(spec, retry=replace(spec.retry, cause=cause)))
 

@@ -36,7 +36,7 @@ class ServerTips:
 
 
 @dataclass(frozen=True, slots=True)
-class Sighting:
+class ObservedPull:
     """An observation, with the forge's answers that acting on it needs."""
 
     seen: PullObservation
@@ -69,7 +69,7 @@ def fetch_tips(
     return ServerTips(head, base, lacks_base=True, conflicts=bool(conflicting_paths(source.repo, head, base)))
 
 
-async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: ServerTips) -> Sighting:
+async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: ServerTips) -> ObservedPull:
     """Read the checks, reviews and comments of an open pull request.
 
     Raises:
@@ -108,7 +108,7 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         ignored=tuple(feedback.ignored[-_MAX_COMMENTS:]),
         skipped=tuple(feedback.skipped),
     )
-    return Sighting(seen, pull, checks, feedback)
+    return ObservedPull(seen, pull, checks, feedback)
 
 
 def as_seen(check: ForgeCheck) -> SeenCheck:

@@ -12,7 +12,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, read_failure
-from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, Sighting, as_seen, observe
+from codeconvoy.orchestrator.actions.pull_requests.observing import ObservedPull, ServerTips, as_seen, observe
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import SentFeedback
@@ -50,7 +50,7 @@ class PullWork(Protocol):
 
     async def start_fix(self, record: PullRecord, items: Sequence[Feedback], usd: float) -> None: ...
 
-    async def start_update(self, record: PullRecord, cause: str, usd: float) -> None: ...
+    async def start_update(self, record: PullRecord, cause: tuple[str, ...], usd: float) -> None: ...
 
 
 class PullVisit:
@@ -72,33 +72,39 @@ class PullVisit:
             Unavailable: one of them does not answer.
         """
         record = self._record
-        sighting = await self._observe(forge, pull)
-        seen = sighting.seen
+        observed = await self._observe(forge, pull)
+        seen = observed.seen
         self.memory = remember(self.memory, record.last_report.seen, seen, self._now())
         while True:
             situation = PullSituation(record, seen, self.memory, self._now(), frozenset(self._unsent))
             step = next_step(situation)
             match action := step.action:
                 case SendReply():
-                    await self._reply(forge, sighting, action.key)
+                    await self._reply(forge, observed, action.key)
                 case RepeatChecks():
-                    await self._repeat(forge, sighting, action)
+                    await self._repeat(forge, observed, action)
                 case EndDraft():
                     await forge.set_draft(pull, is_draft=False)
                     self.memory = replace(self.memory, made_ready=action.head)
                     seen = replace(seen, is_draft=False)
                 case StartFix() | StartUpdate():
-                    return self._report(situation, await self._start(forge, sighting, step, action))
+                    return self._report(situation, await self._start(forge, observed, step, action))
                 case None:
                     return self._report(situation, step)
 
-    async def _observe(self, forge: Forge, pull: PullRequest) -> Sighting:
+    async def _observe(self, forge: Forge, pull: PullRequest) -> ObservedPull:
         record = self._record
         if pull.state is not PullRequestState.OPEN or record.running:
-            return Sighting(PullObservation(state=pull.state, head=pull.commit), pull)
+            return ObservedPull(PullObservation(state=pull.state, head=pull.commit), pull)
         tips = ServerTips(pull.commit)
         if record.upkeep or record.ci or pull.needs_update or pull.commit != record.link.commit:
-            tips = await self._work.tips(record)
+            try:
+                tips = await self._work.tips(record)
+            except BadInput:  # a merge may just have deleted the branch
+                pull = await forge.pull_request(pull.number)
+                if pull.state is PullRequestState.OPEN:
+                    raise
+                return await self._observe(forge, pull)
         return await observe(forge, record, pull, tips)
 
     def _report(self, situation: PullSituation, step: PullStep) -> PullReport:
@@ -116,13 +122,13 @@ class PullVisit:
             memory=self.memory,
         )
 
-    async def _reply(self, forge: Forge, sighting: Sighting, key: str) -> None:
+    async def _reply(self, forge: Forge, observed: ObservedPull, key: str) -> None:
         sent = next(sent for sent in self._record.attempts[key].feedback if sent.key == key)
-        comment = next((one for one in sighting.feedback.comments if key_of(one) == key), None)
+        comment = next((one for one in observed.feedback.comments if key_of(one) == key), None)
         item = Feedback(key, sent.title or "feedback", "", comment)
         text = await self._work.reply_to(self._record, item, sent)
         try:
-            await forge.reply(sighting.pull, comment, text)
+            await forge.reply(observed.pull, comment, text)
         except ForgeRefusal as refusal:
             if refusal.status == HTTPStatus.UNAUTHORIZED:
                 raise
@@ -132,8 +138,8 @@ class PullVisit:
         else:
             self.memory = replace(self.memory, replied=(*self.memory.replied, key))
 
-    async def _repeat(self, forge: Forge, sighting: Sighting, action: RepeatChecks) -> None:
-        failed = [check for check in sighting.checks if as_seen(check) in action.checks]
+    async def _repeat(self, forge: Forge, observed: ObservedPull, action: RepeatChecks) -> None:
+        failed = [check for check in observed.checks if as_seen(check) in action.checks]
         repeated = await forge.repeat(failed)
         self.memory = replace(
             self.memory,
@@ -146,26 +152,26 @@ class PullVisit:
         )
 
     async def _start(
-        self, forge: Forge, sighting: Sighting, step: PullStep, action: StartFix | StartUpdate
+        self, forge: Forge, observed: ObservedPull, step: PullStep, action: StartFix | StartUpdate
     ) -> PullStep:
         await forge.check_access(self._record.link.settings.base)  # nobody is paid for a fix without a reply
         try:
             if isinstance(action, StartUpdate):
                 await self._work.start_update(self._record, action.cause, action.usd)
             else:
-                items = [await self._feedback(forge, sighting, request) for request in action.requests]
+                items = [await self._feedback(forge, observed, request) for request in action.requests]
                 await self._work.start_fix(self._record, items, action.usd)
         except BadInput as error:
             reason = f"no agent could start: {error.reason}. {error.remedy}"
             return PullStep(PullStage.PERSON, reason, stopped=reason)
         return step
 
-    async def _feedback(self, forge: Forge, sighting: Sighting, request: OpenRequest) -> Feedback:
+    async def _feedback(self, forge: Forge, observed: ObservedPull, request: OpenRequest) -> Feedback:
         failed = [
             check
-            for check in sighting.checks
-            if check.outcome is CiOutcome.FAILED and request_for(check.name, sighting.seen.head) == request
+            for check in observed.checks
+            if check.outcome is CiOutcome.FAILED and request_for(check.name, observed.seen.head) == request
         ]
         if failed:
             return dataclasses.replace(await read_failure(forge, failed, self._redact), key=request.key)
-        return next(item for item in sighting.feedback.items if item.key == request.key)
+        return next(item for item in observed.feedback.items if item.key == request.key)

@@ -223,3 +223,12 @@ def test_a_job_that_is_always_skipped_asks_for_names_without_waiting_for_the_dea
     pull.note(UpkeepAsked(upkeep=Upkeep(id="names", is_lasting=False, ci=CiSpec(checks=("tests",)))))
     world.wait(120)
     assert (pull.outcome, pull.is_draft) == (PullOutcome.GREEN, False)
+
+
+def test_a_merge_that_deletes_the_branch_during_a_look_needs_no_person(world, pull):
+    async def tips(record):
+        pull.state = PullRequestState.MERGED
+        raise BadInput("pull_request", "there is no such branch", "Push it first")
+
+    world.tips = tips
+    assert after_ci(pull).stage is PullStage.MERGED

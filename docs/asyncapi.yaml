@@ -84,6 +84,7 @@ channels:
           - $ref: '#/components/schemas/PersonNeeded'
           - $ref: '#/components/schemas/GoalsListed'
           - $ref: '#/components/schemas/JobEnded'
+          - $ref: '#/components/schemas/PullChanged'
         bindings:
           kafka:
             key:
@@ -591,6 +592,34 @@ components:
       - answer
       - tasks
       additionalProperties: false
+    CiSpec:
+      title: CiSpec
+      description: CI is the last check, and the fleet looks after the pull request until it is merged or closed.
+      type: object
+      properties:
+        checks:
+          description: 'The names of the required checks. Default: those that the forge requires, or else all that
+            report.'
+          type: array
+          items:
+            type: string
+          default: []
+        deadline_seconds:
+          description: The wait for the verdict on one commit. After it, a person is asked to look.
+          type: integer
+          default: 3600
+        rounds:
+          description: The most jobs that the fleet starts for conflicts, red checks and comments.
+          type: integer
+          default: 5
+        trust:
+          description: Logins whose comments start work, besides the users with write access.
+          type: array
+          items:
+            type: string
+          default: []
+      required: []
+      additionalProperties: false
     Consistency:
       title: Consistency
       description: Whether a proposal lands although files that its author had read have changed since.
@@ -816,7 +845,7 @@ components:
       additionalProperties: false
     JobEnded:
       title: JobEnded
-      description: A job has ended. This is its last update.
+      description: A job has ended. This is its last update, unless it has asked for CI as the last check.
       type: object
       properties:
         event:
@@ -1026,6 +1055,8 @@ components:
             account: ''
             account_usd: 0.0
             replaces_check: false
+            upkeep: ''
+            cause: []
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1315,6 +1346,52 @@ components:
       - command
       - job_id
       additionalProperties: false
+    PullChanged:
+      title: PullChanged
+      description: The pull request of a job with `pull_request.ci` has another state or head.
+      type: object
+      properties:
+        event:
+          enum:
+          - pull_request
+        id:
+          type: string
+        job_id:
+          type: string
+        owner:
+          type: string
+        labels:
+          type: object
+          additionalProperties:
+            type: string
+        timestamp:
+          type: integer
+        state:
+          $ref: '#/components/schemas/PullOutcome'
+        commit:
+          description: The head that the state is about.
+          type: string
+        detail:
+          type: string
+      required:
+      - event
+      - id
+      - job_id
+      - owner
+      - labels
+      - timestamp
+      - state
+      - commit
+      - detail
+    PullOutcome:
+      title: PullOutcome
+      description: The state of a pull request whose last check is CI.
+      enum:
+      - closed
+      - green
+      - merged
+      - needs_person
+      - waiting_for_ci
     PullRequestSpec:
       title: PullRequestSpec
       description: Where a job's branch is pushed, and what its pull request may hold.
@@ -1351,11 +1428,17 @@ components:
           type: boolean
           default: false
         feedback:
-          description: The review comments and CI failures that the job is to fix. Filled in by `convoy pr fix`.
+          description: The review comments and CI failures that the job is to fix. Filled in by the fleet.
           type: array
           items:
             $ref: '#/components/schemas/SentFeedback'
           default: []
+        ci:
+          description: Keep the pull request a draft until CI has passed, and let the fleet fix it.
+          anyOf:
+          - $ref: '#/components/schemas/CiSpec'
+          - type: 'null'
+          default: null
       required: []
       additionalProperties: false
     RejectCommand:
@@ -1528,6 +1611,17 @@ components:
           description: The job's check is the one that convoy.toml has now. It replaces that of the job's workspace.
           type: boolean
           default: false
+        upkeep:
+          description: The id of the upkeep for which the fleet has started this job. It counts against its limits.
+          type: string
+          default: ''
+        cause:
+          description: 'The cause of an update that the fleet has started: the head, and any tip of the base that
+            it lacks.'
+          type: array
+          items:
+            type: string
+          default: []
       required: []
       additionalProperties: false
     RetryCommand:
@@ -1589,6 +1683,10 @@ components:
           type: string
         task_id:
           type: string
+        title:
+          description: One line that names it in the reply.
+          type: string
+          default: ''
       required:
       - key
       - task_id

@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
 from codeconvoy.orchestrator.ui.cli.watching import watch_job
+from codeconvoy.orchestrator.views.pull_status import status_with_ci
 
 
 def retry_job(
@@ -59,7 +60,7 @@ def retry_job(
         job_id = continuation.job_id
         state = continuation.state
         if continuation.job.ended and not needs_workers:
-            print_note(f"Job {job_id} has succeeded: nothing is left to do")
+            print_note(f"Job {job_id} has {status_with_ci(continuation.job)}: nothing is left to do")
             watch_job(job_id, output, is_verbose=is_verbose)
         elif needs_workers or state is None:
             run_continuation(continuation, output, is_verbose=is_verbose)

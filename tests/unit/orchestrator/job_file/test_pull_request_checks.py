@@ -49,6 +49,6 @@ def test_a_mistake_is_named(given, message):
     assert message in str(refused.value)
 
 
-@pytest.mark.parametrize("key", ["upkeep", "cause"])
-def test_a_submitter_cannot_pose_as_an_upkeep(key):
-    assert next(pull_request_problems(as_spec({**JOB, "retry": {key: "x"}}))).field == f"retry.{key}"
+@pytest.mark.parametrize(("key", "value"), [("upkeep", "x"), ("cause", ["x"])])
+def test_a_submitter_cannot_pose_as_an_upkeep(key, value):
+    assert next(pull_request_problems(as_spec({**JOB, "retry": {key: value}}))).field == f"retry.{key}"

@@ -22,7 +22,7 @@ from tests.support.waits import WAIT_SECONDS
 
 PASSWORD = "made-up-123"
 START_SECONDS = 180.0
-_LOOPBACK = {"trust_env": False, "verify": False}
+LOOPBACK = {"trust_env": False, "verify": False}
 """Plain HTTP needs no certificates, and each request would load them."""
 PAGE_SIZE = 3
 """Small, so that each list has several pages."""
@@ -45,7 +45,7 @@ MAX_RESPONSE_ITEMS = {page_size}
 [cron.update_checker]
 ENABLED = false
 [actions]
-ENABLED = false
+ENABLED = {has_actions}
 [log]
 LEVEL = Warn
 """
@@ -62,14 +62,14 @@ class Person:
     def new_token(self, *scopes: str) -> str:
         data = {"name": secrets.token_hex(4), "scopes": scopes}
         url = f"{self.url}/api/v1/users/{self.login}/tokens"
-        made = httpx2.post(url, json=data, auth=(self.login, PASSWORD), timeout=WAIT_SECONDS, **_LOOPBACK)
+        made = httpx2.post(url, json=data, auth=(self.login, PASSWORD), timeout=WAIT_SECONDS, **LOOPBACK)
         return str(made.raise_for_status().json()["sha1"])
 
     def request(self, method: str, path: str, **data: object) -> httpx2.Response:
         url = f"{self.url}/api/v1{path}"
         headers = {"authorization": f"token {self.token}"}
         return httpx2.request(
-            method, url, json=data or None, headers=headers, timeout=WAIT_SECONDS, **_LOOPBACK
+            method, url, json=data or None, headers=headers, timeout=WAIT_SECONDS, **LOOPBACK
         )
 
     def __call__(self, method: str, path: str, **data: object) -> Any:
@@ -90,14 +90,16 @@ class Person:
 
 
 @contextmanager
-def gitea() -> Iterator[Person]:
+def gitea(*, has_actions: bool = False) -> Iterator[Person]:
     """Run a Gitea, and yield its administrator."""
     program = shutil.which("gitea") or shutil.which("gitea", path=ROOT / "build" / "tools")
     assert program, "gitea is not installed: run `make programs`"
     with TemporaryDirectory(prefix="convoy-gitea-", ignore_cleanup_errors=True) as name:
         home = Path(name)
         port = reserve_port()
-        (home / "app.ini").write_text(_SETTINGS.format(port=port, page_size=PAGE_SIZE))
+        (home / "app.ini").write_text(
+            _SETTINGS.format(port=port, page_size=PAGE_SIZE, has_actions=has_actions)
+        )
         argv = [
             "env",
             f"HOME={home}",
@@ -138,6 +140,6 @@ def gitea() -> Iterator[Person]:
 
 def _is_healthy(url: str) -> bool:
     try:
-        return httpx2.get(f"{url}/api/healthz", **_LOOPBACK).is_success
+        return httpx2.get(f"{url}/api/healthz", **LOOPBACK).is_success
     except httpx2.HTTPError:
         return False

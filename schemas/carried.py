@@ -9,6 +9,31 @@ NO_CHANGE = 0
 """The change number of work that is in place already, and that its author only has to mend."""
 
 
+class ResolvedFile(msgspec.Struct, frozen=True, kw_only=True):
+    """A file of the goals that a person's resolution holds."""
+
+    path: str
+    is_resolved: bool
+    """False if only the goals have edited it."""
+    lacking: tuple[int, ...]
+    """Its changes that are to be carried."""
+    others: tuple[int, ...]
+    """Its changes that were undone, or are in place."""
+
+
+class CarriedResolution(msgspec.Struct, frozen=True, kw_only=True):
+    """A commit in which a person has brought goals together with the user's branch."""
+
+    commit: str
+    onto: str
+    """The commit of the user's branch that it builds on."""
+    files: tuple[ResolvedFile, ...]
+    may_join: bool = False
+    """It holds further changes, and git has not yet tried all of them at once."""
+    is_whole: bool = False
+    """All of them are carried at once, since this one does not fit alone."""
+
+
 class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """A kept change that a workspace lacks, with all that is needed to hand it to its author."""
 
@@ -33,6 +58,8 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """A line for conflict markers that names those of the commits which have edited `paths`."""
     revisions: tuple[int, ...] = ()
     """The changes by which later jobs have revised this one. They join it only if it does not fit alone."""
+    resolution: CarriedResolution | None = None
+    """A person's version of the change, which replaces its edits in the resolved files."""
 
     @property
     def numbers(self) -> tuple[int, ...]:

@@ -9,6 +9,7 @@
 3. Applied is a fact. `observing` notices it, and `ChangesApplied` records it. The code is then the user's.
 4. The result is the user's tip plus the net change of each pending goal. `ledger` gives each change its
    state, `lifetime` replaces a workspace that holds anything else, and `carrying` lists what moves.
+   A person's resolution of a conflict belongs to the goals that it resolves: `resolutions`.
 5. There is one verdict, the gate's, with the settings that the user's branch has now: `verdict`.
 6. Advice makes progress, since screens and commands read the same ledger.
 """

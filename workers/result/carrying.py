@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import groupby
 
-from codeconvoy.schemas.carried import CarriedChange
+from codeconvoy.schemas.carried import CarriedChange, CarriedResolution, ResolvedFile
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change
@@ -62,8 +62,9 @@ def kept_changes(ledgers: Iterable[ResultLedger], jobs: Sequence[JobState]) -> K
 def _kept_in(ledger: ResultLedger, inherited: Sequence[KeptChange], jobs: Sequence[JobState]) -> KeptChanges:
     present = []
     wanted = list(inherited)
+    paths_of = _pending_paths(ledger)
     for change in ledger.pending:
-        paths = ledger.kept_paths(change)
+        paths = paths_of[change.number]
         displaced = frozenset(path for path in paths if ledger.merges.displaced.get(path, 0) > change.number)
         if displaced:
             wanted.append(KeptChange(ledger, change, displaced))
@@ -73,6 +74,54 @@ def _kept_in(ledger: ResultLedger, inherited: Sequence[KeptChange], jobs: Sequen
     given_up = {task_id for state in tasks if state.is_dropped for task_id in state.task.continues}
     wanted = [kept for kept in wanted if kept.change.task_id not in given_up]
     return KeptChanges(present, without(wanted, carried_files(tasks)))
+
+
+def _pending_paths(ledger: ResultLedger) -> dict[int, frozenset[str]]:
+    """Return the files of each pending change. Those of a resolution go from the person to the goals."""
+    resolution = ledger.resolution
+    paths = {change.number: ledger.kept_paths(change) for change in ledger.pending}
+    held = _resolved_changes(ledger)
+    moved = [change for change in held if any(file.path in resolution.vanished for file in change.files)]
+    if heirs := [change.number for change in moved or held if change.number in paths]:
+        paths[heirs[0]] |= resolution.further
+    of_goals = frozenset[str]().union(*(paths.get(change.number, ()) for change in held))
+    for change in ledger.pending:
+        if change.commit and change.number in resolution.changes:
+            paths[change.number] -= of_goals & (resolution.paths | resolution.further)
+    return paths
+
+
+def _resolved_changes(ledger: ResultLedger) -> list[Change]:
+    """Return the goals' changes that the person has seen. Those that were undone by then own no lines."""
+    numbers = ledger.resolution.changes
+
+    def was_dropped(change: Change) -> bool:
+        reverts = [change] if change.reverts else ledger.reverts_of(change)
+        return not ledger.kept_paths(change) and all(revert.number in numbers for revert in reverts)
+
+    return [one for one in ledger.changes if one.number in numbers and not (one.commit or was_dropped(one))]
+
+
+def resolution_of(kept: KeptChange, lacking: Sequence[KeptChange]) -> CarriedResolution | None:
+    """Return the resolution that is carried as a part of a change, if there is one."""
+    resolution = kept.ledger.resolution
+    resolved = resolution.paths | resolution.further
+    if kept.change.commit or kept.change.number not in resolution.changes or not resolved:
+        return None
+    held = {one.number: {file.path for file in one.files} for one in _resolved_changes(kept.ledger)}
+    together = [one for one in lacking if one.workspace == kept.workspace and one.change.number in held]
+    # Any goal may need the further files. Otherwise, those without a resolved file stay on their own.
+    together = [one for one in together if resolution.further or one.paths & resolved]
+    if all(one.paths.isdisjoint(kept.paths) for one in together):
+        return None
+    files = []
+    for path in sorted({path for one in together for path in one.paths}):
+        numbers = tuple(one.change.number for one in together if path in one.paths)
+        others = tuple(number for number, paths in held.items() if path in paths and number not in numbers)
+        files.append(ResolvedFile(path=path, is_resolved=path in resolved, lacking=numbers, others=others))
+    return CarriedResolution(
+        commit=resolution.commit, onto=resolution.onto, files=tuple(files), may_join=len(together) > 1
+    )
 
 
 def carrying_tasks(jobs: Iterable[JobState]) -> Iterator[TaskState]:
@@ -148,6 +197,9 @@ def split_by_job(net: KeptChange, authors: Mapping[str, TaskState]) -> Iterator[
 def _can_join(before: KeptChange, later: KeptChange) -> bool:
     """Return whether two changes share a file, and no other change has edited their files in between."""
     if before.paths.isdisjoint(later.paths) or before.change.number >= later.change.number:
+        return False
+    resolved = later.ledger.resolution.changes
+    if before.change.number in resolved and later.change.number not in resolved:
         return False
     paths = before.paths | later.paths
     own = {change.number: before.paths for change in (*before.earlier, before.change)}

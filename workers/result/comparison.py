@@ -104,7 +104,7 @@ def compare_result(
     if foreign or copied or _has_foreign_merge(repo, workspace, result, head, own):
         merge_base = merge_base_without(repo, result, head, foreign, copied)
         merged = merge_on(repo, merge_base, head, result)
-        is_absorbed = _changes_nothing(merged, repo[head].peel(pygit2.Tree))
+        is_absorbed = changes_nothing(merged, repo[head].peel(pygit2.Tree))
     else:
         merged = merge_commits(repo, head, result)
         is_absorbed = _was_squashed(repo, result, head)
@@ -253,7 +253,7 @@ def _has_foreign_merge(
     return False
 
 
-def _changes_nothing(merged: pygit2.Index, tree: pygit2.Tree) -> bool:
+def changes_nothing(merged: pygit2.Index, tree: pygit2.Tree) -> bool:
     return merged.conflicts is None and not len(merged.diff_to_tree(tree))
 
 
@@ -350,7 +350,7 @@ class _Branch:
         return self._repo.descendant_of(commit.id, other.id)
 
     def _holds(self, holder: pygit2.Commit, commit: pygit2.Commit) -> bool:
-        return _changes_nothing(merge_change(self._repo, commit, holder.tree), holder.tree)
+        return changes_nothing(merge_change(self._repo, commit, holder.tree), holder.tree)
 
     @cached_property
     def _changes(self) -> set[_NamedChange]:

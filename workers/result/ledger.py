@@ -8,6 +8,7 @@ from functools import cached_property
 from codeconvoy.schemas.applied import AppliedChanges
 from codeconvoy.workers.result.merges import Merges
 from codeconvoy.workers.result.observing import GitObservation
+from codeconvoy.workers.result.resolutions import Resolution
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.runtime.projection.undoes import is_undo, moves_of, reverted_paths
 
@@ -40,6 +41,7 @@ class ResultLedger:
     """The effects of people's commits. Only carrying needs them, since they belong to no goal."""
     is_red_discarded: bool = False
     """The user has deleted the branch with the changes that failed the check."""
+    resolution: Resolution = field(default_factory=Resolution)
 
     def state_of(self, change: Change) -> ChangeState:
         if self.is_applied(change):

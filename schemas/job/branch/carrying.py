@@ -5,7 +5,8 @@ one of the two fails, the task goes to the change's author. Changes of different
 which the gate can check in one run.
 
 A goal and its follow-up stay two changes, so that each can be undone. If the first does not fit alone, the
-git worker tries their net change before the author is called.
+git worker tries their net change before the author is called. The same holds for the goals that a person has
+resolved together.
 """
 
 from collections.abc import Iterator, Sequence
@@ -69,6 +70,8 @@ def _revises(later: CarriedChange, change: CarriedChange) -> bool:
 
 def _next_version(step: Step, change: CarriedChange) -> CarriedChange | None:
     """Return what git tries after a change has failed: the change with its next revision, and then alone."""
+    if (resolution := change.resolution) and (resolution.may_join or resolution.is_whole):
+        return replace(change, resolution=replace(resolution, may_join=False, is_whole=resolution.may_join))
     for later in step.job.following.pending:
         if _revises(later, change) and later.change > change.change:
             return replace(change, change=later.change, earlier=(*change.numbers, *later.earlier))

@@ -16,6 +16,7 @@ from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.snapshots.draft_rebase import edits_between, merge_edits
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange
+from codeconvoy.workers.tasks.git_work.carry_resolution import as_resolved
 
 _NAMED_FILES = 5
 
@@ -48,6 +49,7 @@ async def merge_change(
     new = await snapshots.read(task.workspace, newest)
     wanted = set(carried.paths)
     edits = [edit for edit in await asyncio.to_thread(edits_between, old, edited) if edit.path in wanted]
+    old, edits = await as_resolved(snapshots, carried, old, edits)
     move, merged = await asyncio.to_thread(merge_edits, edits, old, new)
     message = change.summary if change.commit else change.message
     if revisions:

@@ -16,7 +16,14 @@ from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.git.new_commits import describe_new_commits, name_new_commits
 from codeconvoy.workers.git.source import Source
-from codeconvoy.workers.result.carrying import KeptChange, files_in_flight, net_changes, split_by_job, without
+from codeconvoy.workers.result.carrying import (
+    KeptChange,
+    files_in_flight,
+    net_changes,
+    resolution_of,
+    split_by_job,
+    without,
+)
 from codeconvoy.workers.result.goals import GoalRecord, authors_of_changes, goal_records
 from codeconvoy.workers.result.merges import is_displacement
 from codeconvoy.workers.result.passes import awaits_verdict
@@ -75,8 +82,9 @@ async def add_carry_plan(
     await _wait_for_opener(access, task, view)
     jobs = await read_jobs(access, task, view.name)
     kept = await read_kept_changes(access, view, source, jobs)
-    planner = _Planner(source, view.base.ref, goal_records(jobs), authors_of_changes(jobs))
-    joined = net_changes(without(kept.lacking, files_in_flight(jobs, view.name)), planner.authors)
+    left = without(kept.lacking, files_in_flight(jobs, view.name))
+    planner = _Planner(source, view.base.ref, goal_records(jobs), authors_of_changes(jobs), left)
+    joined = net_changes(left, planner.authors)
     lacking = [part for net in joined for part in split_by_job(net, planner.authors)]
     carried = await asyncio.to_thread(lambda: [planner.carry(change) for change in lacking])
     if is_mended and not carried:
@@ -113,6 +121,7 @@ class _Planner:
     ref: str
     goals: Mapping[str, GoalRecord]
     authors: Mapping[str, TaskState]
+    lacking: Sequence[KeptChange]
 
     def carry(self, kept: KeptChange) -> CarriedChange:
         change = kept.change
@@ -120,6 +129,8 @@ class _Planner:
         cause = describe_new_commits(
             self.source.repo, self.ref, self.source.commit, [kept.ledger.view.base.commit, *known], kept.paths
         )
+        if resolution := resolution_of(kept, self.lacking):
+            cause += "\n\nYour change includes a person's resolution of an earlier conflict. Keep it."
         carried = CarriedChange(
             workspace=kept.workspace,
             change=change.number,
@@ -127,6 +138,7 @@ class _Planner:
             job_id=change.job_id,
             author=TaskSpec(role=self._last_role(kept), goal=change.message or change.summary),
             cause=cause,
+            resolution=resolution,
             earlier=tuple(revised.number for revised in kept.earlier),
             revisions=tuple(revision.number for revision in kept.revisions),
             commits=name_new_commits(

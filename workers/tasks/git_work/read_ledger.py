@@ -13,6 +13,7 @@ from codeconvoy.workers.result.carrying import KeptChanges, kept_changes
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.merges import read_merges
 from codeconvoy.workers.result.observing import ResultBranch, observe
+from codeconvoy.workers.result.resolutions import read_resolution
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
@@ -26,9 +27,14 @@ async def read_ledger(
     def read() -> ResultLedger:
         taken = [change.commit for change in lineage.changes if change.commit]
         borrow(source, [view.base.commit, *taken], access.cache)
-        seen = observe(source.repo, ResultBranch.of(source.repo, view, tip), source.commit)
+        result = ResultBranch.of(source.repo, view, tip)
+        seen = observe(source.repo, result, source.commit)
         merges = read_merges(source.repo, view, lineage.changes, source.commit)
-        return ResultLedger(view, lineage.changes, seen, merges, _is_red_discarded(source, lineage, tip))
+        of_ref = (one.commit for one in lineage.changes if one.commit and one.taken_from == view.base.ref)
+        heads = [source.commit, *result.former_heads, *of_ref]
+        resolution = read_resolution(source.repo, lineage, tip or result.published, heads)
+        is_red_discarded = _is_red_discarded(source, lineage, tip)
+        return ResultLedger(view, lineage.changes, seen, merges, is_red_discarded, resolution)
 
     return await asyncio.to_thread(read)
 

@@ -106,7 +106,9 @@ def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:
     yield "next", f"convoy diff {short}"
     if has_merged(view.pull, [job]):
         return
-    if isinstance(where := locate(job.spec.repository), Remote):  # `convoy apply` needs a local one
+    if view.ci_note:  # `convoy apply` would not wait for CI
+        yield "", f"convoy watch {short}"
+    elif isinstance(where := locate(job.spec.repository), Remote):  # `convoy apply` needs a local one
         yield "", f"git fetch {shlex.quote(where.url)} {shlex.quote(published.branch)}"
     else:
         yield "", f"convoy apply {short}"

@@ -7,12 +7,10 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 import pytest
 
 from codeconvoy.orchestrator.ui.cli import group_names
-from codeconvoy.orchestrator.ui.cli.commands import pr
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.scheduling.group import GroupMember, JobGroup
-from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec, TaskSpec
+from codeconvoy.schemas.job_spec import GroupSpec, TaskSpec
 from tests.support.worlds.job_world import JobWorld, spec
 
 
@@ -37,30 +35,3 @@ def test_the_name_of_a_group_and_of_an_own_task_is_refused(monkeypatch, argument
         assert group is not None
         reservation.__enter__.assert_called_once()
         reservation.__exit__.assert_not_called()
-
-
-@pytest.mark.parametrize(
-    ("status", "expected"),
-    [(JobStatus.SUCCEEDED, [3, 1, None]), (JobStatus.BUDGET_EXHAUSTED, [3, None, None])],
-)
-def test_the_pull_requests_of_a_group_share_the_budget_for_fixes(monkeypatch, status, expected):
-    granted = []
-
-    def spend_two_dollars(fixer):
-        granted.append(fixer._money_for_round("a comment"))
-        if granted[-1]:
-            job = Mock(status=status, **{"ledger.total.usd": min(2, granted[-1])})
-            job.spec = spec(pull_request=PullRequestSpec())
-            fixer.work.jobs = []
-            monkeypatch.setattr(pr, "run_spec", lambda *_, **__: fixer.work.jobs.append(job))
-            fixer._run(job.spec)
-
-    group = Mock(fix=lambda fix_one: [fix_one(url) for url in "abc"])
-    monkeypatch.setattr(pr, "named_group", Mock(return_value=nullcontext(group)))
-    monkeypatch.setattr(pr, "stored_fleet", lambda writes: nullcontext())
-    monkeypatch.setattr(pr, "with_fleet", Mock())
-    monkeypatch.setattr(pr, "require_host", Mock())
-    monkeypatch.setattr(pr._Fixer, "fix_all", spend_two_dollars)
-    monkeypatch.setattr(pr._Fixer, "report", Mock())
-    pr.fix("types", budget=3)
-    assert granted == expected

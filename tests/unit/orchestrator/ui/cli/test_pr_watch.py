@@ -1,6 +1,7 @@
 """When the commands that wait on the record of a pull request end, and how."""
 
-from unittest.mock import Mock
+import asyncio
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import typer
@@ -9,6 +10,8 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.client.fix_request import NO_MONEY, FixRequest
 from codeconvoy.orchestrator.client.options import pull_request_of
 from codeconvoy.orchestrator.client.pull_watch import NO_POLLER_SECONDS, OUTAGE_SECONDS, CiState, PullPatience
+from codeconvoy.orchestrator.ui.cli import fix_watching
+from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.ui.cli.watching import exit_with
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state_parts.features import PullNotes
@@ -123,3 +126,25 @@ def test_the_options_for_ci():
     assert pull_request_of(of_file, {"ci": True}) == of_file
     with pytest.raises(BadInput, match="Add --pr"):
         pull_request_of(None, {"ci": True})
+
+
+@pytest.mark.parametrize(
+    ("is_lasting", "status", "expected"),
+    [
+        (False, JobStatus.SUCCEEDED, [3, 1, NO_MONEY]),
+        (False, JobStatus.BUDGET_EXHAUSTED, [3, NO_MONEY, NO_MONEY]),
+        (True, JobStatus.SUCCEEDED, [1, 1, 1]),
+    ],
+)
+def test_the_pull_requests_of_a_group_share_the_budget(monkeypatch, is_lasting, status, expected):
+    async def spend_two_dollars(fleet, workspace, options, usd, on_note):
+        upkeep = replace(ONCE, usd=usd)
+        return FixRequest(upkeep, record(PullStage.CI, (upkeep,), fix=status, usd=2))
+
+    ask = AsyncMock()
+    monkeypatch.setattr(fix_watching, "prepare_request", spend_two_dollars)
+    monkeypatch.setattr(fix_watching, "ask_for_upkeep", ask)
+    monkeypatch.setattr(fix_watching.FixWatch, "_follow", AsyncMock())
+    watch = fix_watching.FixWatch(Mock(is_lasting=is_lasting), 3, Output.TEXT, is_verbose=False)
+    asyncio.run(watch._ask_all(None, "abc"))
+    assert [call.args[2].usd for call in ask.call_args_list] == expected

@@ -11,6 +11,8 @@ from codeconvoy.schemas.pull_records import CiOutcome, OpenRequest, PullMemory, 
 
 SETTLE_MS = 60_000
 """If no required checks are named, a late one gets this long to appear after the others have passed."""
+CHECK_KEY = "ci-"
+"""Begins the key of the feedback that a failed check gives."""
 REPEAT_MS = 300_000
 """A forge may show the failed run for this long after it has agreed to repeat it."""
 
@@ -53,7 +55,7 @@ def judge_checks(seen: PullObservation, memory: PullMemory, ci: CiSpec | None, n
     return CiVerdict(
         failed=failed,
         undecided=list(dict.fromkeys(undecided)),
-        is_running=any(check.outcome is CiOutcome.RUNNING for check in checks),
+        is_running=_is_any_running(checks),
         needs_names=not named and has_settled and others == {CiOutcome.SKIPPED} and required == reported,
         is_settling=is_settling,
         is_green=has_passed and not is_settling,
@@ -62,24 +64,36 @@ def judge_checks(seen: PullObservation, memory: PullMemory, ci: CiSpec | None, n
 
 def request_for(name: str, commit: str) -> OpenRequest:
     """Return the feedback that a failed check gives. Its key is the same for all runs on one commit."""
-    return OpenRequest(key=f"ci-{commit[:12]}-{sha256(name.encode())[:12]}", title=f"failed check {name}")
+    return OpenRequest(
+        key=f"{CHECK_KEY}{commit[:12]}-{sha256(name.encode())[:12]}", title=f"failed check {name}"
+    )
 
 
 def remember(
-    memory: PullMemory, before: PullObservation | None, seen: PullObservation, now: int
+    memory: PullMemory,
+    before: PullObservation | None,
+    seen: PullObservation,
+    now: int,
+    inherited: Sequence[SeenCheck],
 ) -> PullMemory:
-    """Return the memory after one more observation."""
+    """Return the memory after one more observation. `inherited`: the base's runs at the fork point."""
     if seen.head != memory.head:
         memory = replace(
             memory, head=seen.head, head_at=now, checks_at=now, repeated=(), unrepeatable=(), red_on_base=()
         )
     if before is None or before.checks != seen.checks:
         memory = replace(memory, checks_at=now)
+    if before is not None and _is_any_running(seen.checks) and not _is_any_running(before.checks):
+        memory = replace(memory, head_at=now)  # a run that begins late gets the whole deadline
     return replace(
         memory,
         once_red=_with_failed(memory.once_red, seen.checks),
-        red_on_base=_with_failed(memory.red_on_base, seen.base_checks),
+        red_on_base=_with_failed(memory.red_on_base, (*seen.base_checks, *inherited)),
     )
+
+
+def _is_any_running(checks: Sequence[SeenCheck]) -> bool:
+    return any(check.outcome is CiOutcome.RUNNING for check in checks)
 
 
 def _with_failed(names: Sequence[str], checks: Sequence[SeenCheck]) -> tuple[str, ...]:

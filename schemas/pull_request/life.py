@@ -234,6 +234,8 @@ def _has_no_verdict(situation: PullSituation) -> PullStep | None:
         return PullStep(PullStage.CI, _listed(verdict.undecided))
     command = f"convoy pr fix {situation.record.link.url} --ci-check NAME"
     advice = f"Start them on the forge, or name the required ones: {command}"
+    if red := [check.name for check in situation.seen.checks if check.outcome is CiOutcome.FAILED]:
+        advice = f"If the failure of {_listed(red)} is the cause, require that too: {command}"
     return PullStep(PullStage.PERSON, f"checks have given no verdict: {_listed(verdict.undecided)}. {advice}")
 
 
@@ -243,10 +245,11 @@ def _is_draft(situation: PullSituation) -> PullStep | None:
     weakening = [job for job in record.jobs if job.weakens_tests and (job.feedback or job.serves)]
     # A repository may have no drafts, so being ready does not show that a person has looked.
     if weakening and record.ci and (seen.is_draft or seen.review is not ReviewState.APPROVED):
-        return PullStep(PullStage.PERSON, f"job {_short(weakening[-1])} has weakened tests: review that")
+        advice = "review that, and then mark it as ready, and approve or merge it"
+        return PullStep(PullStage.PERSON, f"job {_short(weakening[-1])} has weakened tests: {advice}")
     if not seen.is_draft:
         return None
-    if record.link.is_draft:
+    if record.is_unfinished:
         return PullStep(PullStage.PERSON, f"its work is unfinished: convoy retry {_short(record.jobs[-1])}")
     may_end = record.ci and record.upkeep and not record.link.problem
     if may_end and situation.verdict.is_green and situation.memory.made_ready != seen.head:

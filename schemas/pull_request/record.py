@@ -13,6 +13,7 @@ from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, JobSpec, SentFeedback
 from codeconvoy.schemas.pull_records import DEFAULT_UPKEEP_USD, PullReport, PullStage, Upkeep
+from codeconvoy.schemas.pull_request.ci_verdict import CHECK_KEY
 from codeconvoy.schemas.results import PullRequestLink
 
 _STOPPED = (JobStatus.CANCELLED, JobStatus.BUDGET_EXHAUSTED, JobStatus.TIMED_OUT)
@@ -44,6 +45,12 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_stopped(self) -> bool:
         return self.status in _STOPPED
+
+    @property
+    def fixes_only_checks(self) -> bool:
+        return bool(self.serves and self.feedback) and all(
+            sent.key.startswith(CHECK_KEY) for sent in self.feedback
+        )
 
     @property
     def stage(self) -> PullStage:
@@ -132,6 +139,22 @@ class PullRecord:
         """What was pushed last. Its number is 0 while there is no pull request."""
         by_time = sorted(self.jobs, key=lambda job: max(job.ended_at, job.notes.linked_at))
         return next((job.link for job in reversed(by_time) if job.link), PullRequestLink())
+
+    def with_base(self, base: str) -> "PullRecord":
+        """Return the record with the base that the forge names. It changes when a stack is merged."""
+        if base in ("", self.link.settings.base):
+            return self
+        replace = msgspec.structs.replace
+        link = replace(self.link, settings=replace(self.link.settings, base=base))
+        return PullRecord([replace(job, link=link) if job.link is self.link else job for job in self.jobs])
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether work is left. If a fix of checks has failed and pushed nothing, CI decides that."""
+        before = PullRecord(
+            [job for job in self.jobs if not (job.fixes_only_checks and job.link and job.link.is_draft)]
+        ).link
+        return self.link.is_draft and (before.is_draft or before.commit != self.link.commit)
 
     @property
     def running(self) -> PullJob | None:

@@ -140,7 +140,12 @@ class FleetPullWork(PolledFleet):
         spec = replace(
             spec,
             retry=replace(spec.retry, upkeep=upkeep.id),
-            pull_request=replace(spec.pull_request, allow_ci_changes=upkeep.allow_ci_changes, ci=record.ci),
+            pull_request=replace(
+                spec.pull_request,
+                base=record.link.settings.base,
+                allow_ci_changes=upkeep.allow_ci_changes,
+                ci=record.ci,
+            ),
         )
         key = spec.retry.follow_up.encode()
         job_id = ids.job_id(key, 0, 0)

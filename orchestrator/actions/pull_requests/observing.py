@@ -33,6 +33,8 @@ class ServerTips:
     base: str = ""
     lacks_base: bool = False
     conflicts: bool = False
+    fork_point: str = ""
+    """The latest commit of the base that the head has, if it lacks later ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +45,8 @@ class ObservedPull:
     pull: PullRequest
     checks: Sequence[ForgeCheck] = ()
     feedback: OpenFeedback = _NO_FEEDBACK
+    inherited: Sequence[SeenCheck] = ()
+    """The runs at the fork point, of the checks that the head fails and the base's tip passes."""
 
 
 def fetch_tips(
@@ -66,7 +70,9 @@ def fetch_tips(
     base = fetched.source.commit
     if contains(source.repo, head, base):
         return ServerTips(head, base)
-    return ServerTips(head, base, lacks_base=True, conflicts=bool(conflicting_paths(source.repo, head, base)))
+    conflicts = bool(conflicting_paths(source.repo, head, base))
+    shared = str(source.repo.merge_base(head, base) or "")
+    return ServerTips(head, base, lacks_base=True, conflicts=conflicts, fork_point=shared)
 
 
 async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: ServerTips) -> ObservedPull:
@@ -84,6 +90,10 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
     required = await forge.required_checks(base, checks, unreadable)
     failed = {check.name for check in checks if check.outcome is CiOutcome.FAILED}
     of_base = await forge.base_checks(base, tips.base) if failed and tips.base else ()
+    # The base may have been repaired before anybody looked.
+    passed = failed & {check.name for check in of_base if check.outcome is CiOutcome.SUCCEEDED}
+    of_fork = await forge.base_checks(base, tips.fork_point) if passed and tips.fork_point else ()
+    inherited = [as_seen(check) for check in of_fork if check.name in passed]
     feedback = _NO_FEEDBACK
     if record.upkeep is not None:
         feedback = await read_feedback(forge, pull, record.upkeep.trust, record.handled)
@@ -108,7 +118,7 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         ignored=tuple(feedback.ignored[-_MAX_COMMENTS:]),
         skipped=tuple(feedback.skipped),
     )
-    return ObservedPull(seen, pull, checks, feedback)
+    return ObservedPull(seen, pull, checks, feedback, inherited)
 
 
 def as_seen(check: ForgeCheck) -> SeenCheck:

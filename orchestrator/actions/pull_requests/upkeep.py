@@ -71,10 +71,11 @@ class PullVisit:
             BadInput: the forge or git refuses.
             Unavailable: one of them does not answer.
         """
+        self._record = self._record.with_base(pull.base)
         record = self._record
         observed = await self._observe(forge, pull)
         seen = observed.seen
-        self.memory = remember(self.memory, record.last_report.seen, seen, self._now())
+        self.memory = remember(self.memory, record.last_report.seen, seen, self._now(), observed.inherited)
         while True:
             situation = PullSituation(record, seen, self.memory, self._now(), frozenset(self._unsent))
             step = next_step(situation)
@@ -143,6 +144,7 @@ class PullVisit:
         repeated = await forge.repeat(failed)
         self.memory = replace(
             self.memory,
+            head_at=self._now() if repeated else self.memory.head_at,
             checks_at=self._now(),
             repeated=(*self.memory.repeated, *map(as_seen, repeated)),
             unrepeatable=(

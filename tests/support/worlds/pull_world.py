@@ -37,6 +37,8 @@ class ModelPull:
     jobs: list = field(default_factory=list)
     head: str = ""
     base: str = "base"
+    base_name: str = "main"
+    fork_point: str = ""
     lacks_base: bool = False
     conflicts: bool = False
     state: PullRequestState = PullRequestState.OPEN
@@ -120,6 +122,7 @@ class ModelPull:
             self.head,
             needs_update=self.conflicts,
             version=version,
+            base=self.base_name,
         )
         return self.world.answer((self.name, "pull"), pull)
 
@@ -228,7 +231,9 @@ class PullWorld:
 
     async def tips(self, record):
         pull = self.pulls[record.workspace]
-        return ServerTips(pull.head, pull.base, pull.lacks_base or pull.conflicts, pull.conflicts)
+        return ServerTips(
+            pull.head, pull.base, pull.lacks_base or pull.conflicts, pull.conflicts, pull.fork_point
+        )
 
     async def reply_to(self, record, item, sent):
         return reply_marker(item)

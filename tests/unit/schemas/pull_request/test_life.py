@@ -232,3 +232,56 @@ def test_a_merge_that_deletes_the_branch_during_a_look_needs_no_person(world, pu
 
     world.tips = tips
     assert after_ci(pull).stage is PullStage.MERGED
+
+
+def test_a_run_that_begins_late_gets_the_whole_deadline(world):
+    pull = world.open(CiSpec())
+    pull.ci(tests="unapproved")
+    world.wait(2 * HOUR)
+    after_ci(pull, lint="running", tests="running")
+    assert pull.outcome is PullOutcome.WAITING_FOR_CI
+    after_ci(pull, lint="failed")
+    assert pull.told == []
+    world.wait(HOUR)
+    assert len(pull.told) == 1
+
+
+def test_a_check_that_the_fleet_repeats_late_needs_no_person(world, pull):
+    pull.may_repeat = True
+    after_ci(pull, tests="running")
+    world.now += 12_000 * HOUR  # the fleet has stopped for a night
+    assert after_ci(pull, tests="failed").stage is PullStage.CI
+
+
+@pytest.mark.parametrize(("at_fork", "stage"), [("failed", PullStage.CONFLICT), ("succeeded", PullStage.FIX)])
+def test_a_base_that_was_repaired_before_the_first_look_is_merged(pull, at_fork, stage):
+    pull.fork_point = "older"
+    pull.lacks_base = True
+    pull.ci("older", tests=at_fork)
+    pull.ci(pull.base, tests="succeeded")
+    assert after_ci(pull, tests="failed").stage is stage
+
+
+@pytest.mark.parametrize("has_comment", [False, True])
+def test_after_green_a_failed_fix_keeps_the_draft_only_for_a_comment(pull, has_comment):
+    if has_comment:
+        pull.comment("ann")
+    after_ci(pull, tests="failed")
+    pull.end_job(pushes=False, status=JobStatus.FAILED)
+    pull.push()
+    after_ci(pull, tests="succeeded")
+    assert pull.is_draft == has_comment
+
+
+def test_the_forge_names_the_base(pull):
+    pull.base_name = "release"
+    pull.conflicts = True
+    after_ci(pull)
+    assert pull.reports[0].detail == "the merge of release"
+
+
+def test_a_failure_that_may_have_skipped_a_required_check_is_named(world, pull):
+    after_ci(pull, build="failed", tests="skipped")
+    world.wait(HOUR)
+    assert "the failure of build" in pull.record.report.detail
+    assert pull.told == []

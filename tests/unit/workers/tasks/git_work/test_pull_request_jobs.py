@@ -148,7 +148,10 @@ def test_an_update_that_needs_no_agent_leaves_the_pull_request_ready(jobs, githu
     if has_base_moved:
         push_as_a_person(server, "main", {"theirs.txt": b"theirs"})
         assert fetch_tips(*asked, follows_user=True) == ServerTips(
-            job.published.commit, git(server, "rev-parse", "main"), lacks_base=True
+            job.published.commit,
+            git(server, "rev-parse", "main"),
+            lacks_base=True,
+            fork_point=view.base.commit,
         )
 
     run_update(jobs, job)

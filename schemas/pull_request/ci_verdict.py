@@ -40,7 +40,9 @@ def judge_checks(seen: PullObservation, memory: PullMemory, ci: CiSpec | None, n
     required = set(named)
     if ci and not named:
         required = {*reported, *memory.once_red}
-    counted = [check for check in checks if check.name in required or ci is None]
+    # A job is skipped if one that it needs has failed, which need not be required itself.
+    is_blocked = any(check.outcome is CiOutcome.SKIPPED for check in checks if check.name in required)
+    counted = [check for check in checks if check.name in required or ci is None or is_blocked]
     failed = [check for check in counted if check.outcome is CiOutcome.FAILED]
     undecided = [f"{name} is missing" for name in sorted(required - reported)]
     undecided += [f"{check.name} is {check.outcome}" for check in checks if _is_undecided(check, required)]

@@ -126,7 +126,7 @@ def project_notes(task: Task, briefing: Briefing, check_notice: str = "") -> str
 
 
 _CI_NOTE = (
-    "Your work is pushed to a pull request for you. If the project's CI fails there, you get its log. Some "
+    "CI judges the work later, in a pull request, and whoever has written it gets the log of a failure. Some "
     "tests may not run in this sandbox, such as those that need a server. Run those that you can, and don't "
     "skip or change the others to make them pass here."
 )

@@ -285,3 +285,8 @@ def test_a_failure_that_may_have_skipped_a_required_check_is_named(world, pull):
     world.wait(HOUR)
     assert "the failure of build" in pull.record.report.detail
     assert pull.told == []
+
+
+def test_the_failure_that_keeps_a_required_check_from_running_is_fixed(pull):
+    after_ci(pull, build="failed", tests="skipped")
+    assert [item.title for item in pull.told] == ["failed check build"]

@@ -280,8 +280,8 @@ def test_the_forge_names_the_base(pull):
     assert pull.reports[0].detail == "the merge of release"
 
 
-def test_a_failure_that_may_have_skipped_a_required_check_is_named(world, pull):
-    after_ci(pull, build="failed", tests="skipped")
+def test_a_failure_that_may_have_held_back_a_required_check_is_named(world, pull):
+    after_ci(pull, build="failed")
     world.wait(HOUR)
     assert "the failure of build" in pull.record.report.detail
     assert pull.told == []

@@ -205,6 +205,13 @@ def _has_feedback(situation: PullSituation) -> PullStep | None:
     return _round(situation, record.upkeep, PullStage.FIX, work, lambda usd: StartFix(new, usd))
 
 
+def _lacks_goals(situation: PullSituation) -> PullStep | None:
+    if job := situation.record.unfinished_merge:
+        problem = f"work may be missing, since the merge of its base ended {job.status}"
+        return PullStep(PullStage.PERSON, f"{problem} (convoy update {_short(job)}): {job.reason}")
+    return None
+
+
 def _is_red(situation: PullSituation) -> PullStep | None:
     record = situation.record
     if not situation.verdict.failed:
@@ -272,6 +279,7 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _needs_its_base,  # → conflict. Before red checks: the merge starts a new run anyway
     _may_be_flaky,  # → ci. Another run is cheaper than an agent
     _has_feedback,  # → fix, or person if the rounds or the money are used up
+    _lacks_goals,  # → person. CI may well pass without the goals that a merge has displaced
     _is_red,  # → person if the fix has changed nothing; ci while the base is red too
     _has_no_verdict,  # → ci, and person after the deadline. Nobody is paid
     _is_draft,  # → review, or person if the work is unfinished or has weakened tests

@@ -157,6 +157,16 @@ class PullRecord:
         return self.link.is_draft and (before.is_draft or before.commit != self.link.commit)
 
     @property
+    def unfinished_merge(self) -> PullJob | None:
+        """A merge of the base that has pushed without succeeding. Any later success has carried the rest."""
+        for job in reversed(self.jobs):
+            if job.status is JobStatus.SUCCEEDED:
+                break
+            if job.cause and job.link and job.link.commit != job.cause[0]:
+                return job
+        return None
+
+    @property
     def running(self) -> PullJob | None:
         return next((job for job in self.jobs if not job.status.ended), None)
 

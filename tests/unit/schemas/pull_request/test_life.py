@@ -290,3 +290,16 @@ def test_a_failure_that_may_have_held_back_a_required_check_is_named(world, pull
 def test_the_failure_that_keeps_a_required_check_from_running_is_fixed(pull):
     after_ci(pull, build="failed", tests="skipped")
     assert [item.title for item in pull.told] == ["failed check build"]
+
+
+def test_a_merge_that_has_left_out_a_goal_needs_a_person_also_if_ci_passes(pull):
+    after_ci(pull, tests="succeeded")
+    pull.conflicts = True
+    after_ci(pull)
+    pull.end_job(status=JobStatus.PARTIAL, reason="not carried: paging")
+    assert "not carried: paging" in after_ci(pull, tests="succeeded").detail
+    assert (pull.outcome, pull.is_draft) == (PullOutcome.NEEDS_PERSON, False)
+    pull.add_job()
+    pull.end_job()
+    after_ci(pull, tests="succeeded")
+    assert pull.outcome is PullOutcome.GREEN

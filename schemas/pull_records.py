@@ -131,6 +131,7 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     head: str = ""
     """The latest head that was seen. The next five fields are about it."""
     head_at: int = 0
+    """The start of its deadline: the first look at it, or the start of a later run."""
     checks_at: int = 0
     """The time when its checks last changed, or one was run again."""
     repeated: tuple[SeenCheck, ...] = ()
@@ -142,6 +143,8 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """The checks that have failed on any head. They must be seen to pass."""
     made_ready: str = ""
     """The head at which the fleet has ended the draft. If a person makes it a draft again, it stays one."""
+    kept_draft: str = ""
+    """The job that has weakened tests, once the pull request was seen as a draft after it."""
     replied: tuple[str, ...] = ()
     """The keys of the feedback that the fleet has replied to."""
     served: dict[str, str] = {}

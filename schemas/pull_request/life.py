@@ -246,19 +246,27 @@ def _has_no_verdict(situation: PullSituation) -> PullStep | None:
     return PullStep(PullStage.PERSON, f"checks have given no verdict: {_listed(verdict.undecided)}. {advice}")
 
 
+def _has_weakened_tests(situation: PullSituation) -> PullStep | None:
+    seen = situation.seen
+    if (job := situation.record.weakening_fix) is None:
+        return None
+    # A pull request that was ready before, or can't be a draft, does not show that a person has looked.
+    is_reviewed = situation.memory.kept_draft == job.job_id or seen.review is ReviewState.APPROVED
+    if is_reviewed and not seen.is_draft:
+        return None
+    release = "mark it as ready" if seen.is_draft else "approve or merge it"
+    return PullStep(PullStage.PERSON, f"job {_short(job)} has weakened tests: review that, and {release}")
+
+
 def _is_draft(situation: PullSituation) -> PullStep | None:
     record = situation.record
     seen = situation.seen
-    weakening = [job for job in record.jobs if job.weakens_tests and (job.feedback or job.serves)]
-    # A repository may have no drafts, so being ready does not show that a person has looked.
-    if weakening and record.ci and (seen.is_draft or seen.review is not ReviewState.APPROVED):
-        advice = "review that, and then mark it as ready, and approve or merge it"
-        return PullStep(PullStage.PERSON, f"job {_short(weakening[-1])} has weakened tests: {advice}")
     if not seen.is_draft:
         return None
     if record.is_unfinished:
         return PullStep(PullStage.PERSON, f"its work is unfinished: convoy retry {_short(record.jobs[-1])}")
-    may_end = record.ci and record.upkeep and not record.link.problem
+    is_held = record.link.problem or record.weakening_fix or record.unfinished_merge
+    may_end = record.ci and record.upkeep and not is_held
     if may_end and situation.verdict.is_green and situation.memory.made_ready != seen.head:
         return PullStep(PullStage.REVIEW, action=EndDraft(seen.head))
     return PullStep(PullStage.REVIEW, "it is a draft")
@@ -282,7 +290,8 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _lacks_goals,  # → person. CI may well pass without the goals that a merge has displaced
     _is_red,  # → person if the fix has changed nothing; ci while the base is red too
     _has_no_verdict,  # → ci, and person after the deadline. Nobody is paid
-    _is_draft,  # → review, or person if the work is unfinished or has weakened tests
+    _has_weakened_tests,  # → person
+    _is_draft,  # → review, or person if the work is unfinished
     _waits_for_people,  # → changes requested, review or merge. People merge
 )
 """The transitions of an open pull request on which no job works, with the reasons for their order."""

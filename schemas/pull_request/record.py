@@ -37,6 +37,7 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     serves: str = ""
     """The id of the upkeep for which the fleet has started it."""
     cause: tuple[str, ...] = ()
+    is_update: bool = False
     retry_of: str = ""
     feedback: tuple[SentFeedback, ...] = ()
     weakens_tests: bool = False
@@ -82,6 +83,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
         own_upkeep=None if job.is_cancel_requested else _upkeep_of(job, spec),
         serves=spec.retry.upkeep,
         cause=spec.retry.cause,
+        is_update=spec.retry.is_update,
         retry_of=spec.retry.job,
         feedback=spec.pull_request.feedback if spec.pull_request else (),
         notes=job.pull,
@@ -159,12 +161,23 @@ class PullRecord:
     @property
     def unfinished_merge(self) -> PullJob | None:
         """A merge of the base that has pushed without succeeding. Any later success has carried the rest."""
-        for job in reversed(self.jobs):
+        unfinished = None
+        pushed = ""
+        for job in self.jobs:
+            if job.link is None:
+                continue
             if job.status is JobStatus.SUCCEEDED:
-                break
-            if job.cause and job.link and job.link.commit != job.cause[0]:
-                return job
-        return None
+                unfinished = None
+            elif job.is_update and job.link.commit != pushed:
+                unfinished = job
+            pushed = job.link.commit
+        return unfinished
+
+    @property
+    def weakening_fix(self) -> PullJob | None:
+        """The latest fix or merge that has weakened tests, if CI is the last check."""
+        fixes = (job for job in reversed(self.jobs) if job.feedback or job.serves)
+        return next((job for job in fixes if job.weakens_tests and self.ci), None)
 
     @property
     def running(self) -> PullJob | None:

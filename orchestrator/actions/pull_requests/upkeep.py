@@ -76,6 +76,8 @@ class PullVisit:
         observed = await self._observe(forge, pull)
         seen = observed.seen
         self.memory = remember(self.memory, record.last_report.seen, seen, self._now(), observed.inherited)
+        if seen.is_draft and record.weakening_fix:
+            self.memory = replace(self.memory, kept_draft=record.weakening_fix.job_id)
         while True:
             situation = PullSituation(record, seen, self.memory, self._now(), frozenset(self._unsent))
             step = next_step(situation)

@@ -243,7 +243,7 @@ class PullWorld:
         self._start(record, usd, feedback=tuple(SentFeedback(key=item.key, task_id="") for item in items))
 
     async def start_update(self, record, cause, usd):
-        self._start(record, usd, cause=cause)
+        self._start(record, usd, cause=cause, is_update=True)
 
     def _start(self, record, usd, **fields):
         pull = self.pulls[record.workspace]

@@ -129,6 +129,9 @@ def test_weakened_or_unfinished_work_keeps_the_draft(pull, end):
     pull.end_job(**end)
     after_ci(pull, tests="succeeded")
     assert (pull.outcome, pull.is_draft) == (PullOutcome.NEEDS_PERSON, True)
+    pull.is_draft = False  # a person accepts it
+    after_ci(pull)
+    assert pull.outcome is PullOutcome.GREEN
 
 
 def test_a_conflict_comes_first_and_a_failed_merge_is_not_paid_for_again(world, pull):
@@ -292,9 +295,13 @@ def test_the_failure_that_keeps_a_required_check_from_running_is_fixed(pull):
     assert [item.title for item in pull.told] == ["failed check build"]
 
 
-def test_a_merge_that_has_left_out_a_goal_needs_a_person_also_if_ci_passes(pull):
+@pytest.mark.parametrize("is_by_user", [False, True])
+def test_a_merge_that_has_left_out_a_goal_needs_a_person_also_if_ci_passes(pull, is_by_user):
     after_ci(pull, tests="succeeded")
-    pull.conflicts = True
+    if is_by_user:
+        pull.add_job(is_update=True)
+    else:
+        pull.conflicts = True
     after_ci(pull)
     pull.end_job(status=JobStatus.PARTIAL, reason="not carried: paging")
     assert "not carried: paging" in after_ci(pull, tests="succeeded").detail

@@ -142,6 +142,12 @@ def next_step(situation: PullSituation) -> PullStep:
     return next((step for step in steps if step.action), replace(steps[0], stopped=stopped))
 
 
+def _is_unpublished(situation: PullSituation) -> PullStep | None:
+    if job := situation.record.unpublished:
+        return _stop(f"work is not pushed: {job.reason}", f"Then run: convoy update {_short(job)}")
+    return None
+
+
 def _push_has_failed(situation: PullSituation) -> PullStep | None:
     link = situation.record.link
     if not link.problem:
@@ -220,6 +226,8 @@ def _is_red(situation: PullSituation) -> PullStep | None:
     keys = [request_for(check.name, situation.seen.head).key for check in situation.to_fix]
     if keys and all(key in (*record.handled, *situation.seen.answered) for key in keys):
         advice = "Read the reply, and then push a fix or use `convoy tell`"
+        if (job := record.attempts.get(keys[0])) and job.status is not JobStatus.SUCCEEDED:
+            advice = f"It ended {job.status} (convoy retry {_short(job)}): {job.reason}"
         return PullStep(PullStage.PERSON, f"{failed}, and its fix has changed nothing. {advice}")
     if situation.red_on_base:
         stage = PullStage.PERSON if situation.is_overdue else PullStage.CI
@@ -264,8 +272,8 @@ def _is_draft(situation: PullSituation) -> PullStep | None:
     if not seen.is_draft:
         return None
     if record.is_unfinished:
-        return PullStep(PullStage.PERSON, f"its work is unfinished: convoy retry {_short(record.jobs[-1])}")
-    is_held = record.link.problem or record.weakening_fix or record.unfinished_merge
+        return PullStep(PullStage.PERSON, f"its work is unfinished: convoy retry {_short(record.to_retry)}")
+    is_held = record.link.problem or record.weakening_fix or record.unfinished_merge or record.unpublished
     may_end = record.ci and record.upkeep and not is_held
     if may_end and situation.verdict.is_green and situation.memory.made_ready != seen.head:
         return PullStep(PullStage.REVIEW, action=EndDraft(seen.head))
@@ -282,7 +290,8 @@ def _waits_for_people(situation: PullSituation) -> PullStep:
 
 
 TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
-    _push_has_failed,  # → fix, or person. First: the forge shows neither the work nor its checks
+    _is_unpublished,  # → person. CI may well pass without that work
+    _push_has_failed,  # → fix, or person. Early: the forge shows neither the work nor its checks
     _reply_is_due,  # before the next job, so that a reply names the commit of its own fix
     _needs_its_base,  # → conflict. Before red checks: the merge starts a new run anyway
     _may_be_flaky,  # → ci. Another run is cheaper than an agent
@@ -305,6 +314,8 @@ def _round(
     start: Callable[[float], PullAction],
 ) -> PullStep:
     """Return the step that starts one more job, if the upkeep's limits allow it."""
+    if step := _is_unpublished(situation):  # the job would be paid for, and fail in the same way
+        return step
     record = situation.record
     jobs = record.jobs_of(upkeep)
     left_usd = upkeep.usd - record.spent_on(upkeep) if upkeep.usd else 0.0
@@ -315,7 +326,8 @@ def _round(
     has_run_out = any(job.status is JobStatus.BUDGET_EXHAUSTED for job in jobs)
     if has_run_out or (upkeep.usd and left_usd <= 0):
         return _stop(f"--budget is used up. Left: {work}", renewal)
-    if jobs and not jobs[-1].has_begun:
+    # A push since then may have removed the cause, so it earns one more try.
+    if jobs and not jobs[-1].has_begun and jobs[-1].ended_at >= situation.memory.head_at:
         is_hopeless = len(jobs) - record.rounds_of(upkeep) >= MAX_FALSE_STARTS
         if is_hopeless or situation.now < jobs[-1].ended_at + RESTART_MS:
             return _stop(f"no agent could start: {jobs[-1].reason}")

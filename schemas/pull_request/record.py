@@ -7,6 +7,7 @@ from functools import cached_property
 import msgspec
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.branch.publication import has_failed_to_publish
 from codeconvoy.schemas.job.scheduling.group import REASON_CHARS
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.features import PullNotes
@@ -41,6 +42,8 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     retry_of: str = ""
     feedback: tuple[SentFeedback, ...] = ()
     weakens_tests: bool = False
+    is_unpublished: bool = False
+    """It could not write the branch, so no link tells that its work is missing."""
     notes: PullNotes = PullNotes()
 
     @property
@@ -101,6 +104,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
         usd=job.ledger.total.usd,
         link=link,
         weakens_tests=any(state.weakened_tests for state in job.tasks.values()),
+        is_unpublished=has_failed_to_publish(job),
     )
 
 
@@ -157,6 +161,19 @@ class PullRecord:
             [job for job in self.jobs if not (job.fixes_only_checks and job.link and job.link.is_draft)]
         ).link
         return self.link.is_draft and (before.is_draft or before.commit != self.link.commit)
+
+    @property
+    def to_retry(self) -> PullJob:
+        """The latest job that has neither succeeded nor been retried, or else the last one."""
+        retried = {job.retry_of for job in self.jobs}
+        jobs = (job for job in reversed(self.jobs) if job.has_begun and job.job_id not in retried)
+        return next((job for job in jobs if job.status is not JobStatus.SUCCEEDED), self.jobs[-1])
+
+    @property
+    def unpublished(self) -> PullJob | None:
+        """A job that could not write the branch, unless a later one has."""
+        last = next((job for job in reversed(self.jobs) if job.link or job.is_unpublished), None)
+        return last if last and last.is_unpublished else None
 
     @property
     def unfinished_merge(self) -> PullJob | None:

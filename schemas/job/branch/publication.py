@@ -67,6 +67,12 @@ def publication_failure(step: Step) -> str:
     return ""
 
 
+def has_failed_to_publish(job: JobState) -> bool:
+    states = (job.tasks.get(ids.task_id(job.job_id, "publish", "", "", n)) for n in range(MAX_CHECKS))
+    publications = [state for state in states if state]
+    return bool(publications) and publications[-1].status is not TaskStatus.DONE
+
+
 def last_check(job: JobState | Step) -> Checked | None:
     job_id = job.job.job_id if isinstance(job, Step) else job.job_id
     states = (job.tasks.get(ids.task_id(job_id, "check", "", "", n)) for n in reversed(range(MAX_CHECKS)))

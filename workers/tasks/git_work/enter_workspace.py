@@ -5,7 +5,7 @@ the branch only gains commits, and needs no force push.
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import pygit2
@@ -29,8 +29,8 @@ from codeconvoy.workers.git.trees import Files, files_of, is_utf8
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.result.identity import repository_name
-from codeconvoy.workers.result.merges import displacement_id
-from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
+from codeconvoy.workers.result.merges import displacement_id, read_merges
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
 from codeconvoy.workers.tasks.git_work.removed_work import take_out_removed_work
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
@@ -290,8 +290,17 @@ async def merge_displacing(access: WorkspaceAccess, view: WorkspaceView, source:
     differences = followed.differences
     files = (await access.workspaces.snapshot(view.name, [*filter(is_normal, differences)])).files
     conflicting = await asyncio.to_thread(
-        lambda: [file for file in files.values() if not _merges(source, file, *differences[file.path])]
+        lambda: [
+            file
+            for file in files.values()
+            if not _merges(source, file.entry, file.content, *differences[file.path])
+        ]
     )
+    if view.has_pull_request:  # its branch is pushed, whether or not all edits can be carried
+        changes = await access.workspaces.changes(view.name)
+        theirs = {file.path: differences[file.path][1] for file in conflicting}
+        if path := await asyncio.to_thread(_find_persons_conflict, source, view, changes, theirs):
+            return f"{path}: the merge would drop an edit that a person has pushed"
     displacing = {file.path: (file.entry, differences[file.path][1]) for file in conflicting}
     displacing |= {path: (entry, None) for path, entry in followed.left_behind.items()}
     task_id = displacement_id(view.name, source.commit)
@@ -303,13 +312,32 @@ async def merge_displacing(access: WorkspaceAccess, view: WorkspaceView, source:
     return reason
 
 
-def _merges(source: Source, file: SeenFile, base: Entry | None, theirs: Entry | None) -> bool:
-    if file.entry in (base, theirs):
+def _find_persons_conflict(
+    source: Source, view: WorkspaceView, changes: Sequence[Change], theirs: Mapping[str, Entry | None]
+) -> str:
+    """Return a file in which a person's edit does not fit the ref's version. No agent would redo it."""
+    added = read_merges(source.repo, view, changes, source.commit).added
+    for change in changes:
+        paths = theirs.keys() & added.get(change.number, ())
+        for path, before, after in change.files:
+            # git lacks a version that the workspace has merged, and not published yet.
+            if path in paths and not (
+                all(entry is None or entry.blob in source.repo for entry in (before, after))
+                and _merges(source, after, None, before, theirs[path])
+            ):
+                return path
+    return ""
+
+
+def _merges(
+    source: Source, own: Entry | None, content: bytes | None, base: Entry | None, theirs: Entry | None
+) -> bool:
+    if own in (base, theirs):
         return True
-    if file.entry is None or base is None or theirs is None:
+    if own is None or base is None or theirs is None:
         return False
-    if any(entry.mode in (Mode.SYMLINK, Mode.SUBMODULE) for entry in (file.entry, base, theirs)):
+    if any(entry.mode in (Mode.SYMLINK, Mode.SUBMODULE) for entry in (own, base, theirs)):
         return False
-    ours = read_blob(source.repo, file.entry.blob) if file.content is None else file.content
+    ours = read_blob(source.repo, own.blob) if content is None else content
     sides = Sides(read_blob(source.repo, base.blob), ours, read_blob(source.repo, theirs.blob))
     return merge_text(sides) is not None

@@ -1,12 +1,14 @@
 """What a pull request waits for, and what the fleet does about it."""
 
 import pytest
+from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus, UpkeepAsked, UpkeepEnded
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage, ReviewState, Upkeep
+from codeconvoy.schemas.pull_request.life import MAX_FALSE_STARTS
 from codeconvoy.workers.git.forge.api import SERVICE
 from tests.support.worlds.pull_world import PullWorld
 
@@ -310,3 +312,42 @@ def test_a_merge_that_has_left_out_a_goal_needs_a_person_also_if_ci_passes(pull,
     pull.end_job()
     after_ci(pull, tests="succeeded")
     assert pull.outcome is PullOutcome.GREEN
+
+
+def test_work_that_could_not_be_published_is_not_green_and_stops_further_fixes(pull):
+    after_ci(pull, tests="failed")
+    pull.end_job(status=JobStatus.FAILED, is_unpublished=True)
+    pull.comment("ann")
+    assert "convoy update" in after_ci(pull, tests="succeeded").detail
+    assert (pull.outcome, pull.is_draft, len(pull.told)) == (PullOutcome.NEEDS_PERSON, True, 1)
+    pull.add_job(is_update=True)
+    pull.end_job()
+    after_ci(pull)
+    assert len(pull.told) == 2
+
+
+def test_a_fix_that_has_failed_names_its_reason_and_its_retry(pull):
+    after_ci(pull, tests="failed")
+    pull.end_job(pushes=False, status=JobStatus.FAILED, reason="no credit")
+    assert f"(convoy retry {pull.jobs[1].job_id}): no credit" in after_ci(pull).detail
+
+
+def test_the_job_to_retry_is_the_unfinished_one_and_not_a_later_fix(pull):
+    pull.add_job()
+    pull.end_job(status=JobStatus.PARTIAL)
+    after_ci(pull, tests="failed")
+    pull.end_job(status=JobStatus.PARTIAL)
+    pull.jobs[-1] = replace(pull.jobs[-1], status=JobStatus.SUCCEEDED)  # its link stays a draft
+    assert after_ci(pull, tests="succeeded").detail.endswith(f"convoy retry {pull.jobs[1].job_id}")
+
+
+def test_fixes_go_on_after_a_person_has_done_a_merge_that_could_not_begin(world, pull):
+    pull.conflicts = True
+    for _ in range(MAX_FALSE_STARTS):
+        world.wait(900)
+        pull.end_job(pushes=False, status=JobStatus.FAILED, has_begun=False, usd=0)
+    world.wait(HOUR)
+    assert pull.outcome is PullOutcome.NEEDS_PERSON
+    pull.conflicts = False
+    pull.push()
+    assert after_ci(pull, tests="failed").stage is PullStage.FIX

@@ -65,10 +65,10 @@ def while_working(jobs, happen):
     return patch.object(jobs, "write", interrupted)
 
 
-def run_spec(jobs, key, spec):
+def run_spec(jobs, key, spec, status=JobStatus.SUCCEEDED):
     jobs.wait(jobs.fleet.write(Outgoing(jobs.fleet.topics.submissions, key, msgspec.json.encode(spec))))
     job = jobs.end_of(ids.job_id(key.encode(), 0, 0))
-    assert job.status is JobStatus.SUCCEEDED, job.reason
+    assert job.status is status, job.reason
     return job
 
 
@@ -332,3 +332,32 @@ def test_a_group_goes_on_with_a_pull_request_that_has_such_a_commit_already(jobs
     commit(jobs.repo, {"private.txt": b"more notes"})
     run_in_group(jobs, "b.txt", "two", **PR)
     assert texts_of(server, branch) == {"a.txt": "one", "b.txt": "two", "private.txt": "notes"}
+
+
+def test_a_merge_of_the_base_never_drops_what_a_person_has_pushed(jobs, server):
+    job = jobs.end_of(jobs.submit("a.txt", "one", **PR))
+    push_as_a_person(server, job.published.branch, {"a.txt": b"suggestion"})
+    push_as_a_person(server, "main", {"a.txt": b"theirs"})
+    view = jobs.wait(jobs.fleet.workspaces().view(job.spec.workspace))
+    refused = run_spec(jobs, "update", plan_update(view, [job], [job]), JobStatus.FAILED)
+    assert "a.txt: the merge would drop an edit" in refused.reason
+    assert texts_of(server, job.published.branch)["a.txt"] == "suggestion"
+    assert len(jobs.seen) == 1
+
+
+def test_a_persons_edit_beside_a_conflict_is_carried(jobs, server):
+    push_as_a_person(server, "main", {"a.txt": b"1\n2\n3\n4\n"})
+    job = jobs.end_of(jobs.submit("a.txt", "agent\n2\n3\n4\n", **PR))
+    push_as_a_person(server, job.published.branch, {"a.txt": b"agent\n2\n3\nperson\n"})
+    push_as_a_person(server, "main", {"a.txt": b"base\n2\n3\n4\n"})
+    run_update(jobs, job)
+    assert texts_of(server, job.published.branch)["a.txt"] == "agent\n2\n3\nperson\n"
+
+
+def test_the_record_knows_of_work_that_conflicts_with_a_persons_push(jobs, server):
+    branch, _ = jobs.run("a.txt", "one", **PR)
+    with while_working(jobs, lambda: push_as_a_person(server, branch, {"a.txt": b"theirs"})):
+        job = jobs.end_of(jobs.submit("a.txt", "two", **PR))
+    jobs.wait(jobs.fleet.settle())
+    [record] = jobs.wait(jobs.fleet.jobs().open_pull_requests()).values()
+    assert record.unpublished.job_id == job.job_id

@@ -275,7 +275,10 @@ def _is_draft(situation: PullSituation) -> PullStep | None:
         return PullStep(PullStage.PERSON, f"its work is unfinished: convoy retry {_short(record.to_retry)}")
     is_held = record.link.problem or record.weakening_fix or record.unfinished_merge or record.unpublished
     may_end = record.ci and record.upkeep and not is_held
-    if may_end and situation.verdict.is_green and situation.memory.made_ready != seen.head:
+    made_ready = situation.memory.made_ready
+    # Only a person or an unfinished job makes it a draft again, and a person's choice outlasts a push.
+    may_be_own = not made_ready or any(job.link and job.link.is_draft for job in record.jobs)
+    if may_end and may_be_own and situation.verdict.is_green and made_ready != seen.head:
         return PullStep(PullStage.REVIEW, action=EndDraft(seen.head))
     return PullStep(PullStage.REVIEW, "it is a draft")
 

@@ -187,8 +187,15 @@ class PullRequestRemote:
         last = link_of(view).commit
         theirs = await self.pushed(view)
         ours = branch_tip(source, branch)
-        if theirs is None or theirs == last or contains(source.repo, ours or view.base.commit, theirs):
+        if theirs is None or theirs == last:
             return
+        if contains(source.repo, ours or view.base.commit, theirs):
+            if ours != last:
+                return
+            # A person has dropped pushed commits, unless another job has pushed since the branches were read.
+            now = await asyncio.to_thread(self.server.branches, source)
+            if now.get(branch) != theirs:
+                return
         if ours is not None and (ours == last or contains(source.repo, theirs, ours)):
             with suppress(CheckedOut):
                 if await asyncio.to_thread(move_branch, source, branch, ours, theirs):

@@ -55,6 +55,19 @@ def test_red_is_fixed_and_answered_once_and_green_ends_the_draft(world, pull):
     pull.push()
     world.wait()
     assert pull.outcome is PullOutcome.WAITING_FOR_CI
+    after_ci(pull, tests="succeeded")
+    assert (pull.outcome, pull.is_draft) == (PullOutcome.GREEN, True)
+
+
+def test_the_draft_that_a_failed_job_has_made_ends_after_a_later_success(pull):
+    after_ci(pull, tests="succeeded")
+    for status in (JobStatus.FAILED, JobStatus.SUCCEEDED):
+        pull.comment("ann")
+        after_ci(pull)
+        pull.end_job(status=status)
+        pull.is_draft = True
+    after_ci(pull, tests="succeeded")
+    assert not pull.is_draft
 
 
 @pytest.mark.parametrize("outcome", ["missing", "skipped", "cancelled", "unapproved", "running"])

@@ -87,6 +87,15 @@ def test_what_people_push_to_the_pull_request_is_kept(jobs, github, server, amen
     assert jobs.audit().clean
 
 
+def test_a_commit_that_a_person_has_dropped_is_not_pushed_again(jobs, server):
+    branch, _ = jobs.run("a.txt", "one", **PR)
+    jobs.run("b.txt", "unwanted", **PR)
+    git(server, "branch", "--force", branch, f"{branch}~")
+    jobs.run("c.txt", "three", **PR)
+    assert texts_of(server, branch) == {"a.txt": "one", "b.txt": "b", "c.txt": "three"}
+    assert jobs.audit().clean
+
+
 def test_both_are_kept_if_the_local_and_the_pushed_branch_have_moved(jobs, github, server):
     branch, _ = jobs.run("a.txt", "one", **PR)
     jobs.run("b.txt", "fixes #3")

@@ -14,6 +14,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.gate_records import CheckFailed, GateConfigured, GateSettings
 from codeconvoy.schemas.job.state import RUNNER_ROLE, TaskStatus
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import EditWork
@@ -153,7 +154,7 @@ class GateJob(GateWorld):
         preflight = SimpleNamespace(status=TaskStatus.DONE, result=self._preflight)
         tasks = dict.fromkeys(self._working, working)
         tasks[ids.task_id(job_id, "preflight", RUNNER_ROLE, "")] = preflight
-        return SimpleNamespace(job_id=job_id, tasks=tasks)
+        return SimpleNamespace(job_id=job_id, spec=JobSpec(repository=""), tasks=tasks)
 
     async def run(self, request: CheckRequest) -> CheckRun:
         """See `Checker`."""

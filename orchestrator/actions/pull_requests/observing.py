@@ -87,7 +87,11 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
     checks = await forge.checks(pull, unreadable)
     if len(checks) > MAX_CHECKS:
         raise BadInput("pull_request", f"its head has over {MAX_CHECKS:,} checks", "Follow it on the forge")
-    required = await forge.required_checks(base, checks, unreadable)
+    unreadable_rules: list[str] = []
+    required = await forge.required_checks(base, checks, unreadable_rules)
+    if unreadable_rules:  # a part of the required checks must not pass for all of them
+        required = ()
+        unreadable += unreadable_rules
     failed = {check.name for check in checks if check.outcome is CiOutcome.FAILED}
     of_base = await forge.base_checks(base, tips.base) if failed and tips.base else ()
     # The base may have been repaired before anybody looked.

@@ -364,3 +364,15 @@ def test_fixes_go_on_after_a_person_has_done_a_merge_that_could_not_begin(world,
     pull.conflicts = False
     pull.push()
     assert after_ci(pull, tests="failed").stage is PullStage.FIX
+
+
+def test_nothing_is_green_if_only_some_rules_of_the_base_can_be_read(world):
+    async def required_checks(base, checks, skipped):
+        skipped.append("the rulesets")
+        return ["lint"]
+
+    pull = world.open(CiSpec())
+    pull.required_checks = required_checks
+    pull.ci(lint="succeeded")
+    world.wait(300)
+    assert (pull.record.report.is_green, pull.record.report.detail) == (False, "the rulesets")

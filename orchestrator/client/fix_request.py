@@ -92,10 +92,10 @@ class FixRequest:
 
     @property
     def left_usd(self) -> float:
-        """The rest of the budget. A job that runs out leaves a rest, which pays for no further job."""
-        left = self.upkeep.usd - self.record.spent_on(self.upkeep)
-        statuses = [job.status for job in self.record.jobs_of(self.upkeep)]
-        return NO_MONEY if left <= 0 or JobStatus.BUDGET_EXHAUSTED in statuses else left
+        """The rest of the budget, for a request that has one."""
+        if self.record.has_run_out(self.upkeep):
+            return NO_MONEY
+        return self.upkeep.usd - self.record.spent_on(self.upkeep)
 
 
 async def workspace_of_pull(fleet: Fleet, wanted: str | None) -> str:

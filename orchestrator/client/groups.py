@@ -33,7 +33,6 @@ from codeconvoy.schemas.job_facts import GroupChanged, JobStatus, PullLinked
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
-from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
 
 class GroupSteering:
@@ -47,7 +46,7 @@ class GroupSteering:
         self._name = name
         self._jobs = fleet.jobs()
         self._reader = fleet.bus.reader()
-        self._ends = LogEnds(self._reader, fleet.topics.jobs, fleet.topics.partitions)
+        self._ends = fleet.job_log_ends(self._reader)
 
     async def find(self) -> JobGroup | None:
         """Return the group with all facts that are on the log by now."""

@@ -192,6 +192,10 @@ class Fleet:
     def jobs(self) -> StoredJobs:
         return StoredJobs(self.projection(JOBS), self.topics.partitions)
 
+    def job_log_ends(self, reader: Reader) -> LogEnds:
+        """Return the reader of the end offsets of `jobs`. `reader` is the caller's to close."""
+        return LogEnds(reader, self.topics.jobs, self.topics.partitions)
+
     def activities(self) -> RedisActivities:
         """Return the reader of what running agents do."""
         return RedisActivities(self.redis, self.redis_prefix)

@@ -46,7 +46,7 @@ class Admissions:
 
     @cached_property
     def _ends(self) -> LogEnds:
-        return LogEnds(self._fleet.bus.reader(), self._fleet.topics.jobs, self._fleet.topics.partitions)
+        return self._fleet.job_log_ends(self._fleet.bus.reader())
 
     async def run(self) -> None:
         """Run until cancelled."""

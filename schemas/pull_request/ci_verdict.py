@@ -1,4 +1,4 @@
-"""Judges the checks of one commit. Only an answer counts: silence is neither green nor red."""
+"""Judges the checks of one commit. A check that has not reported is neither green nor red."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ class CiVerdict:
     undecided: Sequence[str]
     """A phrase for each check without a verdict, such as `lint is skipped`."""
     is_running: bool
-    """Any check has not ended. GitHub repeats a job only after its whole run."""
+    """A check has not ended. GitHub repeats a job only after its whole run."""
     needs_names: bool
     """No checks are named, and only skipped ones lack a verdict. Waiting would not change that."""
     is_settling: bool

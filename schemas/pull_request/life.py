@@ -325,9 +325,7 @@ def _round(
     renewal = f"Allow more: convoy pr fix {record.link.url} --watch"
     if record.rounds_of(upkeep) >= upkeep.rounds:
         return _stop(f"--rounds is used up. Left: {work}", renewal)
-    # A job that runs out leaves a rest, which pays for no further one.
-    has_run_out = any(job.status is JobStatus.BUDGET_EXHAUSTED for job in jobs)
-    if has_run_out or (upkeep.usd and left_usd <= 0):
+    if record.has_run_out(upkeep):
         return _stop(f"--budget is used up. Left: {work}", renewal)
     # A push since then may have removed the cause, so it earns one more try.
     if jobs and not jobs[-1].has_begun and jobs[-1].ended_at >= situation.memory.head_at:

@@ -261,6 +261,12 @@ class PullRecord:
     def spent_on(self, upkeep: Upkeep) -> float:
         return sum(job.usd for job in self.jobs if upkeep.id in (job.serves, job.job_id))
 
+    def has_run_out(self, upkeep: Upkeep) -> bool:
+        """Return whether a budget is used up. A job that runs out leaves a rest, which pays for no other."""
+        if any(job.status is JobStatus.BUDGET_EXHAUSTED for job in self.jobs_of(upkeep)):
+            return True
+        return bool(upkeep.usd) and self.spent_on(upkeep) >= upkeep.usd
+
     @cached_property
     def attempts(self) -> Mapping[str, PullJob]:
         """The job that has worked on some feedback, or its last retry, by the feedback's key."""

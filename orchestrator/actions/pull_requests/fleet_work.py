@@ -61,7 +61,7 @@ class FleetPullWork(PolledFleet):
 
     @cached_property
     def _ends(self) -> LogEnds:
-        return LogEnds(self._fleet.bus.reader(), self._fleet.topics.jobs, self._fleet.topics.partitions)
+        return self._fleet.job_log_ends(self._fleet.bus.reader())
 
     @override
     async def open_records(self) -> Sequence[PullRecord]:

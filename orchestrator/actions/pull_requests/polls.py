@@ -50,7 +50,7 @@ class PolledFleet(PullWork, Protocol):
 
 @dataclass(slots=True)
 class _LastPoll:
-    """Losing this costs one more look."""
+    """The latest poll of a pull request. It is kept only in memory, so a new worker polls again."""
 
     at: int = 0
     revision: str = ""

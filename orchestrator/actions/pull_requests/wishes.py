@@ -10,7 +10,6 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import UpkeepAsked, UpkeepEnded
 from codeconvoy.schemas.pull_records import Upkeep
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
-from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
 
 async def record_of(fleet: Fleet, job: JobState) -> PullRecord | None:
@@ -26,7 +25,7 @@ async def current_records(fleet: Fleet, workspaces: Collection[str]) -> Mapping[
         return {}
     reader = fleet.bus.reader()
     try:
-        ends = await LogEnds(reader, fleet.topics.jobs, fleet.topics.partitions).of_all()
+        ends = await fleet.job_log_ends(reader).of_all()
     finally:
         await reader.close()
     return await fleet.jobs().pull_requests(workspaces, ends)

@@ -16,7 +16,8 @@ COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no
 # `timeout` ends a run that hangs outside of a test; pytest ends a test that hangs.
 REAPED := timeout --foreground --kill-after 1m 2h $(BIN)/python -m tests.support.runner.reaper
 # A file stays in one worker, so that its fixtures are made once.
-PYTEST := $(REAPED) $(BIN)/pytest --dist loadfile --no-loadscope-reorder
+# A test that kills its worker runs again in each new one, so only one worker is replaced.
+PYTEST := $(REAPED) $(BIN)/pytest --dist loadfile --no-loadscope-reorder --max-worker-restart 1
 CORES := $(shell nproc)
 
 .DEFAULT_GOAL := help

@@ -14,8 +14,8 @@ from contextlib import suppress
 
 import psutil
 
-PREFIX = (sys.executable, "-m", "tests.support.runner.reaper")
-"""Runs the command that follows it below a reaper."""
+PREFIX = (sys.executable, "-P", __file__)
+"""Runs the command that follows it below a reaper, in any directory."""
 _PR_SET_CHILD_SUBREAPER = 36
 
 

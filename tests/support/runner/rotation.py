@@ -1,10 +1,11 @@
 """A pytest plugin for CI, which runs only a share of the further seeds and of the benchmarks' smoke tests.
 
-With `--rotate COMMIT`, every tenth variant with the marker `rotating` runs. Without it, all of them do.
+With `--rotate COMMIT`, a tenth of the variants with the marker `rotating` run. Without it, all of them do.
 """
 
 import itertools
 from collections import defaultdict
+from collections.abc import Iterator
 
 import pytest
 
@@ -13,7 +14,21 @@ SHARES = 10
 
 def choose_share(commit: str) -> int:
     """Return the share that a commit's id selects, from 0 to `SHARES` - 1."""
-    return int(commit, 16) % SHARES
+    try:
+        return int(commit[:8], 16) % SHARES  # `.ci/run` passes eight digits
+    except ValueError:
+        raise pytest.UsageError(f"--rotate needs a commit's id. Run `git rev-parse {commit}`") from None
+
+
+def _deal_shares() -> Iterator[int]:
+    """Yield the share of each variant of a test.
+
+    Each round starts one share later. Otherwise a share would have only even or only odd seeds, and some
+    tests choose their mode by that.
+    """
+    for first in itertools.count():
+        for offset in range(SHARES):
+            yield (first + offset) % SHARES
 
 
 class _Rotation:
@@ -24,7 +39,7 @@ class _Rotation:
 
     @pytest.hookimpl(tryfirst=True)  # before `-k` and `-m`, which must not change a variant's share
     def pytest_collection_modifyitems(self, config: pytest.Config, items: list[pytest.Item]) -> None:
-        shares = defaultdict(lambda: itertools.cycle(range(SHARES)))
+        shares = defaultdict(_deal_shares)
         kept = []
         left_out = []
         for item in items:

@@ -10,7 +10,8 @@ import pytest
 
 from tests import conftest
 from tests.support.pages import ROOT
-from tests.support.runner.rotation import SHARES
+from tests.support.runner import reaper
+from tests.support.runner.rotation import SHARES, choose_share
 from tests.support.waits import WAIT_SECONDS
 
 
@@ -97,6 +98,29 @@ def test_ten_commits_run_each_rotating_seed_once_and_each_other_seed_always(run_
         assert f"test_it.py::test_it: {seeds[4]} {seeds[5]}\n" in done.stdout
         rotating += seeds[4:]
     assert sorted(rotating) == [seed for seed in range(2, 23) if seed != 7]
+
+
+@pytest.mark.extended
+def test_a_share_has_even_and_odd_seeds(run_pytest):
+    tests = """
+        @pytest.mark.rotating
+        @pytest.mark.parametrize("seed", range(20))
+        def test_it(seed): pass
+    """
+    done = run_pytest("rotation", {"test_it.py": tests}, "--rotate=4", "--collect-only")
+    assert sorted(int(seed) % 2 for seed in re.findall(r"test_it\[(\d+)\]", done.stdout)) == [0, 1]
+
+
+def test_a_commit_has_the_share_of_its_run_in_ci_and_must_be_named_by_its_id():
+    assert choose_share("d462f44d" + "0" * 32) == choose_share("d462f44d")
+    with pytest.raises(pytest.UsageError, match="git rev-parse HEAD"):
+        choose_share("HEAD")
+
+
+@pytest.mark.extended
+def test_the_reaper_starts_in_any_directory(tmp_path):
+    argv = [*reaper.PREFIX, "/bin/sh", "-c", "exit 7"]
+    assert subprocess.run(argv, cwd=tmp_path, env={}, timeout=WAIT_SECONDS).returncode == 7
 
 
 @pytest.mark.extended

@@ -27,7 +27,8 @@ def steps(first: int) -> Iterator[tuple[int, list[str]]]:
         hypothesis = ["--hypothesis-profile=explore", f"--hypothesis-seed={seed}", "-n", "auto"]
         selected = f"(hypothesis or seeded) and not ({' or '.join(NEEDS)})"
         yield seed, ["tests/property", "tests/unit", "-m", selected, *hypothesis]
-        yield seed, ["tests/simulation/test_simulation.py", "-m", "seeded", "-n", "auto"]
+        yield seed, ["tests/simulation", "-m", "seeded", "-n", "auto"]
+        yield seed, ["tests/sandbox", "-m", "seeded", "-n", "auto"]
 
 
 def run_step(seed: int, arguments: list[str], deadline: float | None) -> int | None:

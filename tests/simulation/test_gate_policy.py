@@ -13,12 +13,13 @@ from tests.support.extended import rotated
 from tests.support.seeds import seeds
 
 SEEDS = 1_000
-PARTS = 50
+SEEDS_OF_A_TEST = 20
 
 
-@pytest.mark.parametrize("part", rotated(range(PARTS), 1))
-def test_nothing_red_lands_and_nobody_innocent_is_blamed(part: int) -> None:
-    problems = {seed: troubled_job(seed).play().problems for seed in seeds(SEEDS)[part::PARTS]}
+@pytest.mark.seeded
+@pytest.mark.parametrize("first", rotated(seeds(SEEDS)[::SEEDS_OF_A_TEST], 1))
+def test_nothing_red_lands_and_nobody_innocent_is_blamed(first: int) -> None:
+    problems = {seed: troubled_job(seed).play().problems for seed in range(first, first + SEEDS_OF_A_TEST)}
     assert {seed: found for seed, found in problems.items() if found} == {}
 
 

@@ -18,7 +18,7 @@ from tests.support.worlds.pull_world import KilledError, PullWorld
 NAMES = ("lint", "tests")
 OUTCOMES = ["succeeded"] * 6 + ["failed"] * 2 + ["running", "skipped", "cancelled"]
 SEEDS = 1_000
-PARTS = 50
+SEEDS_OF_A_TEST = 20
 HOUR = 3_600
 
 
@@ -91,9 +91,10 @@ class TroubledWorld(PullWorld):
             await self.pass_time(60, 60)
 
 
-@pytest.mark.parametrize("part", rotated(range(PARTS), 1))
-def test_green_has_passed_and_each_cause_gets_one_fix_and_one_reply(part):
-    for seed in seeds(SEEDS)[part::PARTS]:
+@pytest.mark.seeded
+@pytest.mark.parametrize("first", rotated(seeds(SEEDS)[::SEEDS_OF_A_TEST], 1))
+def test_green_has_passed_and_each_cause_gets_one_fix_and_one_reply(first):
+    for seed in range(first, first + SEEDS_OF_A_TEST):
         print("seed", seed)
         world = TroubledWorld(seed)
         asyncio.run(world.play())

@@ -19,6 +19,8 @@ REAPED := timeout --foreground --kill-after 1m 2h $(BIN)/python -m tests.support
 # A test that kills its worker runs again in each new one, so only one worker is replaced.
 PYTEST := $(REAPED) $(BIN)/pytest --dist loadfile --no-loadscope-reorder --max-worker-restart 1
 CORES := $(shell nproc)
+# Only the command line may leave seeds out, not a variable of the environment.
+ROTATE :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
@@ -61,6 +63,7 @@ services: $(VENV)/.dev ## keep a Kafka and a Redis running for single tests
 	@$(BIN)/python -m tests.serve
 
 explore: $(VENV)/.dev ## run the property tests and the simulation with new seeds, until one fails (MINUTES=… SEED=…)
+	@$(INSTALL) bwrap
 	$(BIN)/python -m tests.explore $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
 
 agents: $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Copilot, Aider) once: installs 1.5 GB

@@ -56,6 +56,13 @@ def test_ci_runs_each_test_once():
     assert re.findall(r"/pytest .* -m (.+?) --", plan) == ["'not extended'", "extended"]
 
 
+def test_only_the_command_line_makes_a_run_rotate():
+    environment = os.environ | {"ROTATE": "abc", "MAKEFLAGS": ""}
+    argv = ["make", "--dry-run", "test-extended"]
+    assert b"--rotate" not in subprocess.check_output(argv, cwd=ROOT, env=environment)
+    assert b"--rotate def" in subprocess.check_output([*argv, "ROTATE=def"], cwd=ROOT, env=environment)
+
+
 def test_make_starts_workers_only_for_the_cores_that_it_may_use():
     cores = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {min(cores)})

@@ -6,6 +6,7 @@ is none the tests fail, they are never skipped; the message says what to install
 
 import os
 import shutil
+import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -46,6 +47,7 @@ def kafka_for_tests(data: Path) -> Iterator[str]:
     """The bootstrap address of a real Kafka."""
     given = os.environ.get("CONVOY_TEST_KAFKA")
     if given:
+        print(f"Waiting for CONVOY_TEST_KAFKA={given}. Unset it if that Kafka has stopped.", file=sys.stderr)
         if not kafka_answers({"bootstrap.servers": given}, _ANSWER_SECONDS):
             raise Unavailable("Kafka", f"CONVOY_TEST_KAFKA={given} does not answer", "Start it or unset it")
         yield given

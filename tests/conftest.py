@@ -11,6 +11,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from codeconvoy.orchestrator.hosting.processes.host import collect_rarely
+from tests.support.clock import MovableClock
 from tests.support.runner.short_reports import shorten_report
 from tests.support.servers.services import erase_prefix, kafka_for_tests, redis_for_tests
 
@@ -122,3 +123,8 @@ def redis_url(redis_server: str, prefix: str) -> Iterator[str]:
     """URL of a real Redis in which keys with this test's `prefix` are erased afterwards."""
     yield redis_server
     erase_prefix(redis_server, prefix)
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    return MovableClock(monkeypatch)

@@ -269,10 +269,11 @@ def test_an_old_job_whose_records_are_lost_is_an_error_and_no_wrong_state(fleet,
         runner.run(fleet.jobs().job(old.job_id))
 
 
-def test_a_command_says_that_it_waits_for_old_jobs(fleet, old, runner, monkeypatch):
+def test_a_command_says_that_it_waits_for_old_jobs(clock, fleet, old, runner, monkeypatch):
     notes = asyncio.Queue()
 
     async def after_the_note(*arguments):
+        clock.advance(common.SILENT_SECONDS)
         async with asyncio.timeout(WAIT_SECONDS):
             assert "Reading old jobs" in await notes.get()
         async for record in read_range(*arguments):
@@ -285,7 +286,6 @@ def test_a_command_says_that_it_waits_for_old_jobs(fleet, old, runner, monkeypat
 
     monkeypatch.setattr(archive_reader, "read_range", after_the_note)
     monkeypatch.setattr(common, "print_note", notes.put_nowait)
-    monkeypatch.setattr(common, "SILENT_SECONDS", 0.01)
     runner.run(story())
 
 

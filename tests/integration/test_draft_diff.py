@@ -11,18 +11,19 @@ from redis.asyncio import Redis
 from codeconvoy.orchestrator.views import drafts
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.proposals import StoredResult
-from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
+from codeconvoy.workers.coding.turns.activities import POLL_SECONDS, Activity, RedisActivities
 from tests.support.agents import contexts
 from tests.support.samples.workspaces import edit, proposed, record
 from tests.support.worlds.memory_fleet import MemoryFleet
 
 
 @pytest.mark.parametrize("worker_answers", [True, False])
-def test_a_draft_is_refreshed_or_dated(redis_server, tmp_path, monkeypatch, worker_answers):
+def test_a_draft_is_refreshed_or_dated(clock, redis_server, tmp_path, worker_answers):
     task = contexts.edit().task
     texts = [b"old\n"]
-    if not worker_answers:
-        monkeypatch.setattr(drafts, "REFRESH_SECONDS", 0.1)
+
+    def waits_in_vain():
+        return not worker_answers and clock.has_timer(POLL_SECONDS)
 
     async def draft(task_id):
         written = record(proposed(edit("a.txt", None, texts[-1])), task_id, 1)
@@ -47,13 +48,15 @@ def test_a_draft_is_refreshed_or_dated(redis_server, tmp_path, monkeypatch, work
             await activities.write(task.task_id, Activity())
             worker = asyncio.create_task(work(activities))
             try:
-                patch = await drafts.current_patch_of(fleet, TaskState(task=task, unit="u"))
+                reading = drafts.current_patch_of(fleet, TaskState(task=task, unit="u"))
+                patch = await clock.expiring(drafts.REFRESH_SECONDS, reading, waits_in_vain)
                 assert patch.diff.endswith(b"+new\n" if worker_answers else b"+old\n")
                 assert patch.is_current == worker_answers
                 worker.cancel()
                 del texts[1:]
                 worker = asyncio.create_task(work(activities))
-                return await drafts.read_draft_diff(fleet, TaskState(task=task, unit="u"), [])
+                reading = drafts.read_draft_diff(fleet, TaskState(task=task, unit="u"), [])
+                return await clock.expiring(drafts.REFRESH_SECONDS, reading, waits_in_vain)
             finally:
                 worker.cancel()
 

@@ -176,17 +176,33 @@ def test_a_request_is_not_retried_if_the_server_forbids_it(place):
     assert (got.status_code, got.headers["x-should-retry"], len(place.server.asked)) == (429, "false", 1)
 
 
-def test_the_pause_in_an_errors_text_is_kept_and_its_cause_is_reported(place):
-    place.options = {"wait_seconds": "0.3"}
+def ask_and_advance(place, api, step, clock, seconds, when):
+    """As `ask`, but the clock moves once `when(calls)` is true."""
+    found = []
+
+    async def test():
+        async with place.client(api) as client:
+            asking = asyncio.create_task(client.ask(model=MODELS[api]))
+            await clock.until(lambda: when(client.calls))
+            clock.advance(seconds)
+            found.extend((await asking, client.calls))
+
+    place.server.script.append(step)
+    run(place, test)
+    return found
+
+
+def test_the_pause_in_an_errors_text_is_kept_and_its_cause_is_reported(clock, place):
+    place.options = {"wait_seconds": "10"}
     slow = failed_event({"type": "slow_down", "message": "Please try again in 50.5s."})
-    got, calls = ask(place, "responses", stream("responses", slow))
+    step = stream("responses", slow)
+    got, calls = ask_and_advance(place, "responses", step, clock, 10, lambda calls: calls.waiting)
     assert (got.status_code, len(place.server.asked)) == (503, 1)
     assert "try again in 50.5s" in calls.waiting
     assert place.reported == [calls.waiting]
 
 
-def test_a_silent_server_is_named_until_it_replies(place, monkeypatch):
-    monkeypatch.setattr(waits, "SILENT_SECONDS", 0)
+def test_a_silent_server_is_named_until_it_replies(clock, place):
     asked = threading.Event()
     release = threading.Event()
     place.server.model = lambda _: (asked.set(), release.wait(WAIT_SECONDS), "done")[-1]
@@ -195,6 +211,7 @@ def test_a_silent_server_is_named_until_it_replies(place, monkeypatch):
         async with place.client("messages") as client:
             asking = asyncio.create_task(client.ask())
             await asyncio.to_thread(asked.wait, WAIT_SECONDS)
+            clock.advance(waits.SILENT_SECONDS)
             cause = client.calls.waiting
             release.set()
             await asking
@@ -204,19 +221,30 @@ def test_a_silent_server_is_named_until_it_replies(place, monkeypatch):
     run(place, test)
 
 
-def test_a_call_may_take_the_whole_time_of_its_task_but_not_in_silence(place):
-    place.options = {"idle_seconds": "0.5"}
+def test_a_call_may_take_the_whole_time_of_its_task_but_not_in_silence(clock, place):
+    def is_silent(calls):
+        return place.server.hangs.is_set() and clock.has_timer(100)
+
+    place.options = {"idle_seconds": "100"}
     place.seconds = 7_200
-    got, _ = ask(place, "messages", HANG)
+    got, _ = ask_and_advance(place, "messages", HANG, clock, 100, is_silent)
     assert got.status_code == 200
     assert place.log.facts[0].worst.ms == 7_200_000
     assert booked(place)[1] > 0, "the cost of the silent call is estimated"
 
 
-def test_the_tasks_deadline_ends_a_stream(place):
-    place.seconds = 10
-    with pytest.raises(httpx2.RemoteProtocolError):
-        ask(place, "messages", STALL)
+def test_the_tasks_deadline_ends_a_stream(clock, place):
+    async def test():
+        async with place.client("messages") as client:
+            body = client.body(model=MODELS["messages"])
+            async with client.http.stream("POST", client.path(), json=body) as response:
+                clock.advance(place.seconds)
+                with pytest.raises(httpx2.RemoteProtocolError):
+                    await response.aread()
+
+    place.seconds = 100
+    place.server.script.append(STALL)
+    run(place, test)
 
 
 def user(block):

@@ -61,9 +61,7 @@ def test_every_write_is_executed_once_and_none_fails(tmp_path: Path) -> None:
         run(go())
 
 
-def test_an_address_that_stays_on_a_replica_is_an_error(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_address_that_stays_on_a_replica_is_an_error(clock, tmp_path, monkeypatch):
     async def go() -> None:
         redis = open_redis(f"redis://{HOST}:{pair.replica}/0")
         with pytest.raises(ReadOnlyError):
@@ -72,6 +70,10 @@ def test_an_address_that_stays_on_a_replica_is_an_error(
             await redis.pipeline(transaction=False).set("key", 1).execute()
         await redis.aclose()
 
-    monkeypatch.setattr(redis_failover, "FAILOVER_SECONDS", 0.2)
+    def skip_pause(failures, pauses):
+        clock.advance(redis_failover.FAILOVER_SECONDS / 4)
+        return 0
+
+    monkeypatch.setattr(redis_failover, "pause_after", skip_pause)
     with redis_pair(tmp_path) as pair:
         run(go())

@@ -74,8 +74,8 @@ def test_a_push_to_a_url_reaches_the_next_agent(repo, jobs, coder, monkeypatch):
     assert len(jobs.rounds) == 2
 
 
-def test_a_commit_lands_green_while_no_agent_starts_or_ends(repo, jobs, monkeypatch):
-    monkeypatch.setattr(ref_watch, "LOOK_SECONDS", 0.05)
+def test_a_commit_lands_green_while_no_agent_starts_or_ends(clock, repo, jobs, monkeypatch):
+    monkeypatch.setattr(ref_watch, "LOOK_SECONDS", 2.25)  # no other timer of the fleet has this length
     read_tip = ref_watch.read_tip
     looks = []
 
@@ -92,7 +92,8 @@ def test_a_commit_lands_green_while_no_agent_starts_or_ends(repo, jobs, monkeypa
     monkeypatch.setattr(ref_watch, "read_tip", read_and_commit)
     jobs.wait(jobs.memory.pause.acquire())
     job_id = jobs.submit(jobs.spec("call a", workspace="shop"))
-    assert jobs.wait(wait_for(is_green, WAIT_SECONDS)) == 1
+    landing = wait_for(is_green, WAIT_SECONDS)
+    assert jobs.wait(clock.expiring(ref_watch.LOOK_SECONDS, landing, lambda: len(looks) < 3)) == 1
     jobs.memory.pause.release()
     assert result_of(repo, jobs, jobs.wait(jobs.memory.end_of(job_id)))["a.call"] == "sum\n"
     assert len(jobs.rounds) == 1

@@ -23,12 +23,12 @@ from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
-from codeconvoy.workers.gate import memory
 from codeconvoy.workers.gate.checker import SandboxChecker
 from codeconvoy.workers.gate.gate import Gate
 from codeconvoy.workers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.snapshots.snapshots import Snapshots, read_commit
+from tests.support.processes.descendants import descendants_running
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.checkout_world import collect
@@ -42,6 +42,10 @@ REPORT = 'echo \'<testsuite><testcase classname="a" name="adds"/></testsuite>\' 
 @pytest.fixture
 def project(tmp_path: Path) -> Project:
     return Project(tmp_path, FILES)
+
+
+def sleepers():
+    return descendants_running("sleep", "9999")
 
 
 def check(project, command, tree=None, reuse=Reuse.SAME_TREE, job="", fresh=False, **setup):
@@ -102,7 +106,7 @@ def test_a_failure_is_not_remembered_and_cancels_an_earlier_pass(project: Projec
     assert check(project, f"test -e {flag}").exit_code == 1
 
 
-def test_a_run_that_hangs_cancels_an_earlier_pass(project: Project, tmp_path: Path) -> None:
+def test_a_run_that_hangs_cancels_an_earlier_pass(clock, project, tmp_path):
     (flag := tmp_path / "shown/below/up").parent.mkdir(parents=True)
     flag.write_text("")
     project.use(settings={"paths": [str(tmp_path / "shown")]})
@@ -111,7 +115,8 @@ def test_a_run_that_hangs_cancels_an_earlier_pass(project: Project, tmp_path: Pa
     flag.unlink()
     commands = SnapshotCommands(project.preparations, CheckSetup(check=line))
     for reuse in (Reuse.NONE, Reuse.SAME_TREE):
-        assert asyncio.run(run_check(commands, project.tree(), 0.2, reuse)).timed_out
+        checking = run_check(commands, project.tree(), 100, reuse)
+        assert asyncio.run(clock.expiring(100, checking, sleepers)).timed_out
 
 
 def test_the_run_after_an_agents_turn_counts_but_not_its_ignored_files(project: Project) -> None:
@@ -326,23 +331,33 @@ def test_the_heads_report_is_taken_from_the_pass_before_apply(tmp_path: Path) ->
     assert len(list(commands.preparations.passes.iterdir())) == 2
 
 
-def test_a_hanging_install_after_a_turn_is_left_to_the_gate(project: Project, monkeypatch) -> None:
-    monkeypatch.setattr(time_limits, "MIN_OVERDUE_SECONDS", 0.1)
+def test_a_hanging_install_after_a_turn_is_left_to_the_gate(clock, project):
     commands = SnapshotCommands(
-        project.preparations, CheckSetup(check="true", prepare="grep 1 api/a.py || ! sleep 60")
+        project.preparations, CheckSetup(check="true", prepare="grep 1 api/a.py || ! sleep 9999")
     )
     checkout = project.checkouts.open()
     (checkout.path / "api/a.py").write_text("x = 2\n")
     agent = AgentCheck(commands, WAIT_SECONDS, is_gated=True)
-    assert asyncio.run(agent.failure(checkout.tree, collect(checkout).edits)) is None
+    checking = agent.failure(checkout.tree, collect(checkout).edits)
+    assert asyncio.run(clock.expiring(time_limits.MIN_OVERDUE_SECONDS, checking, sleepers)) is None
 
 
-def test_a_slow_install_is_cut_short_and_lands_later_without_a_question(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr(memory, "overdue_after", lambda usual: 0.1)
-    gate, log = gate_with(tmp_path, "grep = api/a.py || sleep 5", b"slow\n")
+def test_a_slow_install_is_cut_short_and_lands_later_without_a_question(clock, tmp_path):
+    async def serve():
+        serving = asyncio.create_task(gate.serve("w", log.workspace.gate.queue[0].proposal))
+        await clock.until(sleepers)
+        [first] = sleepers()
+        clock.advance(time_limits.MIN_OVERDUE_SECONDS)
+        await clock.until(lambda: not first.is_running() and sleepers())
+        [second] = sleepers()
+        clock.advance(time_limits.MIN_OVERDUE_SECONDS)  # it is as slow as the first, and then succeeds
+        second.terminate()
+        await serving
+
+    gate, log = gate_with(tmp_path, "grep = api/a.py || sleep 9999 || true", b"slow\n")
     preflight = Checked(passed=True, executed=True, exit_code=0)
     asyncio.run(gate.record_preflight(asyncio.run(log.view("w")), preflight))
-    asyncio.run(gate.serve("w", log.workspace.gate.queue[0].proposal))
+    asyncio.run(serve())
     assert "checked after the others: prepare was stopped" in log.facts[-1].payload.reason
     assert log.workspace.changes == 1
 

@@ -10,6 +10,7 @@ import pytest
 
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable
 from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.backoff import pause_after
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
 from codeconvoy.workers.sandbox import sandbox as sandbox_module
 from codeconvoy.workers.sandbox.command_log import CommandLog
@@ -118,13 +119,14 @@ def test_a_service_that_ends_early_is_reported_with_its_log_and_nothing_runs(end
     assert b"echo ran" not in log.content()
 
 
-def test_the_wait_for_a_service_ends():
+def test_the_wait_for_a_service_ends(clock):
     async def start():
         async with await open_sandbox(LIMITS) as sandbox:
             services = {"db": ServiceSpec(start="sleep 1000", ready="false")}
-            await SandboxServices(sandbox, services, CommandLog(), seconds=1).start()
+            starting = SandboxServices(sandbox, services, CommandLog()).start()
+            await clock.expiring(services_module.READY_SECONDS, starting)
 
-    with pytest.raises(ServiceFailed, match="'db' was not ready after 1 s"):
+    with pytest.raises(ServiceFailed, match="'db' was not ready after 120 s"):
         asyncio.run(start())
 
 
@@ -136,8 +138,7 @@ def test_a_command_that_fails_after_its_service_has_ended_counts_as_not_executed
         asyncio.run(beside(f"{client}; flock /tmp/lock false", {"db": service}))
 
 
-def test_a_service_outlasts_the_programs_of_an_agent_and_is_restarted(monkeypatch):
-    monkeypatch.setattr(services_module, "WATCH_SECONDS", (0.05, 0.05))
+def test_a_service_outlasts_the_programs_of_an_agent_and_is_restarted(clock):
     log = CommandLog()
 
     async def work():
@@ -153,6 +154,9 @@ def test_a_service_outlasts_the_programs_of_an_agent_and_is_restarted(monkeypatc
             assert await turn("grep -ls 'tmp/sto[p]' /proc/[0-9]*/cmdline") == ""  # so `pkill` misses it
             async with servers.restarting():
                 await turn("touch /tmp/stop")
+                until_check, until_restart = (pause_after(n, services_module.WATCH_SECONDS) for n in (1, 2))
+                await clock.expiring(until_check, clock.until(lambda: b"bye" in log.content()))
+                clock.advance(until_restart)
                 return await turn("until [ $(wc -l < /tmp/starts) = 2 ]; do sleep 0.1; done; echo again")
 
     assert asyncio.run(work()) == "again"

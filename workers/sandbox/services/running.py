@@ -59,15 +59,13 @@ class SandboxServices:
         *,
         directory: str = "",
         read_only: Sequence[str] = (),
-        seconds: float = READY_SECONDS,
     ) -> None:
-        """Each service has `seconds` to get ready. `directory` and `read_only` are as for `Sandbox.start`."""
+        """`directory` and `read_only` are as for `Sandbox.start`."""
         self._sandbox = sandbox
         self._services = services
         self._log = log
         self._directory = directory
         self._read_only = read_only
-        self._seconds = seconds
         self._sessions: dict[str, Session] = {}
 
     async def start(self) -> None:
@@ -133,7 +131,7 @@ class SandboxServices:
             read_only=self._read_only,
             directory=self._directory,
         )
-        await self._expect_line(name, "before it was ready", f"was not ready after {self._seconds:.0f} s")
+        await self._expect_line(name, "before it was ready", f"was not ready after {READY_SECONDS:.0f} s")
 
     async def _verify(self, name: str) -> None:
         await self._sessions[name].write(b"\n")
@@ -143,7 +141,7 @@ class SandboxServices:
         """Wait for the supervisor's next line. Without one, stop the service and record its log."""
         session = self._sessions[name]
         try:
-            async with asyncio.timeout(self._seconds), contextlib.aclosing(session.chunks()) as chunks:
+            async with asyncio.timeout(READY_SECONDS), contextlib.aclosing(session.chunks()) as chunks:
                 if await anext(chunks, None):
                     return
             what = f"has ended with exit status {await session.wait()} {when}"

@@ -96,7 +96,7 @@ def test_what_is_left_is_sent_at_the_end_and_says_who_sent_it() -> None:
 
 @pytest.mark.extended
 def test_a_collector_that_hangs_holds_neither_the_work_nor_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(telemetry, "END_SECONDS", 0.05)
+    monkeypatch.setattr(telemetry, "END_SECONDS", 0)  # the kernel times the wait for a thread
     stuck = Stuck()
     with exporting(stuck, "client", "me") as told:
         for _ in range(5_000):  # more than may wait to be sent

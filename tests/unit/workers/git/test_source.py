@@ -1,9 +1,8 @@
 """Opening repositories at a ref, and selecting files of them."""
 
+import asyncio
 import os
-import subprocess
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,9 +16,9 @@ from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.git import command, selection, source
 from codeconvoy.workers.git.selection import Selection, match, select
 from codeconvoy.workers.git.source import Local, Remote, Source, locate, open_source
+from tests.support.processes.descendants import descendants_running
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.ports import CLOSED
-from tests.support.waits import WAIT_SECONDS
 
 FILES = {"a.py": b"a\n", "docs/b.py": b"b\n", "docs/deep/c.py": b"c\n", "README": b"r\n"}
 
@@ -418,27 +417,23 @@ def test_an_unreachable_remote_is_unavailable(tmp_path: Path) -> None:
         open_source(f"http://{CLOSED}/x.git", "HEAD", tmp_path)
 
 
-def test_a_command_that_hangs_is_killed_with_its_children(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_command_that_hangs_is_killed_with_its_children(clock, tmp_path, monkeypatch):
     fake = tmp_path / "git"
-    fake.write_text(f"#!/bin/sh\nsleep 600 & echo $! > {tmp_path}/child\necho started\nwait\n")
+    # Its input ends once the timeout runs, and each line of output makes the caller read the clock.
+    fake.write_text("#!/bin/sh\ncat\nsleep 600 &\nwhile echo; do sleep 0.01; done\n")
     fake.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    communicate = subprocess.Popen.communicate
 
-    def communicate_once_started(process, given, timeout):
-        assert process.stdout.readline() == b"started\n"
-        return communicate(process, given, timeout)
+    async def time_out():
+        fetching = asyncio.create_task(asyncio.to_thread(command.git, None, ["fetch"], deadline=100))
+        await clock.until(lambda: descendants_running("sleep", "600"))
+        [sleeping] = descendants_running("sleep", "600")
+        clock.advance(100)
+        with pytest.raises(Unavailable, match="took over"):
+            await fetching
+        await clock.until(lambda: _is_dead(sleeping.pid))  # a killed process takes a moment to end
 
-    monkeypatch.setattr(subprocess.Popen, "communicate", communicate_once_started)
-    with pytest.raises(Unavailable, match="took over"):
-        command.git(None, ["fetch"], deadline=0.01)
-    child = int((tmp_path / "child").read_text())
-    ends = time.monotonic() + WAIT_SECONDS
-    while not _is_dead(child):  # a killed process takes a moment to end
-        assert time.monotonic() < ends
-        time.sleep(0.01)
+    asyncio.run(time_out())
 
 
 def _is_dead(pid: int) -> bool:

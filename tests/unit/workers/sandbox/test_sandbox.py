@@ -21,6 +21,7 @@ from codeconvoy.workers.sandbox import cgroups, namespaces, sandbox
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.session import Session
+from tests.support.processes.descendants import descendants_running
 from tests.support.samples.directories import copy_of
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.sandboxed import run_sandboxed
@@ -56,6 +57,11 @@ def run(command: Sequence[str] | str, checkout: Path, limits: Limits = Limits())
     return asyncio.run(
         run_sandboxed(command, copy_of(checkout), limits, policy=SandboxPolicy(unsandboxed=True))
     )
+
+
+def run_to_time_limit(clock, command, checkout, when, limits=Limits()):
+    work = run_sandboxed(command, copy_of(checkout), limits, policy=SandboxPolicy(unsandboxed=True))
+    return asyncio.run(clock.expiring(limits.wall_seconds, work, when))
 
 
 def python(code: str) -> list[str]:
@@ -178,9 +184,12 @@ def test_processes_are_bounded(checkout: Path) -> None:
 
 
 @pytest.mark.extended
-def test_a_fork_bomb_ends(checkout: Path) -> None:
+def test_a_fork_bomb_ends(clock, checkout):
     bomb = "import os, sys\nwhile True:\n    try: os.fork()\n    except OSError: pass"
-    outcome = run([*python(bomb), "fork-bomb-marker"], checkout, Limits(processes=30, wall_seconds=0.5))
+    argv = [*python(bomb), "fork-bomb-marker"]
+    outcome = run_to_time_limit(
+        clock, argv, checkout, lambda: len(descendants_running(*argv)) >= 20, Limits(processes=30)
+    )
     assert outcome.timed_out
     assert gone("fork-bomb-marker")
 
@@ -222,35 +231,34 @@ def test_file_size_and_cpu_time_are_bounded(checkout: Path, either: str) -> None
 
 
 @pytest.mark.extended
-def test_of_endless_output_the_end_is_kept(checkout: Path, either: str) -> None:
-    begin = Session.begin
+def test_of_endless_output_the_end_is_kept(clock, checkout, either):
     chunks = Session.chunks
+    sizes = []
 
-    async def chunks_that_start_the_timer(session):
-        """On a busy machine, the time could be over before the command has printed enough."""
-        printed = 0
+    async def counted_chunks(session):
         async for chunk in chunks(session):
-            if printed <= OUTPUT_CHARS < printed + len(chunk):
-                begin(session, 0.3)
-            printed += len(chunk)
+            sizes.append(len(chunk))
             yield chunk
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Session, "begin", lambda session, seconds: begin(session, WAIT_SECONDS))
-        patch.setattr(Session, "chunks", chunks_that_start_the_timer)
-        outcome = run("yes; true", checkout, Limits(wall_seconds=0.3))
+        patch.setattr(Session, "chunks", counted_chunks)
+        outcome = run_to_time_limit(clock, "yes; true", checkout, lambda: sum(sizes) > OUTPUT_CHARS)
     assert outcome.timed_out
     assert OUTPUT_CHARS - 1 <= len(outcome.output) <= OUTPUT_CHARS
-    assert outcome.output.endswith("\nstopped after 0.3 s, its time limit")
+    assert outcome.output.endswith("\nstopped after 120 s, its time limit")
     assert run("yes | head -100000; echo the end", checkout).output.endswith("y\nthe end")
 
 
 @pytest.mark.parametrize(
     "escape", ["sleep {m}", "(setsid sleep {m} &) ; sleep {m}", "trap '' TERM; sleep {m}"]
 )
-def test_the_time_limit_kills_all_descendants(checkout: Path, either: str, escape: str) -> None:
+def test_the_time_limit_kills_all_descendants(clock, checkout, either, escape):
     marker = f"1234.{os.getpid()}{abs(hash((either, escape))) % 10**6}"
-    outcome = run(escape.format(m=marker), checkout, Limits(wall_seconds=0.5))
+
+    def have_all_started():
+        return len(descendants_running("sleep", marker)) == escape.count("sleep")
+
+    outcome = run_to_time_limit(clock, escape.format(m=marker), checkout, have_all_started)
     assert outcome.timed_out
     assert outcome.exit_code == 137
     assert gone(marker)
@@ -381,7 +389,7 @@ def test_a_limit_that_nothing_holds_is_named_and_refused(
 
 
 @pytest.mark.extended
-def test_nothing_is_left_behind(checkout: Path, either: str) -> None:
+def test_nothing_is_left_behind(clock, checkout: Path, either: str) -> None:
     made: list[cgroups.ControlGroup] = []
     create = cgroups.create
 
@@ -393,7 +401,8 @@ def test_nothing_is_left_behind(checkout: Path, either: str) -> None:
         patch.setattr(cgroups, "create", noted)
         gc.collect()  # the garbage of earlier tests may hold descriptors
         descriptors = len(os.listdir("/proc/self/fd"))
-        run("(setsid sleep 999 &) ; sleep 999", checkout, Limits(wall_seconds=0.3))
+        command = "(setsid sleep 999 &) ; sleep 999"
+        run_to_time_limit(clock, command, checkout, lambda: len(descendants_running("sleep", "999")) == 2)
     assert len(os.listdir("/proc/self/fd")) == descriptors
     assert not any(group.path.exists() for group in made)
 

@@ -157,15 +157,10 @@ def test_each_model_is_called_once_and_a_failure_has_its_cause() -> None:
         assert "key" in refused.remedy, refused
 
 
-def test_the_state_of_a_breaker_is_a_metric_in_every_process(
-    redis_url: str, prefix: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(chains, "WATCH_SECONDS", 0.1)
-
+def test_the_state_of_a_breaker_is_a_metric_in_every_process(clock, redis_url, prefix):
     def chain() -> tuple[Chain, CollectorRegistry]:
         registry = CollectorRegistry()
-        clock = asyncio.get_running_loop().time
-        return Chain(redis, prefix, ModelMetrics(registry), clock), registry
+        return Chain(redis, prefix, ModelMetrics(registry), asyncio.get_running_loop().time), registry
 
     async def shows(registry: CollectorRegistry, wanted: str) -> None:
         while True:
@@ -186,7 +181,7 @@ def test_the_state_of_a_breaker_is_a_metric_in_every_process(
             await shows(registry, "closed")
             with pytest.raises(CallFailed):
                 await failing.call(request())
-            await shows(registry, "open")
+            await clock.expiring(chains.WATCH_SECONDS, shows(registry, "open"))
         stop.set()
         await watching
         await redis.aclose()

@@ -55,10 +55,12 @@ def test_a_command_that_only_reads_starts_no_fleet_without_a_history(settings):
 
 
 def test_a_fleet_that_is_stopping_gets_no_job(settings, monkeypatch):
-    monkeypatch.setattr(reservations, "START_SECONDS", 0.2)
+    # The wait reads no clock, but counts its pauses. Here each one is long, and passes at once.
+    monkeypatch.setattr(reservations, "_POLL_SECONDS", 10)
+    monkeypatch.setattr(reservations, "select", Mock(poll=lambda: Mock(poll=lambda milliseconds: [])))
     with connection_file(settings.data, CONNECTION), (settings.data / reservations.LOCK).open("wb") as held:
         assert lock(held)
-        with pytest.raises(Unavailable, match="not ready"), fleet_for_job(settings, [], 0, print):
+        with pytest.raises(Unavailable, match="not ready after 600 s"), fleet_for_job(settings, [], 0, print):
             pass
 
 

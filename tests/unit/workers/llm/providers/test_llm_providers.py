@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from codeconvoy.workers.llm.provider import (
+    IDLE_SECONDS,
     Call,
     CallFailed,
     Failure,
@@ -199,11 +200,14 @@ def test_a_whole_reply_to_a_request_for_a_stream_is_a_reply(make: Make) -> None:
 
 @streamed
 @pytest.mark.parametrize("fault", [STALL, HANG], ids=lambda fault: fault.kind)
-def test_silence_ends_a_call_long_before_its_deadline(make: Make, fault: Fault) -> None:
+def test_silence_ends_a_call_long_before_its_deadline(clock, make, fault):
     request = Call("m", "s", (Message("user", "hi"),), deadline_seconds=3_600)
     with ModelServer([fault]) as server:
         with pytest.raises(CallFailed) as caught:
-            ask(make(server.url, idle_seconds=0.3), request)
+            using(
+                make(server.url, idle_seconds=IDLE_SECONDS),
+                lambda provider: clock.expiring(IDLE_SECONDS, provider.call(request), server.hangs.is_set),
+            )
         assert caught.value.failure is Failure.TIMEOUT
         assert caught.value.retryable
         assert server.closed_by_client.wait(WAIT_SECONDS)
@@ -247,18 +251,17 @@ def test_no_server_is_an_outage(make: Make) -> None:
 
 
 @every
-def test_a_server_that_hangs_ends_at_the_deadline(make: Make) -> None:
-    for seconds in (0.3, 3.0, 30.0):  # on a busy machine the first may pass before the server is reached
-        request = Call("m", "s", (Message("user", "hi"),), deadline_seconds=seconds)
-        with ModelServer([HANG]) as server:
-            with pytest.raises(CallFailed) as caught:
-                ask(make(server.url), request)
-            assert caught.value.failure is Failure.TIMEOUT
-            assert caught.value.retryable
-            if server.hangs.is_set():
-                assert server.closed_by_client.wait(WAIT_SECONDS)
-                return
-    raise AssertionError("the server was never reached")
+def test_a_server_that_hangs_ends_at_the_deadline(clock, make):
+    request = Call("m", "s", (Message("user", "hi"),), deadline_seconds=100)
+    with ModelServer([HANG]) as server:
+        with pytest.raises(CallFailed) as caught:
+            using(
+                make(server.url),
+                lambda provider: clock.expiring(100, provider.call(request), server.hangs.is_set),
+            )
+        assert caught.value.failure is Failure.TIMEOUT
+        assert caught.value.retryable
+        assert server.closed_by_client.wait(WAIT_SECONDS)
 
 
 @every
@@ -320,13 +323,15 @@ def test_each_way_to_say_retry_after(headers: dict[str, str], seconds: float | N
 
 
 @streamed
-def test_a_request_whose_connection_is_never_accepted_was_not_sent(make, monkeypatch):
-    monkeypatch.setattr(transport, "CONNECT_SECONDS", 0.1)
+def test_a_request_whose_connection_is_never_accepted_was_not_sent(clock, make):
     # With a full backlog the kernel drops further connections, as a firewall does.
     with (
         socket.create_server(("127.0.0.1", 0), backlog=0) as server,
         socket.create_connection(server.getsockname()),
         pytest.raises(CallFailed) as caught,
     ):
-        ask(make(f"http://127.0.0.1:{server.getsockname()[1]}"))
+        using(
+            make(f"http://127.0.0.1:{server.getsockname()[1]}"),
+            lambda provider: clock.expiring(transport.CONNECT_SECONDS, provider.call(REQUEST)),
+        )
     assert (caught.value.failure, caught.value.is_sent) == (Failure.TIMEOUT, False)

@@ -105,25 +105,26 @@ def broker() -> Iterator[Broker]:
     started.close()
 
 
-def test_a_member_that_never_finds_its_broker_again_is_given_up(
-    broker: Broker, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(broker_check, "ASK_SECONDS", 0.1)
+async def poll_later(clock, member):
+    clock.advance(broker_check.ASK_SECONDS * broker_check.QUIET_FACTOR)
+    return await member.poll(1, 0.01)
+
+
+def test_a_member_that_never_finds_its_broker_again_is_given_up(clock, broker):
     given = {"bootstrap.servers": f"127.0.0.1:{broker.port}", "fetch.wait.max.ms": "10"}
 
     async def go() -> None:
         member = KafkaConsumer(consumer_settings(given, "group", "member"), ["t"], NoPartitions())
-        async with asyncio.timeout(WAIT_SECONDS):
-            while broker.answers < 3:  # it is known
-                await member.poll(1, 0.1)
-            broker.is_listed = False
-            seen = broker.answers
-            while broker.answers == seen:
-                await member.poll(1, 0.1)
-            broker.is_listed = True
-            with pytest.raises(BusError):
-                while True:
-                    await member.poll(1, 0.1)
+        while broker.answers < 3:  # it is known
+            await poll_later(clock, member)
+        broker.is_listed = False
+        seen = broker.answers
+        while broker.answers == seen:
+            await poll_later(clock, member)
+        broker.is_listed = True
+        with pytest.raises(BusError):
+            while True:
+                await poll_later(clock, member)
         await member.close()
 
     asyncio.run(go())
@@ -155,42 +156,37 @@ def test_a_connection_that_drops_during_the_sasl_handshake_is_no_refusal(broker:
     asyncio.run(go())
 
 
-def test_a_worker_gets_a_new_client_instead_so_that_its_tasks_go_on(
-    broker: Broker, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr(broker_check, "ASK_SECONDS", 0.1)
+def test_a_worker_gets_a_new_client_instead_so_that_its_tasks_go_on(clock, broker, caplog):
     given = {"bootstrap.servers": f"127.0.0.1:{broker.port}", "fetch.wait.max.ms": "10"}
 
     async def go() -> None:
         settings = consumer_settings(given, "group", "member")
         member = KafkaConsumer(settings, ["t"], NoPartitions(), outlasts_outages=True)
-        async with asyncio.timeout(WAIT_SECONDS):
-            while broker.answers < 3:
-                await member.poll(1, 0.1)
-            broker.is_listed, seen = False, broker.answers
-            while broker.answers == seen:
-                await member.poll(1, 0.1)
-            broker.is_listed = True
-            while "replacing a client" not in caplog.text:
-                await member.poll(1, 0.1)
-            seen = broker.answers
-            while broker.answers < seen + 3:
-                await member.poll(1, 0.1)
+        while broker.answers < 3:
+            await poll_later(clock, member)
+        broker.is_listed, seen = False, broker.answers
+        while broker.answers == seen:
+            await poll_later(clock, member)
+        broker.is_listed = True
+        while "replacing a client" not in caplog.text:
+            await poll_later(clock, member)
+        seen = broker.answers
+        while broker.answers < seen + 3:
+            await poll_later(clock, member)
         await member.close()
 
     asyncio.run(go())
 
 
-def test_a_member_whose_broker_is_away_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_member_whose_broker_is_away_is_kept(clock, monkeypatch):
     """No client would reach it, and what works for this member would be cancelled."""
-    monkeypatch.setattr(broker_check, "ASK_SECONDS", 0.0)
-    monkeypatch.setattr(broker_check, "ANSWER_SECONDS", 0.01)
+    monkeypatch.setattr(broker_check, "ANSWER_SECONDS", 0.01)  # a timer of librdkafka
 
     async def go() -> None:
         given = {"bootstrap.servers": CLOSED, "fetch.wait.max.ms": "10"}
         member = KafkaConsumer(consumer_settings(given, "group", "member"), ["t"], NoPartitions())
         for _ in range(3 * broker_check.UNANSWERED):
-            assert await member.poll(1, 0.01) == []
+            assert await poll_later(clock, member) == []
         await member.close()
 
     asyncio.run(go())

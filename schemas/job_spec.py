@@ -236,6 +236,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """The id of the upkeep for which the fleet has started this job. It counts against its limits."""
     cause: tuple[str, ...] = ()
     """The cause of an update that the fleet has started: the head, and any tip of the base that it lacks."""
+    deducted: Budget = Budget()
+    """The tokens and seconds that earlier jobs of the upkeep have used, and that this job's budget lacks."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):
@@ -433,6 +435,16 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
         if self.plans_goals or self.until or self.retry.is_update:
             return mode | JobMode.GOALS
         return mode
+
+    @property
+    def renewed_budget(self) -> Budget:
+        """The budget of a job with which a user continues this one."""
+        deducted = self.retry.deducted
+        return msgspec.structs.replace(
+            self.budget,
+            tokens=self.budget.tokens + deducted.tokens,
+            seconds=self.budget.seconds + deducted.seconds,
+        )
 
     @property
     def round_seconds(self) -> int:

@@ -149,6 +149,8 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """The keys of the feedback that the fleet has replied to."""
     served: dict[str, str] = {}
     """The ids of the upkeeps that were not lasting and have ended, each with its `stopped`."""
+    unapproved: str = ""
+    """The job that has weakened tests, once the pull request was seen without an approval after it."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):

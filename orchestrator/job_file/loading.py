@@ -424,6 +424,8 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
         ("budget.task_usd", spec.budget.task_usd, 0, MAX_NUMBER),
         ("retry.spent_usd", spec.retry.spent_usd, 0, MAX_NUMBER),
         ("retry.account_usd", spec.retry.account_usd, 0, MAX_NUMBER),
+        ("retry.deducted.tokens", spec.retry.deducted.tokens, 0, 2**53),
+        ("retry.deducted.seconds", spec.retry.deducted.seconds, 0, MAX_SECONDS),
         ("budget.tokens", spec.budget.tokens, 0, 2**53),
         ("budget.seconds", spec.budget.seconds, 0, MAX_SECONDS),
         ("parallel", spec.parallel, 0, MAX_PARALLEL),

@@ -9,6 +9,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
 
+import msgspec
+
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec
@@ -142,6 +144,18 @@ def next_step(situation: PullSituation) -> PullStep:
     return next((step for step in steps if step.action), replace(steps[0], stopped=stopped))
 
 
+def remember_weakening(memory: PullMemory, record: PullRecord, seen: PullObservation) -> PullMemory:
+    """Note what a person still had to do after a fix has weakened tests. Only that shows a later review."""
+    job = record.weakening_fix
+    if job is None or record.running:  # neither is read while a job runs
+        return memory
+    if seen.is_draft:
+        memory = msgspec.structs.replace(memory, kept_draft=job.job_id)
+    if seen.review is not ReviewState.APPROVED:
+        memory = msgspec.structs.replace(memory, unapproved=job.job_id)
+    return memory
+
+
 def _is_unpublished(situation: PullSituation) -> PullStep | None:
     if job := situation.record.unpublished:
         return _stop(f"work is not pushed: {job.reason}", f"Then run: convoy update {_short(job)}")
@@ -258,11 +272,17 @@ def _has_weakened_tests(situation: PullSituation) -> PullStep | None:
     seen = situation.seen
     if (job := situation.record.weakening_fix) is None:
         return None
-    # A pull request that was ready before, or can't be a draft, does not show that a person has looked.
-    is_reviewed = situation.memory.kept_draft == job.job_id or seen.review is ReviewState.APPROVED
+    # A pull request that was ready or approved before does not show that a person has looked.
+    is_approved = seen.review is ReviewState.APPROVED
+    is_approved_since = is_approved and situation.memory.unapproved == job.job_id
+    is_reviewed = is_approved_since or situation.memory.kept_draft == job.job_id
     if is_reviewed and not seen.is_draft:
         return None
-    release = "mark it as ready" if seen.is_draft else "approve or merge it"
+    release = "approve or merge it"
+    if seen.is_draft:
+        release = "mark it as ready"
+    elif is_approved:
+        release = "merge it on the forge"
     return PullStep(PullStage.PERSON, f"job {_short(job)} has weakened tests: review that, and {release}")
 
 

@@ -1,5 +1,6 @@
 """The record of a pull request. Like that of a group, it follows from the logs of its jobs."""
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -7,12 +8,13 @@ from functools import cached_property
 import msgspec
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.job.branch.publication import has_failed_to_publish
 from codeconvoy.schemas.job.scheduling.group import REASON_CHARS
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import CiSpec, JobSpec, SentFeedback
+from codeconvoy.schemas.job_spec import Budget, CiSpec, JobSpec, SentFeedback
 from codeconvoy.schemas.pull_records import DEFAULT_UPKEEP_USD, PullReport, PullStage, Upkeep
 from codeconvoy.schemas.pull_request.ci_verdict import CHECK_KEY
 from codeconvoy.schemas.results import PullRequestLink
@@ -45,6 +47,8 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_unpublished: bool = False
     """It could not write the branch, so no link tells that its work is missing."""
     notes: PullNotes = PullNotes()
+    budget: Budget = Budget()
+    used: Amounts = Amounts()
 
     @property
     def is_stopped(self) -> bool:
@@ -90,6 +94,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
         retry_of=spec.retry.job,
         feedback=spec.pull_request.feedback if spec.pull_request else (),
         notes=job.pull,
+        budget=spec.renewed_budget,
     )
     if not job.ended:
         return running
@@ -102,6 +107,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
         reason=job.reason[:REASON_CHARS],
         has_begun=job.imported is not None and (bool(job.units) or spec.retry.is_update),
         usd=job.ledger.total.usd,
+        used=job.ledger.total,
         link=link,
         weakens_tests=any(state.weakened_tests for state in job.tasks.values()),
         is_unpublished=has_failed_to_publish(job),
@@ -157,10 +163,17 @@ class PullRecord:
     @property
     def is_unfinished(self) -> bool:
         """Whether work is left. If a fix of checks has failed and pushed nothing, CI decides that."""
+        if self._has_failed_comment:  # a later merge or fix succeeds without that work
+            return True
         before = PullRecord(
             [job for job in self.jobs if not (job.fixes_only_checks and job.link and job.link.is_draft)]
         ).link
         return self.link.is_draft and (before.is_draft or before.commit != self.link.commit)
+
+    @property
+    def _has_failed_comment(self) -> bool:
+        fixes = (job for key, job in self.attempts.items() if not key.startswith(CHECK_KEY))
+        return any(job.status is not JobStatus.SUCCEEDED for job in fixes)
 
     @property
     def to_retry(self) -> PullJob:
@@ -261,9 +274,29 @@ class PullRecord:
     def spent_on(self, upkeep: Upkeep) -> float:
         return sum(job.usd for job in self.jobs if upkeep.id in (job.serves, job.job_id))
 
+    def used_by(self, upkeep: Upkeep) -> Budget:
+        """Return how much of the caps on tokens and seconds the jobs of a request have used."""
+        caps = self.jobs[-1].budget
+        used = sum((job.used for job in self.jobs if upkeep.id in (job.serves, job.job_id)), Amounts())
+        return Budget(
+            tokens=min(caps.tokens, used.tokens), seconds=min(caps.seconds, math.ceil(used.ms / 1000))
+        )
+
+    def with_rest(self, upkeep: Upkeep, spec: JobSpec) -> JobSpec:
+        """Return a further job of a request, with the tokens and seconds that the others have left."""
+        replace = msgspec.structs.replace
+        caps = self.jobs[-1].budget
+        used = self.used_by(upkeep)
+        rest = replace(spec.budget, tokens=caps.tokens - used.tokens, seconds=caps.seconds - used.seconds)
+        return replace(spec, budget=rest, retry=replace(spec.retry, upkeep=upkeep.id, deducted=used))
+
     def has_run_out(self, upkeep: Upkeep) -> bool:
         """Return whether a budget is used up. A job that runs out leaves a rest, which pays for no other."""
         if any(job.status is JobStatus.BUDGET_EXHAUSTED for job in self.jobs_of(upkeep)):
+            return True
+        caps = self.jobs[-1].budget
+        used = self.used_by(upkeep)
+        if 0 < caps.tokens <= used.tokens or 0 < caps.seconds <= used.seconds:
             return True
         return bool(upkeep.usd) and self.spent_on(upkeep) >= upkeep.usd
 

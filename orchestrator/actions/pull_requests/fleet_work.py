@@ -138,8 +138,7 @@ class FleetPullWork(PolledFleet):
         if latest is None or latest.revision != record.revision:
             return  # a user has acted while the forge was read, so the next visit decides again
         spec = replace(
-            spec,
-            retry=replace(spec.retry, upkeep=upkeep.id),
+            record.with_rest(upkeep, spec),
             pull_request=replace(
                 spec.pull_request,
                 base=record.link.settings.base,

@@ -34,6 +34,7 @@ from codeconvoy.schemas.pull_request.life import (
     StartFix,
     StartUpdate,
     next_step,
+    remember_weakening,
 )
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.git.forge.api import ForgeRefusal
@@ -76,8 +77,7 @@ class PullVisit:
         observed = await self._observe(forge, pull)
         seen = observed.seen
         self.memory = remember(self.memory, record.last_report.seen, seen, self._now(), observed.inherited)
-        if seen.is_draft and record.weakening_fix:
-            self.memory = replace(self.memory, kept_draft=record.weakening_fix.job_id)
+        self.memory = remember_weakening(self.memory, record, seen)
         while True:
             situation = PullSituation(record, seen, self.memory, self._now(), frozenset(self._unsent))
             step = next_step(situation)

@@ -96,6 +96,7 @@ def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpe
         tasks=tuple(tasks),
         retry=replace(retry, finder=spec.until or spec.retry.finder),
         human=human,
+        budget=spec.renewed_budget,
     )
 
 

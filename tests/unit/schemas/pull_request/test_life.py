@@ -3,9 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus, UpkeepAsked, UpkeepEnded
-from codeconvoy.schemas.job_spec import CiSpec
+from codeconvoy.schemas.job_spec import Budget, CiSpec, JobSpec
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage, ReviewState, Upkeep
 from codeconvoy.schemas.pull_request.life import MAX_FALSE_STARTS
@@ -376,3 +377,46 @@ def test_nothing_is_green_if_only_some_rules_of_the_base_can_be_read(world):
     pull.ci(lint="succeeded")
     world.wait(300)
     assert (pull.record.report.is_green, pull.record.report.detail) == (False, "the rulesets")
+
+
+@pytest.mark.parametrize("is_approved_before", [False, True])
+def test_only_a_later_approval_releases_weakened_tests(world, pull, is_approved_before):
+    after_ci(pull, tests="succeeded")
+    if is_approved_before:
+        pull.review = ReviewState.APPROVED
+    pull.comment("ann")
+    world.wait(600)
+    pull.end_job(weakens_tests=True)
+    assert "has weakened tests" in after_ci(pull, tests="succeeded").detail
+    pull.review = ReviewState.APPROVED
+    world.wait(600)
+    assert pull.outcome is (PullOutcome.NEEDS_PERSON if is_approved_before else PullOutcome.GREEN)
+
+
+def test_the_failed_fix_of_a_comment_keeps_the_draft_through_a_merge(world, pull):
+    pull.comment("ann")
+    world.wait()
+    pull.end_job(pushes=False, status=JobStatus.FAILED)
+    failed = pull.jobs[-1]
+    pull.conflicts = True
+    world.wait()
+    pull.end_job()
+    assert after_ci(pull, tests="succeeded").detail.endswith(f"convoy retry {failed.job_id}")
+    assert pull.is_draft
+    pull.add_job(retry_of=failed.job_id, feedback=failed.feedback)
+    pull.end_job()
+    after_ci(pull, tests="succeeded")
+    assert (pull.outcome, pull.is_draft) == (PullOutcome.GREEN, False)
+
+
+@pytest.mark.parametrize(
+    ("budget", "rest"), [(Budget(tokens=100), Budget(tokens=40)), (Budget(seconds=10), Budget(seconds=3))]
+)
+def test_fixes_share_the_tokens_and_seconds_of_their_job(pull, budget, rest):
+    cost = {"budget": budget, "used": Amounts(tokens=60, ms=6_500)}
+    pull.jobs[0] = replace(pull.jobs[0], **cost)
+    fix = pull.record.with_rest(pull.record.upkeep, JobSpec(repository="shop"))
+    assert (fix.budget, fix.renewed_budget) == (rest, budget)
+    assert after_ci(pull, tests="failed").stage is PullStage.FIX
+    pull.end_job(**cost)
+    assert "--budget is used up" in after_ci(pull, tests="failed").stopped

@@ -1,18 +1,22 @@
 """Jobs with a pull request, on a fleet in memory and a stub of GitHub."""
 
+import dataclasses
 import os
 from unittest.mock import patch
 
 import msgspec
 import pytest
 
+from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
+from codeconvoy.orchestrator.actions.pull_requests.fleet_work import FleetPullWork
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
 from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, PullReported
-from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec
+from codeconvoy.schemas.job_spec import Budget, CiSpec, GroupSpec, PullRequestSpec
 from codeconvoy.schemas.pull_records import PullReport, PullStage
+from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.forge_stub import Failure, Reply
@@ -370,3 +374,33 @@ def test_the_record_knows_of_work_that_conflicts_with_a_persons_push(jobs, serve
     jobs.wait(jobs.fleet.settle())
     [record] = jobs.wait(jobs.fleet.jobs().open_pull_requests()).values()
     assert record.unpublished.job_id == job.job_id
+
+
+def start_fix(jobs, job, **settings):
+    """Let a git worker start a fix of a job's pull request. Return the ids of all jobs of that."""
+    fleet = jobs.fleet.connect()
+    fleet = dataclasses.replace(fleet, settings=dataclasses.replace(fleet.settings, **settings))
+    work = FleetPullWork(fleet, os.environ)
+    record = jobs.wait(work.current(job.spec.workspace))
+    jobs.wait(work.start_fix(record, [Feedback("comment-1", "comment", "Rename it", None)], 1.0))
+    return [one.job_id for one in jobs.wait(work.current(job.spec.workspace)).jobs]
+
+
+def test_a_fix_reaches_only_the_pull_request_of_its_owner(jobs, github, server):
+    ann = jobs.end_of(jobs.submit("a.txt", "of Ann", owner="ann", budget=Budget(tokens=900), **WITH_CI))
+    bob = jobs.end_of(jobs.submit("b.txt", "of Bob", owner="bob", **PR))
+    with patch.object(jobs, "write", return_value=Edits((FileEdit("a.txt", b"fixed"),))):
+        _, fix_id = start_fix(jobs, ann)
+        fix = jobs.end_of(fix_id)
+    assert (fix.owner, fix.spec.budget) == ("ann", Budget(usd=1, tokens=900))
+    assert texts_of(server, ann.published.branch) == {"a.txt": "fixed", "b.txt": "b"}
+    assert texts_of(server, bob.published.branch) == {"a.txt": "a", "b.txt": "of Bob"}
+    assert [pull["draft"] for pull in github.pulls] == [True, False]
+
+
+def test_no_fix_starts_once_the_operator_has_forbidden_ci(jobs):
+    job = jobs.end_of(jobs.submit("a.txt", **WITH_CI))
+    with pytest.raises(BadInput, match="CONVOY_ALLOW_CI"):
+        start_fix(jobs, job, allow_ci=False)
+    jobs.wait(jobs.fleet.settle())
+    assert list(jobs.wait(jobs.fleet.jobs().summaries())) == [job.job_id]

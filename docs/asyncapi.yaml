@@ -1057,6 +1057,11 @@ components:
             replaces_check: false
             upkeep: ''
             cause: []
+            deducted:
+              usd: 0.0
+              tokens: 0
+              seconds: 0
+              task_usd: 0.0
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1622,6 +1627,15 @@ components:
           items:
             type: string
           default: []
+        deducted:
+          description: The tokens and seconds that earlier jobs of the upkeep have used, and that this job's budget
+            lacks.
+          $ref: '#/components/schemas/Budget'
+          default:
+            usd: 0.0
+            tokens: 0
+            seconds: 0
+            task_usd: 0.0
       required: []
       additionalProperties: false
     RetryCommand:

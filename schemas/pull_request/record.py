@@ -163,7 +163,7 @@ class PullRecord:
     @property
     def is_unfinished(self) -> bool:
         """Whether work is left. If a fix of checks has failed and pushed nothing, CI decides that."""
-        if self._has_failed_comment:  # a later merge or fix succeeds without that work
+        if self._has_failed_comment:  # a later merge or fix of checks succeeds without that work
             return True
         before = PullRecord(
             [job for job in self.jobs if not (job.fixes_only_checks and job.link and job.link.is_draft)]
@@ -172,8 +172,10 @@ class PullRecord:
 
     @property
     def _has_failed_comment(self) -> bool:
-        fixes = (job for key, job in self.attempts.items() if not key.startswith(CHECK_KEY))
-        return any(job.status is not JobStatus.SUCCEEDED for job in fixes)
+        """Whether the last work that a person has asked for is a comment's fix that has not succeeded."""
+        asked = (job for job in reversed(self.jobs) if not (job.is_update or job.fixes_only_checks))
+        last = next(asked, None)
+        return last is not None and bool(last.feedback) and last.status is not JobStatus.SUCCEEDED
 
     @property
     def to_retry(self) -> PullJob:

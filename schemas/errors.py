@@ -99,6 +99,14 @@ class Paused(Unavailable):
     """The seconds until the pause ends, if that is known."""
 
 
+class Outage(Paused):
+    """A git host, a forge or a package index is unavailable. The work waits for it, and holds no slot."""
+
+
+class NotStarted(Unavailable):
+    """Work could not start on this worker. Another worker shows whether the fault is this one's."""
+
+
 class GateQueueFull(Unavailable):
     """A task that may not start yet leaves its slot to another job."""
 

@@ -106,7 +106,11 @@ def resolution_of(kept: KeptChange, lacking: Sequence[KeptChange]) -> CarriedRes
     """Return the resolution that is carried as a part of a change, if there is one."""
     resolution = kept.ledger.resolution
     resolved = resolution.paths | resolution.further
-    if kept.change.commit or kept.change.number not in resolution.changes or not resolved:
+    if kept.change.number not in resolution.changes:
+        return None
+    if kept.change.commit:
+        return _personal_part(kept)
+    if not resolved:
         return None
     held = {one.number: {file.path for file in one.files} for one in _resolved_changes(kept.ledger)}
     together = [one for one in lacking if one.workspace == kept.workspace and one.change.number in held]
@@ -122,6 +126,18 @@ def resolution_of(kept: KeptChange, lacking: Sequence[KeptChange]) -> CarriedRes
     return CarriedResolution(
         commit=resolution.commit, onto=resolution.onto, files=tuple(files), may_join=len(together) > 1
     )
+
+
+def _personal_part(kept: KeptChange) -> CarriedResolution | None:
+    """Return a person's own edits without those of the branch, which the log has in the same change."""
+    resolution = kept.ledger.resolution
+    files = tuple(
+        ResolvedFile(path=path, is_resolved=True, lacking=(), others=())
+        for path in sorted(kept.paths & resolution.personal)
+    )
+    if not files:
+        return None
+    return CarriedResolution(commit=resolution.commit, onto=resolution.onto, files=files, may_join=False)
 
 
 def carrying_tasks(jobs: Iterable[JobState]) -> Iterator[TaskState]:

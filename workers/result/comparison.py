@@ -12,6 +12,7 @@ from functools import cached_property
 import pygit2
 
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
+from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
@@ -111,6 +112,7 @@ def compare_result(
     if is_absorbed:
         return Comparison(of_workspace, (), foreign, copied, absorbed=pending)
     applied = [commit for commit in of_workspace if commit.id not in own]
+    applied = [commit for commit in applied if not _completes_pending(repo, workspace, commit, pending)]
     conflicts = tuple(conflicts_of(merged))
     conflicting = _find_conflicting(repo, pending, head, conflicts)
     return Comparison(applied, pending, foreign, copied, merge_base, conflicting, conflicts)
@@ -147,6 +149,16 @@ def _restored_paths(repo: pygit2.Repository, commit: pygit2.Commit, head: str, p
         return set()
     changed = filter(is_utf8, paths & changed_paths(commit))
     return {path for path in changed if entry_at(repo, str(commit.id), path) == entry_at(repo, taken, path)}
+
+
+def _completes_pending(
+    repo: pygit2.Repository, workspace: str, commit: pygit2.Commit, pending: Sequence[pygit2.Commit]
+) -> bool:
+    """Return whether a commit resolves a conflict of a person's pending ones. Its change holds those, too."""
+    named = trailers.parse(trailers.text_of(commit))
+    if named is None or named.job or named.role != PERSON:
+        return False
+    return any(repo.descendant_of(commit.id, one.id) for one in pending if not change_of(workspace, one))
 
 
 def _restores(commit: pygit2.Commit) -> bool:

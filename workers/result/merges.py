@@ -24,14 +24,22 @@ class Merges:
     """The last change that has replaced a conflicting file with the user's version, by path."""
 
 
-def read_merges(repo: pygit2.Repository, view: WorkspaceView, changes: Sequence[Change], head: str) -> Merges:
+def read_merges(
+    repo: pygit2.Repository,
+    view: WorkspaceView,
+    changes: Sequence[Change],
+    head: str,
+    former_heads: Sequence[str] = (),
+) -> Merges:
+    taken = (one.commit for one in changes if one.commit and one.taken_from == view.base.ref)
+    heads = [one for one in (head, *former_heads, *taken) if one in repo]
     added = {}
     displaced: dict[str, int] = {}
     for change in changes:
         commit = change.commit
         if commit and change.taken_from == view.base.branch and not contains(repo, head, commit):
             paths = frozenset(file.path for file in change.files)
-            added[change.number] = paths - _paths_of_ref(repo, view, commit)
+            added[change.number] = paths - _paths_of_ref(repo, view, commit, heads)
         if is_displacement(view.name, change) and commit in repo:
             replaced = (path for path, _, after in change.files if after == entry_at(repo, commit, path))
             displaced |= dict.fromkeys(replaced, change.number)
@@ -58,17 +66,23 @@ def is_displacement(workspace: str, change: Change) -> bool:
     return bool(change.commit) and change.task_id == displacement_id(workspace, change.commit)
 
 
-def _paths_of_ref(repo: pygit2.Repository, view: WorkspaceView, tip: str) -> set[str]:
+def _paths_of_ref(repo: pygit2.Repository, view: WorkspaceView, tip: str, heads: Sequence[str]) -> set[str]:
     """Return the files that only the ref has changed in a result that a person has rebased or merged."""
-    own: set[pygit2.Oid] = set()
+    if tip not in repo:
+        return set()
+    # The commits of any other branch that the person has merged are their work.
+    own = {commit.id for commit in walk(repo, tip, [view.base.commit, *heads])}
+    has_result = False
     own_paths: set[str] = set()
     other_paths: set[str] = set()
-    for commit in reversed(list(walk(repo, tip, [view.base.commit]))) if tip in repo else ():
+    for commit in reversed(list(walk(repo, tip, [view.base.commit]))):
         trailers = parse(text_of(commit))
-        if not own.isdisjoint(commit.parent_ids) or (trailers and trailers.workspace == view.name):
+        is_published = trailers is not None and trailers.workspace == view.name
+        has_result = has_result or is_published
+        if is_published or not own.isdisjoint(commit.parent_ids):
             own.add(commit.id)
         if len(commit.parent_ids) == 1:
             (own_paths if commit.id in own else other_paths).update(changed_paths(commit))
-    if own:
+    if has_result:
         return other_paths - own_paths
     return set()

@@ -31,6 +31,8 @@ class Resolution:
     """Those of them that were moved or deleted."""
     further: frozenset[str] = frozenset()
     """The files of no goal that the resolution has edited, such as one that a goal's code has moved to."""
+    personal: frozenset[str] = frozenset()
+    """The files of no goal that both the user's branch and a separate commit of the person have edited."""
 
 
 def read_resolution(repo: pygit2.Repository, lineage: Lineage, tip: str, heads: Sequence[str]) -> Resolution:
@@ -85,12 +87,16 @@ def _describe(
     edited = {path for path, entry in written.items() if entry != entry_at(repo, tip, path)}
     of_ref = changed_files(repo, lineage.base, onto).keys()
     added = (one for one in held if len(one.parent_ids) == 1 and not change_of(lineage.workspace, one))
-    unrelated = set[str]().union(*map(changed_paths, added)) - of_ref
+    unrelated = set[str]().union(*map(changed_paths, added))
+    vanished = frozenset(path for path in edited if entry_at(repo, tip, path) is None)
+    if not vanished.isdisjoint(of_ref):  # the commit may put a goal's code where the branch has moved it
+        unrelated.difference_update(of_ref)
     return Resolution(
         commit=tip,
         onto=onto,
         changes=frozenset(change.number for change in (*of_goals, *of_people)),
         paths=frozenset(edited | (written.keys() & of_ref)),
-        vanished=frozenset(path for path in edited if entry_at(repo, tip, path) is None),
+        vanished=vanished,
         further=frozenset(filter(is_normal, changed_files(repo, onto, tip))).difference(written, unrelated),
+        personal=frozenset(unrelated.intersection(of_ref).difference(written)),
     )

@@ -64,6 +64,8 @@ def _sides(
     """Return a file without and with some changes; None if their original edits still hold."""
     before = _read_file(repo, resolution.onto, path)
     after = _read_file(repo, resolution.commit, path)
+    if not originals:  # no goal has a share in it
+        return before, after
     if before.after is None or after.after is None or before.after.mode != after.after.mode:
         return before, after if next(iter(originals)) in numbers else before
     resolved = TextEdit(before.content or b"", after.content or b"")

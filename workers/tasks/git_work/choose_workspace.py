@@ -176,12 +176,19 @@ async def _leave(access: WorkspaceAccess, task: Task, name: str, source: Source)
     """Leave a workspace, whose branch stays with all its kept changes.
 
     Return the oldest of it and its predecessors that has kept changes, or may get some; empty if none does.
+
+    Raises:
+        BadInput: a person's commits on that branch would be left behind.
     """
     jobs = await read_jobs(access, task, name)
     task = _moved(task, name)
     view, tip = await read_branch(access, name, source)
+    conflict = ""
     with suppress(BadInput):  # it was reset to a commit of the ref, which adds no work
-        await take_in_branch(access, task, view, source, tip)
+        conflict = await take_in_branch(access, task, view, source, tip)
+    if conflict and tip is not None and not contains(source.repo, source.commit, tip):
+        reason = f"the new commits of {view.base.branch} conflict with its unpublished changes: {conflict}"
+        raise BadInput("branch", reason, "Resolve that with `convoy conflicts`, and try again")
     view = await access.view(view.name)
     pending = {kept.workspace for kept in (await read_kept_changes(access, view, source, jobs)).pending}
     unsettled = pending | {job.spec.workspace for job in jobs if job.spec and job.imported and not job.ended}
@@ -232,6 +239,9 @@ async def _continue(
         over = why_surplus(ledger, is_update=work.is_update)
     if not over and not (merges and _brings_settings(work, view.base, asked)):
         over = why_unfit(view.base, asked)
+    has_other_checks = work.gate is not None and bool(work.gate.other_checks)
+    if not (over or merges) and has_other_checks and view.base.gate is None:
+        over = f"the checks of several directories need a gate, and {view.base.branch} has none"
     if over:
         return over
     try:

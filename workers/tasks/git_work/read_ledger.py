@@ -29,7 +29,7 @@ async def read_ledger(
         borrow(source, [view.base.commit, *taken], access.cache)
         result = ResultBranch.of(source.repo, view, tip)
         seen = observe(source.repo, result, source.commit)
-        merges = read_merges(source.repo, view, lineage.changes, source.commit)
+        merges = read_merges(source.repo, view, lineage.changes, source.commit, result.former_heads)
         of_ref = (one.commit for one in lineage.changes if one.commit and one.taken_from == view.base.ref)
         heads = [source.commit, *result.former_heads, *of_ref]
         resolution = read_resolution(source.repo, lineage, tip or result.published, heads)

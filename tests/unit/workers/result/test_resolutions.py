@@ -4,6 +4,10 @@ import subprocess
 
 import pytest
 
+from codeconvoy.orchestrator.actions.resolve import resolve as resolve_conflict
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.views.conflict_sides import load_conflict
+from codeconvoy.orchestrator.views.conflicts import open_conflicts
 from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.result.resolved_lines import TextEdit, share_of
@@ -191,3 +195,89 @@ def test_a_named_branch_keeps_the_resolution_beside_a_new_conflict(repo, jobs):
     jobs.update(job)
     assert [task.goal for task in jobs.rounds] == ["end cy"]
     assert applied(jobs)["list"] == listing(" Bob, ann", " cy ann")
+
+
+def save_on_result(repo, job, **texts):
+    git(repo, "switch", job.published.branch)
+    save(repo, **texts)
+    git(repo, "switch", "main")
+
+
+@pytest.mark.parametrize("how", ["merge", "rebase"])
+def test_a_persons_commit_after_the_resolution_stays_theirs(repo, jobs, how):
+    save(repo, notes=listing())
+    first = jobs.run("top bob")
+    job = jobs.run("none cy")
+    save(repo, list=listing(" ann"), notes=listing(" ann"))
+    resolve(repo, job, how, list=listing(" ann bob"))
+    save_on_result(repo, job, notes=listing(" ann", " mine"), cy="tidied")
+    carry(jobs, job, notes=listing())
+    jobs.undo(goal_ids(first)["top bob"])
+    files = applied(jobs)
+    assert (files["notes"], files["cy"]) == (listing("", " mine"), "tidied")
+
+
+def test_commits_that_conflict_with_an_undo_are_not_left_behind(repo, jobs):
+    first = jobs.run("top bob")
+    job = jobs.run("none cy")
+    save(repo, list=listing(" ann"))
+    resolve(repo, job, "rebase", list=listing(" ann bob"))
+    save_on_result(repo, job, notes="mine", cy="tidied")
+    jobs.undo(goal_ids(first)["top bob"])
+    assert "convoy conflicts" in jobs.update(job).reason
+    [conflict] = jobs.wait(open_conflicts(jobs.fleet))
+    opened = jobs.wait(load_conflict(reader_of(jobs.fleet), jobs.fleet, conflict))
+    jobs.wait(resolve_conflict(jobs.fleet, opened, lambda clash: listing(" ann").encode()))
+    carry(jobs, job)
+    files = applied(jobs)
+    assert (files["notes"], files["cy"], files["list"]) == ("mine", "tidied", listing(" ann"))
+
+
+@pytest.mark.parametrize("how", ["merge", "rebase"])
+def test_a_resolution_keeps_its_new_deleted_and_executable_files(repo, jobs, how):
+    save(repo, old="old", tool="tool")
+    job = jobs.run("top bob")
+    save(repo, list=listing(" ann"), debug="debug")
+    resolve(repo, job, how, list=listing(" ann bob"), new="new", old=None, debug=None, bob=None)
+    git(repo, "switch", job.published.branch)
+    for path in ("list", "tool"):
+        (repo / path).chmod(0o755)
+    git(repo, "commit", "--all", "--amend", "--no-edit")
+    git(repo, "switch", "main")
+    carry(jobs, carry(jobs, job))
+    assert applied(jobs).keys() == {"list", "mine", "new", "tool"}
+    assert git(repo, "ls-tree", "main").count("100755") == 2
+
+
+@pytest.mark.parametrize("how", ["merge", "rebase"])
+def test_a_resolution_and_a_merged_side_branch_are_both_kept(repo, jobs, how):
+    job = jobs.run("top bob")
+    git(repo, "switch", "-c", "side")
+    save(repo, side="side", list=listing("", " side"))
+    git(repo, "switch", "main")
+    save(repo, list=listing(" ann"))
+    resolve(repo, job, how, list=listing(" Bob, ann"))
+    git(repo, "switch", job.published.branch)
+    git(repo, "merge", "--no-edit", "side")
+    git(repo, "switch", "main")
+    carry(jobs, job)
+    files = applied(jobs)
+    assert (files["list"], files.get("side")) == (listing(" Bob, ann", " side"), "side")
+
+
+@pytest.mark.parametrize("how", ["merge", "rebase"])
+def test_a_resolution_outlives_an_update_a_further_commit_and_a_further_goal(repo, jobs, how):
+    job = jobs.run("top bob")
+    save_on_result(repo, job, early="early")
+    save(repo, list=listing(" ann"))
+    resolve(repo, job, how, list=listing(" Bob, ann"), new="new")
+    save(repo, other="other")
+    job = jobs.update(job)
+    save_on_result(repo, job, list=listing(" Bob, Ann"), new="newer")
+    carry(jobs, jobs.run("end cy"))
+    files = applied(jobs)
+    assert [files[path] for path in ("list", "new", "early")] == [
+        listing(" Bob, Ann", " cy"),
+        "newer",
+        "early",
+    ]

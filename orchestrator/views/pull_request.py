@@ -17,7 +17,7 @@ from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, JobSpec
-from codeconvoy.schemas.results import Checked, Published
+from codeconvoy.schemas.results import Checked, Effect, Published
 from codeconvoy.workers.git.forge.markdown import block, inline
 from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.git.trailers import one_line
@@ -153,6 +153,8 @@ class WorkspaceReport:
                 when = "" if job is self.jobs[-1] else ", before the latest job"
                 outcome = "passed" if result.passed else f"failed with exit status {result.exit_code}"
                 parts = [f"The {check} {outcome if result.executed else 'could not run'}{when}."]
+                if result.is_ref_red and result.effect is not Effect.WORSE:
+                    parts.append(f"The base fails by itself: {inline(result.reason, _FINDING_CHARS)}")
                 parts += [block(command, _OUTPUT_CHARS)] if command else []
                 if not result.passed and result.detail.strip():
                     parts.append(block(last_lines(result.detail, _OUTPUT_CHARS), _OUTPUT_CHARS))

@@ -28,6 +28,17 @@ class _Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Base of the gate's records: immutable, by keyword only."""
 
 
+class DirectoryCheck(_Record, frozen=True, kw_only=True):
+    """The check of one directory. The fields mean what those of a job mean."""
+
+    directory: str = ""
+    check: ProjectCheck = ""
+    prepare: str = ""
+    prepare_inputs: tuple[str, ...] = ()
+    check_report: str = ""
+    services: dict[str, ServiceSpec] = {}
+
+
 class GateSettings(_Record, frozen=True, kw_only=True):
     """How the gate runs the workspace's check."""
 
@@ -47,6 +58,8 @@ class GateSettings(_Record, frozen=True, kw_only=True):
     """Globs of the files on which the result of `prepare` depends; empty: they are not declared."""
     fresh_check: bool = False
     """Each run installs and builds from scratch, and reuses nothing but downloads."""
+    other_checks: tuple[DirectoryCheck, ...] = ()
+    """The checks of the other directories in which the result has goals. They count as named commands."""
 
 
 class GateConfigured(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GateConfigured"):

@@ -14,6 +14,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.campaign_records import Example, FailedTask
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
+from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.services import ServiceSpec
@@ -238,6 +239,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """The cause of an update that the fleet has started: the head, and any tip of the base that it lacks."""
     deducted: Budget = Budget()
     """The tokens and seconds that earlier jobs of the upkeep have used, and that this job's budget lacks."""
+    other_checks: tuple[DirectoryCheck, ...] = ()
+    """The checks that convoy.toml has now for the other directories in which jobs of the result began."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):

@@ -8,11 +8,7 @@ from typing import TYPE_CHECKING
 
 import pygit2
 
-from codeconvoy.orchestrator.actions.project.current_settings import (
-    held_to,
-    other_directories,
-    with_settings_at,
-)
+from codeconvoy.orchestrator.actions.project.current_settings import held_to, with_settings_at
 from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, FILE_NAME
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
@@ -23,6 +19,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.results import Effect
 from codeconvoy.workers.git.picks import scratch_commit
 from codeconvoy.workers.operating_system import require_linux
+from codeconvoy.workers.result.directories import other_directories
 from codeconvoy.workers.result.passes import has_ever_passed, passed_commits
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
@@ -93,7 +90,9 @@ class ApplyCheck:
         notes = list(self._judge_by(spec, changes, target, tree, what)) if spec else []
         if (last := spec or changes.latest.spec) is None:
             return ()
-        for job, earlier in other_directories(target.repo, target.head, changes.origins, last.directory):
+        has_gate = changes.workspace is not None and changes.workspace.base.gate is not None
+        others = other_directories(target.repo, target.head, changes.origins, last.directory)
+        for job, earlier in others.values():
             other = with_settings_at(target.root, target.repo, target.head, job, earlier)
             if not other.check:
                 continue
@@ -102,8 +101,8 @@ class ApplyCheck:
                 verdict = self._judge_by(other, JobChanges(changes.origins), target, tree, what)
             except MergeRefused as refused:
                 reason = f"{place}, {refused.reason}"
-                if not (last.branch or last.pull_request):  # the work can move to a workspace with that check
-                    raise MergeRefused(job.job_id, reason, _SKIP) from refused
+                if has_gate or not (last.branch or last.pull_request):  # or the work can move to a gate
+                    raise MergeRefused(changes.latest.job_id, reason, _SKIP) from refused
                 advice = 'Name the failure to the goal that has worked there: convoy tell GOAL "…"'
                 raise BadInput("check", reason, f"Nothing was changed. {advice}. {_SKIP}") from refused
             notes += (f"{place}: {note}" for note in verdict)

@@ -10,8 +10,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.deleted_branch import deleted_branch_advice
-from codeconvoy.orchestrator.actions.project.current_settings import held_to, other_directories
-from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS
+from codeconvoy.orchestrator.actions.project.current_settings import held_to
 from codeconvoy.orchestrator.actions.record_applied import record_applied
 from codeconvoy.orchestrator.actions.submit import CHOICE_SECONDS
 from codeconvoy.orchestrator.actions.successor import plan_successor
@@ -24,12 +23,12 @@ from codeconvoy.schemas.job.branch.carrying import has_all_goals
 from codeconvoy.schemas.job.cost import on_account_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_tasks
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, open_source
-from codeconvoy.workers.result.goals import origins_of
 from codeconvoy.workers.result.identity import read_followed, redirect
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.lifetime import why_surplus
@@ -47,14 +46,13 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
 
     Args:
         fleet: the connected fleet.
-        job: any job of that result. If `apply` takes a further directory's check from it, that one is run.
+        job: any job of that result.
         usd: the budget for authors whose changes no longer fit; None: that of the result's last job.
 
     Raises:
         BadInput: the job has no result, its result was deleted, or its repository or its ref is gone.
     """
     jobs = await jobs_around(fleet.jobs(), job)
-    named = job.job_id
     job = current_job(job, jobs)
     inbox = await record_applied(fleet, job)
     name = job.spec.workspace if job.spec and job.imported else ""
@@ -78,15 +76,10 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
         raise BadInput("ref", f"the result follows {view.base.ref}, which was deleted", advice)
     planned = plan_update(view, on_result, jobs)
     spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd)
-    if not (spec.workspace or spec.branch or spec.pull_request):  # another check needs another workspace
-        origins = origins_of(view.name, jobs)
-        if origin := await asyncio.to_thread(_find_elsewhere, named, origins, spec, fleet.cache):
-            settings = {key: getattr(origin.spec, key) for key in (*CHECK_SETTINGS, "directory", "given")}
-            other = await plan_successor(fleet, origin, replace(planned, **settings), usd)
-            spec = other if other.check else spec
     # `convoy apply` checks exactly the commits that have not passed, so it can refuse no others.
     commit = view.published.commit if view.published else ""
     has_passed = not spec.check or commit in passed_commits(view, on_result, spec)
+    has_passed = has_passed and _has_passed_elsewhere(view, latest, spec)
     ledger = ResultLedger(view, await fleet.workspaces().changes(view.name))
     may_move = _is_replaceable(latest, jobs)
     is_complete = has_all_goals(latest) and not is_advised
@@ -97,16 +90,11 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     return Continuation(latest, successor=spec)
 
 
-def _find_elsewhere(job_id: str, origins: Sequence[JobState], spec: JobSpec, cache: Path) -> JobState | None:
-    """Return a job if `convoy apply` runs its check besides that of `spec`."""
-    if all(job.job_id != job_id for job in origins):
-        return None
-    try:
-        source = open_source(spec.repository, spec.ref, cache)
-    except (BadInput, Unavailable):  # perhaps only the workers can read the repository
-        return None
-    others = other_directories(source.repo, source.commit, origins, spec.directory)
-    return next((job for job, _ in others if job.job_id == job_id), None)
+def _has_passed_elsewhere(view: WorkspaceView, latest: JobState, spec: JobSpec) -> bool:
+    """Return whether a result's latest job has passed the present checks of its other directories."""
+    if view.base.gate is None or latest.status is not JobStatus.SUCCEEDED:
+        return not spec.retry.other_checks
+    return all(check in view.base.gate.other_checks for check in spec.retry.other_checks)
 
 
 def _is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:

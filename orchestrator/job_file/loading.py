@@ -200,6 +200,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from _merge(spec, roles)
     yield from _limits(spec)
     yield from _retry(spec)
+    yield from _other_checks(spec, roles)
     yield from _test_command(spec.test_command)
     yield from service_problems(spec.services)
     yield from _hooks(spec, roles)
@@ -396,6 +397,16 @@ def _merge(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         reason = f"{name!r}, which `semantic` asks, has no provider"
         remedy = "Give it one in the roles file (CONVOY_ROLES), or leave semantic out of the strategies"
         yield BadInput("pipeline.merge", reason, remedy)
+
+
+def _other_checks(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    """Hold the checks of other directories to the same rules as the job's own."""
+    retry = msgspec.structs.replace(spec.retry, other_checks=())
+    for i, other in enumerate(spec.retry.other_checks):
+        settings = msgspec.structs.asdict(other)
+        for error in problems(msgspec.structs.replace(spec, retry=retry, recheck="", **settings), roles):
+            if error.field.startswith(tuple(settings)):
+                yield BadInput(f"retry.other_checks[{i}].{error.field}", error.reason, error.remedy)
 
 
 def _retry(spec: JobSpec) -> Iterator[BadInput]:

@@ -42,17 +42,22 @@ def jobs(tmp_path):
 
 
 @pytest.fixture
-def server(jobs, tmp_path, monkeypatch):
-    """The repository on a forge that the user's one has as `origin`."""
+def forge(tmp_path, monkeypatch):
     with github_stub(tmp_path) as stub:
         for name, value in {**stub.environment, "no_proxy": "127.0.0.1"}.items():
             monkeypatch.setenv(name, value)
-        bare = stub.root / "acme" / "shop.git"
-        commit(jobs.repo, OLD_SCRIPT)
-        git(tmp_path, "clone", "--bare", str(jobs.repo), str(bare))
-        git(tmp_path, "clone", str(bare), str(bare.with_suffix("")))
-        git(jobs.repo, "remote", "add", "origin", f"{stub.url}/acme/shop.git")
-        yield bare
+        yield stub
+
+
+@pytest.fixture
+def server(jobs, forge, tmp_path):
+    """The repository on a forge that the user's one has as `origin`."""
+    bare = forge.root / "acme" / "shop.git"
+    commit(jobs.repo, OLD_SCRIPT)
+    git(tmp_path, "clone", "--bare", str(jobs.repo), str(bare))
+    git(tmp_path, "clone", str(bare), str(bare.with_suffix("")))
+    git(jobs.repo, "remote", "add", "origin", f"{forge.url}/acme/shop.git")
+    return bare
 
 
 def push_as_a_colleague(server, files):
@@ -87,7 +92,7 @@ def test_a_red_branch_excuses_only_its_own_failure(jobs, fields, place):
     first = jobs.run("call a", "write b", preflight=True, fresh_check=True, **fields, **place)
     commit(jobs.repo, RED)
     updated = succeeded(jobs.update(first))
-    assert "main fails by itself" in updated.reason
+    assert "old" in updated.reason.partition("main fails by itself: ")[2]
     assert len(jobs.rounds) == 2
     assert "old.call" in texts_of(jobs.repo, updated.published.branch)
     commit(jobs.repo, RENAMED)
@@ -96,11 +101,15 @@ def test_a_red_branch_excuses_only_its_own_failure(jobs, fields, place):
 
 @pytest.mark.node
 @pytest.mark.parametrize("fields", [BY_TEST, BY_COMMAND], ids=["test", "command"])
-def test_a_pull_request_gets_a_red_base_only_if_it_breaks_nothing_further(jobs, server, fields):
+def test_a_pull_request_gets_a_red_base_only_if_it_breaks_nothing_further(jobs, forge, server, fields):
     first = succeeded(jobs.run("call a", "sign bob", pull_request=PullRequestSpec(), **fields))
     branch = first.published.branch
     push_as_a_colleague(server, RED | {"list": b"names: ann\n"})
-    assert "main fails by itself" in succeeded(jobs.update(first)).reason
+    assert "The check passed" in forge.pulls[0]["body"]
+    for _ in range(2):  # the second update brings nothing new
+        for text in (succeeded(jobs.update(first)).reason, forge.pulls[0]["body"]):
+            assert "pass" not in text
+            assert "old" in text.partition("fails by itself: ")[2].partition("\n")[0], text
     assert texts_of(server, branch)["list"] == "names: ann bob\n"
 
     push_as_a_colleague(server, RENAMED)
@@ -265,17 +274,16 @@ def test_each_directory_of_a_result_is_judged_by_its_own_check(jobs):
     assert (files["web/a.call"], files["server/b"]) == ("sum\n", "server/b\n")
 
 
-def test_the_update_that_apply_names_runs_the_check_that_has_failed(jobs):
+def test_the_update_that_apply_names_runs_the_checks_of_all_directories(jobs):
     folders = ("web", "docs", "server")
     commit(jobs.repo, {f"{folder}/main": b"main\n" for folder in folders})
     for folder in folders:
         last = jobs.run(f"call {folder}/a", directory=folder, check="[ ! -e a.call ] || cmp a.call ../api")
     commit(jobs.repo, RENAMED)
     jobs.rounds.clear()
-    for _ in folders:
-        with pytest.raises(MergeRefused) as refused:
-            apply(jobs, last)
-        last = succeeded(jobs.update(jobs.wait(jobs.fleet.jobs().job(refused.value.job_id))))
+    with pytest.raises(MergeRefused) as refused:
+        apply(jobs, last)
+    last = succeeded(jobs.update(jobs.wait(jobs.fleet.jobs().job(refused.value.job_id))))
     files = apply(jobs, last)
     assert [files[f"{folder}/a.call"] for folder in folders] == ["sum\n"] * 3
     assert len(jobs.rounds) == 3

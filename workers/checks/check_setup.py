@@ -6,6 +6,7 @@ The records keep these fields apart: a task has some, its work has others, and a
 from dataclasses import dataclass, field
 from typing import Self
 
+from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.services import Services
 from codeconvoy.schemas.tasks import Task
@@ -24,6 +25,7 @@ class CheckSetup:
     recheck: str = ""
     services: Services = field(default_factory=dict)
     fresh_check: bool = False
+    other_checks: tuple[DirectoryCheck, ...] = ()
 
     @classmethod
     def of_task(cls, task: Task, check: ProjectCheck = "", check_report: str = "") -> Self:
@@ -50,4 +52,5 @@ class CheckSetup:
             recheck=gate.recheck,
             services=gate.services,
             fresh_check=gate.fresh_check,
+            other_checks=gate.other_checks,
         )

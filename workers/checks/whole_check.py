@@ -1,8 +1,11 @@
 """Runs all commands of a check on a tree, side by side, and makes one outcome of theirs."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Coroutine, Mapping
 from dataclasses import replace
+from typing import Any
+
+from msgspec.structs import asdict
 
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.named_checks import check_commands
@@ -16,6 +19,8 @@ from codeconvoy.workers.checks.runs.reported_tests import overrule
 from codeconvoy.workers.checks.snapshot_commands import CheckPart, SharedPrepare, SnapshotCommands
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
+_TOP = "."
+
 
 async def run_check(
     commands: SnapshotCommands, tree: SnapshotTree, seconds: float, reuse: Reuse
@@ -25,6 +30,20 @@ async def run_check(
     Raises:
         AgentError: `prepare` could not run now, and the task may be retried.
     """
+    checks = {commands.setup.directory or _TOP: commands}
+    for other in commands.setup.other_checks:
+        exists = not other.directory or any(path.startswith(f"{other.directory}/") for path in tree.files)
+        if other.check and exists:
+            checks[other.directory or _TOP] = commands.with_setup(**asdict(other))
+    if len(checks) == 1:
+        return await _run_in_directory(commands, tree, seconds, reuse)
+    runs = {folder: _run_in_directory(one, tree, seconds, reuse) for folder, one in checks.items()}
+    return _combine_directories(await _side_by_side(runs))
+
+
+async def _run_in_directory(
+    commands: SnapshotCommands, tree: SnapshotTree, seconds: float, reuse: Reuse
+) -> CommandOutcome:
     named = check_commands(commands.setup.check or "true")
     prepare = SharedPrepare()
     if "" in named:
@@ -36,17 +55,72 @@ async def run_check(
         async with slots:
             return await commands.run(named[name], tree, seconds, part=CheckPart(name, reuse, prepare))
 
-    running = {name: asyncio.create_task(run(name)) for name in named}
-    try:
-        ended = {name: await task for name, task in running.items()}
-    finally:
-        for task in running.values():
-            task.cancel()
-        await asyncio.gather(*running.values(), return_exceptions=True)
+    ended = await _side_by_side({name: run(name) for name in named})
     # The last failure stands for the whole check, and one that can't start ends a job before it costs money.
     by_start = sorted(ended.items(), key=lambda item: cannot_start(named[item[0]], item[1]))
     whole = _combine(dict(by_start), commands.setup.check_report)
     return replace(whole, durations=_durations(ended))
+
+
+async def _side_by_side(runs: Mapping[str, Coroutine[Any, Any, CommandOutcome]]) -> dict[str, CommandOutcome]:
+    running = {name: asyncio.create_task(run) for name, run in runs.items()}
+    try:
+        return {name: await task for name, task in running.items()}
+    finally:
+        for task in running.values():
+            task.cancel()
+        await asyncio.gather(*running.values(), return_exceptions=True)
+
+
+def _combine_directories(ended: Mapping[str, CommandOutcome]) -> CommandOutcome:
+    """Return one outcome for the checks of several directories, in which no failure can excuse another."""
+    named = {folder: _named_after(folder, outcome) for folder, outcome in ended.items()}
+    whole = _combine(named, "")
+    if whole.failed_prerequisite is not None:
+        return whole
+    outcomes = named.values()
+    junit = None
+    if not whole.timed_out and any(one.junit and one.junit.tests for one in outcomes):
+        failed = {name: one for one in outcomes for name in one.failed_commands}
+        junit = combine([*(one.junit for one in outcomes if one.junit), _failures_without_tests(failed)])
+    causes = (
+        f"in {folder}/: {one.cause or f'exit status {one.exit_code}'}"
+        for folder, one in ended.items()
+        if not one.has_passed
+    )
+    return replace(
+        whole,
+        junit=junit,
+        cause="; ".join(causes),
+        failed_commands=frozenset(name for one in outcomes for name in one.failed_commands),
+        passed_commands=frozenset(name for one in outcomes for name in one.passed_commands),
+        durations={name: seconds for one in outcomes for name, seconds in one.durations.items()},
+    )
+
+
+def _named_after(folder: str, outcome: CommandOutcome) -> CommandOutcome:
+    """Put a directory before the names of its commands and tests, which another one may have too."""
+
+    def moved(tests: frozenset[ReportedTest]) -> frozenset[ReportedTest]:
+        return frozenset(replace(test, project=test.project or folder) for test in tests)
+
+    failed = outcome.failed_commands
+    passed = outcome.passed_commands
+    if outcome.has_passed:
+        passed = passed or frozenset({""})
+    else:
+        failed = failed or frozenset({""})
+    if (junit := outcome.junit) is not None:
+        junit = JunitReport(
+            moved(junit.passed), moved(junit.failed), moved(junit.skipped), moved(junit.retried)
+        )
+    return replace(
+        outcome,
+        junit=junit,
+        failed_commands=frozenset(f"{folder}/{name}" for name in failed),
+        passed_commands=frozenset(f"{folder}/{name}" for name in passed),
+        durations={f"{folder}/{name}": seconds for name, seconds in outcome.durations.items()},
+    )
 
 
 def _durations(ended: Mapping[str, CommandOutcome]) -> dict[str, float]:

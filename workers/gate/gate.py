@@ -391,7 +391,8 @@ class Gate:
             is_pass_inherited=is_pass_inherited,
             has_head_passed=gate.green == head.changes,
             is_half_landed=gate.turn is not None and gate.turn.head == head.changes,
-            can_recheck=bool(_settings(head).recheck),
+            # `recheck` can't run the tests of another directory.
+            can_recheck=bool(_settings(head).recheck) and not _settings(head).other_checks,
             prefers_warm=may_be_warm and is_much_cheaper(memory.warm, memory.latest),
             needs_check=first.proposed.needs_check,
             deleted={

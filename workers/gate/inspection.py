@@ -88,7 +88,8 @@ class Inspection:
             early_edits = proposed.early_test_edits if proposed.terms.has_failed_check else own.tests.edits
             early = set(early_edits)
             late = [test for digest, test in own.tests.edits.items() if digest not in early]
-            findings, changed = by_runs.split_changed(findings, late, has_report=bool(after.listed))
+            has_report = bool(after.listed and self._settings.check_report)  # not only another directory's
+            findings, changed = by_runs.split_changed(findings, late, has_report=has_report)
             evades = bool(findings) and by_runs.evades_failure(
                 own.tests, findings, await self._result(0), after
             )

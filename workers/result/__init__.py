@@ -11,5 +11,6 @@
    state, `lifetime` replaces a workspace that holds anything else, and `carrying` lists what moves.
    A person's resolution of a conflict belongs to the goals that it resolves: `resolutions`.
 5. There is one verdict, the gate's, with the settings that the user's branch has now: `verdict`.
+   It covers each directory in which a job began: `directories`.
 6. Advice makes progress, since screens and commands read the same ledger.
 """

@@ -32,7 +32,8 @@ def awaits_verdict(view: WorkspaceView, changes: Sequence[Change], work: ImportW
     """
     if all(change.commit for change in changes):
         return False
-    if work.is_update and work.check and not work.is_again:
+    has_check = work.check or (work.gate and work.gate.other_checks)
+    if work.is_update and has_check and not work.is_again:
         return True
     if view.gate.green is None:
         later = changes[-1:] if view.base.has_passed else ()

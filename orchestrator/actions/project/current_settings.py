@@ -30,8 +30,8 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.remotes import branch_on_server, find_remotes
-from codeconvoy.workers.git.renamed_folders import present_folder
 from codeconvoy.workers.git.source import Local, Source, open_source, ref_name, ref_tip
+from codeconvoy.workers.result.directories import directory_at
 from codeconvoy.workers.result.identity import RepositoryIdentity
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
 
@@ -58,22 +58,9 @@ def with_settings_at(root: Path, repo: pygit2.Repository, head: str, job: JobSta
     Raises:
         BadInput: its convoy.toml is invalid.
     """
-    directory = _directory_at(repo, head, job, spec)
+    directory = directory_at(repo, head, job, spec)
     defaults = None if _ignores_file(spec) else _working_defaults(root, directory)
     return replace(_below_options(defaults, repo, job, spec), directory=directory)
-
-
-def other_directories(
-    repo: pygit2.Repository, head: str, origins: Sequence[JobState], checked: str
-) -> list[tuple[JobState, JobSpec]]:
-    """Return the latest job with a check of each directory that a commit has, except the `checked` one.
-
-    `origins` are the jobs whose goals were carried into a result, the oldest first.
-    """
-    named = {job.spec.directory: (job, job.spec) for job in origins if job.spec and job.spec.check}
-    present = {_directory_at(repo, head, *pair): pair for pair in named.values()}
-    tree = repo[head].peel(pygit2.Tree)
-    return [pair for folder, pair in present.items() if folder != checked and (not folder or folder in tree)]
 
 
 async def with_current_settings(job: JobState, successor: JobSpec, cache: Path) -> JobSpec:
@@ -89,7 +76,7 @@ async def with_current_settings(job: JobState, successor: JobSpec, cache: Path) 
             ref = ref_name(source, successor.ref)
         except (BadInput, Unavailable):  # perhaps only the workers can read the repository
             return successor
-        directory = _directory_at(source.repo, source.commit, job, successor)
+        directory = directory_at(source.repo, source.commit, job, successor)
         defaults = None if _ignores_file(successor) else _defaults_of_ref(source, ref, directory)
         return replace(_below_options(defaults, source.repo, job, successor), directory=directory)
 
@@ -167,12 +154,6 @@ def _changed_defaults(repo: pygit2.Repository, commits: Sequence[str], directory
                 continue
         return defaults
     return None
-
-
-def _directory_at(repo: pygit2.Repository, head: str, job: JobState, spec: JobSpec) -> str:
-    if spec.group:  # the directory is a part of the target's name
-        return spec.directory
-    return present_folder(repo, spec.directory, head, job.imported.commit if job.imported else "")
 
 
 def _ignores_file(spec: JobSpec) -> bool:

@@ -26,7 +26,8 @@ def wants_gate(spec: JobSpec) -> bool:
 
 def gate_settings(step: Step) -> GateSettings | None:
     spec = step.spec
-    if not (step.job.gate.is_wanted and (spec.check or spec.until or spec.retry.finder)):
+    has_command = spec.check or spec.until or spec.retry.finder or spec.retry.other_checks
+    if not (step.job.gate.is_wanted and has_command):
         return None
     return GateSettings(
         prepare=spec.prepare,
@@ -37,6 +38,7 @@ def gate_settings(step: Step) -> GateSettings | None:
         services=spec.services,
         prepare_inputs=spec.prepare_inputs,
         fresh_check=step.job.switches.has_fresh_check,
+        other_checks=spec.retry.other_checks,
     )
 
 

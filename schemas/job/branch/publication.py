@@ -25,7 +25,8 @@ def start_check(step: Step) -> bool:
         may_repeat = len(publications) == len(checks) < MAX_CHECKS and not job.is_cancel_requested
         is_due = may_repeat and isinstance(result, Published) and result.needs_check
     else:  # a gate's branch gets no change without a check
-        has_command = spec.check or (spec.prepare and job.switches.has_fresh_check and not spec.plan_only)
+        has_check = spec.check or (job.has_gate and spec.retry.other_checks)
+        has_command = has_check or (spec.prepare and job.switches.has_fresh_check and not spec.plan_only)
         # A person's commit, which accepts or fixes the last problems, may be all that a retry has to publish.
         may_publish = has_changes or (job.switches.guides_campaign and bool(spec.retry.job))
         is_due = job.ends_as is None and not checks and bool(has_command or (job.has_gate and may_publish))

@@ -37,6 +37,7 @@ from codeconvoy.workers.tasks.git_work.enter_workspace import (
     open_workspace,
 )
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
+from codeconvoy.workers.tasks.git_work.other_checks import with_needed_gate
 from codeconvoy.workers.tasks.git_work.ownership import (
     owned_by,
     owner_of,
@@ -138,6 +139,7 @@ async def enter_last_or_next(
             base = msgspec.structs.replace(base, carried_by=task.job_id, carries_from=carries_from)
             base = msgspec.structs.replace(base, has_passed=inherits_pass(last, work))
             base = with_shared_check(base, last.base)
+            base = await with_needed_gate(access, task, last, source, base)
         if (await open_workspace(access, name, base, source)).base == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
             kept = f", with the kept work of {last.base.branch}" if last and carries_from else ""

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import pygit2
+from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
@@ -32,6 +33,7 @@ from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.result.merges import displacement_id, read_merges
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
+from codeconvoy.workers.tasks.git_work.other_checks import with_other_checks
 from codeconvoy.workers.tasks.git_work.removed_work import take_out_removed_work
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import STILL_MERGING, WorkspaceAccess
@@ -98,11 +100,26 @@ async def enter_workspace(
     start = _describe_start(before, work, branch, asked.ref)
     if work.gate is not None and view.base.gate is None:
         start += "; its workspace was opened without a gate, so the check runs only at the end"
-    if (configured := _new_settings(view.base, task, work)) is not None:
-        await access.writer.append(access.writer.ownerless(name, "", configured))
+    await _configure(access, task, work, source, view)
     if conflict:
         start += f"; the branch's new commits are left out until `convoy conflicts` resolves: {conflict}"
     return Entered(await access.view(name), start)
+
+
+async def _configure(
+    access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, view: WorkspaceView
+) -> None:
+    """Give a workspace the settings of a job, and its gate the checks of its other directories."""
+    configured = _new_settings(view.base, task, work)
+    if view.base.gate is not None:
+        unchanged = GateConfigured(settings=view.base.gate)
+        configured = configured or unchanged
+        settings = await with_other_checks(access, task, view, source, configured.settings)
+        configured = replace(configured, settings=settings)
+        if configured == unchanged:
+            return
+    if configured is not None:
+        await access.record(access.writer.ownerless(view.name, "", configured))
 
 
 def _new_settings(base: Base, task: Task, work: ImportWork) -> GateConfigured | None:

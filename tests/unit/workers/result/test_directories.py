@@ -1,0 +1,89 @@
+"""The gate runs the check of each directory in which a result has goals."""
+
+import pytest
+
+from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import GivenSettings
+from tests.support.fakes.host_sandbox import run_checks_on_host
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.daily_jobs import texts_of
+from tests.support.worlds.goal_jobs import goal_jobs
+
+pytestmark = pytest.mark.slow
+
+CHECK = "! grep bad page"
+REPORTING = """{ echo '<testsuite><testcase name="base"/><testcase name="page">'
+grep -q bad page && echo '<failure/>'; echo '</testcase></testsuite>'; } > report.xml; ! grep bad page"""
+BY_TEST = {"check": REPORTING, "check_report": "report.xml"}
+
+
+def agent(task, request, files):
+    """The goal `PATH TEXT` writes a file. If that comes back, the agent writes `mended`."""
+    path, text = request.split()
+    return {path: "mended" if task.round > 1 or task.carried else text}
+
+
+@pytest.fixture
+def jobs(tmp_path, monkeypatch):
+    run_checks_on_host(monkeypatch)
+    repo = repository(tmp_path / "shop", {"web/page": b"good", "server/page": b"good"})
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    with goal_jobs(repo, agent, CHECK) as running:
+        yield running
+
+
+def run(jobs, directory, goal, **fields):
+    return jobs.run(goal, directory=directory, owner=current_owner(), has_default_owner=True, **fields)
+
+
+def result_of(jobs, job):
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    return texts_of(jobs.repo, job.published.branch)
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [({}, {"preflight": True}), ({}, {"check": ""}), (BY_TEST, {}), ({"branch": "work"}, {"branch": "work"})],
+)
+def test_a_change_that_breaks_another_directory_goes_back_to_its_author(jobs, first, second):
+    run(jobs, "web", "web/a new", **first)
+    run(jobs, "server", "server/a new", **second)
+    assert result_of(jobs, run(jobs, "server", "web/page bad", **second))["web/page"] == "mended"
+    assert "[web failed]" in jobs.rounds[-1].feedback[-1]
+    assert jobs.audit().clean
+
+
+@pytest.mark.parametrize("fields", [{}, BY_TEST], ids=["command", "test"])
+def test_a_failure_does_not_excuse_one_of_the_same_name_in_another_directory(jobs, fields):
+    commit(jobs.repo, {"server/page": b"bad"})
+    run(jobs, "web", "web/a new", **fields)
+    run(jobs, "server", "web/page bad", **fields)
+    assert [task.goal for task in jobs.rounds].count("web/page bad") == 2
+
+
+def test_a_directory_whose_goals_were_applied_is_not_checked(jobs):
+    run(jobs, "web", "web/a new")
+    run(jobs, "server", "server/a new")
+    jobs.apply()
+    assert result_of(jobs, run(jobs, "server", "web/page bad"))["web/page"] == "bad"
+
+
+@pytest.mark.parametrize("fields", [{}, {"gate": False}, {"check": ""}], ids=str)
+def test_an_update_runs_the_check_that_another_directory_has_now(jobs, fields):
+    run(jobs, "web", "web/a new", given=GivenSettings())
+    job = run(jobs, "server", "server/a new", **fields)
+    (jobs.repo / "web/convoy.toml").write_text('check = "! grep -s new a"')
+    updated = jobs.update(job)
+    files = result_of(jobs, updated)
+    assert (files["web/a"], files["server/a"]) == ("mended", "new")
+    assert jobs.update(updated) is None
+
+
+def test_the_check_of_another_directory_follows_its_rename(jobs):
+    run(jobs, "web", "web/a new")
+    run(jobs, "server", "server/a new")
+    git(jobs.repo, "mv", "web", "site")
+    git(jobs.repo, "commit", "-m", "Rename")
+    assert result_of(jobs, run(jobs, "server", "site/page bad"))["site/page"] == "mended"

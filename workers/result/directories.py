@@ -1,0 +1,46 @@
+"""Each directory in which a job of a result began has a check of its own, and all of them judge it."""
+
+from collections.abc import Iterable
+
+import pygit2
+
+from codeconvoy.schemas.gate_records import DirectoryCheck, GateSettings
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.named_checks import ProjectCheck
+from codeconvoy.workers.git.renamed_folders import present_folder
+
+JobsByDirectory = dict[str, tuple[JobState, JobSpec]]
+
+
+def latest_by_directory(jobs: Iterable[JobState]) -> JobsByDirectory:
+    """Return the latest job with a check of each directory."""
+    ordered = sorted(jobs, key=lambda job: job.submitted_at)
+    return {job.spec.directory: (job, job.spec) for job in ordered if job.spec and job.spec.check}
+
+
+def other_directories(
+    repo: pygit2.Repository, head: str, jobs: Iterable[JobState], checked: str
+) -> JobsByDirectory:
+    """Return those jobs by the paths that their directories have in a commit, except for `checked`."""
+    present = {directory_at(repo, head, *pair): pair for pair in latest_by_directory(jobs).values()}
+    present.pop(checked, None)
+    tree = repo[head].peel(pygit2.Tree)
+    return {folder: pair for folder, pair in present.items() if not folder or folder in tree}
+
+
+def directory_at(repo: pygit2.Repository, head: str, job: JobState, spec: JobSpec) -> str:
+    if spec.group:  # the directory is a part of the target's name
+        return spec.directory
+    return present_folder(repo, spec.directory, head, job.imported.commit if job.imported else "")
+
+
+def directory_check(check: ProjectCheck, setup: JobSpec | GateSettings) -> DirectoryCheck:
+    return DirectoryCheck(
+        directory=setup.directory,
+        check=check,
+        prepare=setup.prepare,
+        prepare_inputs=setup.prepare_inputs,
+        check_report=setup.check_report,
+        services=setup.services,
+    )

@@ -74,7 +74,14 @@ def judge_result(
         return Blame.RUN_WITHOUT
     shows_something = control.passed_commands or (has_report and control.junit and control.junit.passed)
     effect = Effect.NO_WORSE if shows_something else Effect.HIDDEN
-    return ResultVerdict(effect, cause_of(control), control)
+    return ResultVerdict(effect, _name_failure(control), control)
+
+
+def _name_failure(outcome: CommandOutcome) -> str:
+    """Name the failed commands, unless the cause names their tests."""
+    if not outcome.failed_commands or (outcome.junit and outcome.junit.failed):
+        return cause_of(outcome)
+    return f"{describe_failed(sorted(outcome.failed_commands))}: {cause_of(outcome)}"
 
 
 def _name_broken(outcome: CommandOutcome, control: CommandOutcome, regressions: Regressions) -> str:

@@ -14,6 +14,8 @@ class AppliedChanges(msgspec.Struct, frozen=True, kw_only=True):
     """Further changes, which were applied without some earlier ones."""
     commits: tuple[str, ...] = ()
     """Tips of the result branch that were applied whole, with the commits that people had added."""
+    presumed: tuple[int, ...] = ()
+    """The applied changes for which the only evidence is a commit of the user with most of their lines."""
 
     def __contains__(self, number: int) -> bool:
         return number <= self.through or number in self.later
@@ -27,6 +29,7 @@ class AppliedChanges(msgspec.Struct, frozen=True, kw_only=True):
             through=through,
             later=tuple(sorted(number for number in numbers if number > through)),
             commits=tuple(dict.fromkeys((*self.commits, *other.commits))),
+            presumed=tuple(sorted({*self.presumed, *other.presumed})),
         )
 
     def with_numbers(self, numbers: Iterable[int]) -> "AppliedChanges":

@@ -192,6 +192,8 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """If kept work fails the check, it is compared with `commit` alone. False in old logs."""
     has_pull_request: bool = False
     """The workspace has a pull request already, which people may merge while the job works."""
+    left_out: tuple[str, ...] = ()
+    """Sentences for the user on earlier goals that the job starts without, each with its remedy."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

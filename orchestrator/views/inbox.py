@@ -38,6 +38,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.result.carrying import carried_files
+from codeconvoy.workers.result.edited_copies import describe_presumed
 from codeconvoy.workers.result.goals import authors_of_changes
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.result.ledger import ResultLedger
@@ -69,6 +70,7 @@ class BranchInbox:
     """The result is the user's, or has no owner while the user has none for the branch."""
     other_worktree: Path | None = None
     """The worktree that has the branch checked out, if the user is in another one of the repository."""
+    is_branch_gone: bool = False
 
     @property
     def is_idle(self) -> bool:
@@ -95,6 +97,15 @@ class BranchInbox:
     def kept_goals(self) -> list[InboxGoal]:
         """The goals to show: those that the user has dropped are not advertised."""
         return [goal for goal in self.goals if goal.state is not ResultState.DROPPED]
+
+    @property
+    def presumptions(self) -> list[str]:
+        """A sentence for each goal that is presumed applied, in the latest workspace or the one before."""
+        if (ledger := self._workspace) is None:
+            return []
+        recent = (ledger.view.name, ledger.view.base.follows)
+        goals = (goal for goal in self.history if goal.is_presumed and goal.workspace in recent)
+        return [describe_presumed(goal.title, goal.goal_id[:SHORT_ID]) for goal in goals]
 
     @property
     def progress(self) -> str:
@@ -422,6 +433,7 @@ def _assemble(
         workspaces=workspaces,
         needs_switch=not is_checked_out and repository.has_branch(branch.name),
         other_worktree=worktree if is_elsewhere else None,
+        is_branch_gone=repository.has_lost(branch.name),
     )
 
 

@@ -43,6 +43,8 @@ class InboxGoal:
     """It was undone after it was applied, and the user's branch still has it."""
     earlier: ResultState | None = None
     """If a follow-up has stopped, the state of the work that the goal had finished before."""
+    is_presumed: bool = False
+    """Some of its work counts as applied only because a commit of the user resembles it."""
 
     @property
     def goal_id(self) -> str:
@@ -124,7 +126,10 @@ def _settle(attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger]
     if workspace is None:
         job_workspace = view.job.spec.workspace if view.job.spec else ""
         return InboxGoal(goal, view.job, jobs, job_workspace)
-    followed = InboxGoal(goal, view.job, jobs, workspace.view.name)
+    is_presumed = any(
+        one.number in workspace.applied.presumed and workspace.kept_paths(one) for one in changes
+    )
+    followed = InboxGoal(goal, view.job, jobs, workspace.view.name, is_presumed=is_presumed)
     if goal.state.is_open:
         return followed
     if not any(map(workspace.kept_paths, changes)):
@@ -225,6 +230,8 @@ def _on_branch(
     states = {workspace.state_of(change) for change in kept}
     paths = {path for change in kept for path in workspace.kept_paths(change)}
     if states == {ChangeState.APPLIED}:
+        if any(change.number in workspace.applied.presumed for change in kept):
+            return goal.standing_as(ResultState.APPLIED, "applied with your edits")
         return goal.standing_as(ResultState.APPLIED)
     job_ids = {change.job_id for change in kept}
     makers = [view for view, _ in attempts if view.job.job_id in job_ids]

@@ -21,10 +21,10 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.source import Local, locate
-from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity
+from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity, last_workspaces
 from codeconvoy.workers.result.included_work import is_uncommitted_work
 from codeconvoy.workers.result.observing import GitObservation, ResultBranch, observe
-from codeconvoy.workers.runtime.projection.job_index import by_ref
+from codeconvoy.workers.runtime.projection.job_index import by_ref, by_workspace
 from codeconvoy.workers.runtime.projection.job_search import with_workspaces
 from codeconvoy.workers.runtime.projection.protocol import Jobs, WorkspaceView
 
@@ -67,6 +67,15 @@ class UserRepository:
 
     def has_branch(self, name: str) -> bool:
         return self._commit(f"refs/heads/{name}") is not None
+
+    def has_lost(self, ref: str) -> bool:
+        """Return whether a ref is known to be gone: deleted, or renamed without a trace."""
+        return self.is_local and not self.has_branch(ref) and self._commit(ref) is None
+
+    def last_workspaces(self) -> list[str]:
+        if self._repo is None:
+            return []
+        return last_workspaces(self._repo)
 
     def branch_of(self, ref: str) -> UserBranch:
         """Return the branch that work on a ref is for. A tag or a commit stands for the one that has it."""
@@ -138,7 +147,20 @@ async def jobs_in_view(projection: Jobs, directory: Path) -> list[JobState]:
     latest += await _last_jobs(projection, by_ref(owner))
     for name, spelling in product((owner, ""), spellings):
         latest += await _last_jobs(projection, by_ref(name, *spelling))
+    latest += own_jobs(await _jobs_of_lost_branches(projection, repository), owner)
     return await with_workspaces(projection, recent, latest)
+
+
+async def _jobs_of_lost_branches(projection: Jobs, repository: UserRepository) -> list[JobState]:
+    """Return a job of each result whose branch is gone. The current branch may be that one, renamed."""
+    job_ids: list[str] = []
+    for name in await asyncio.to_thread(repository.last_workspaces):
+        job_ids += (await projection.find([by_workspace(name)], 1))[:1]
+    jobs = await projection.load(job_ids)
+    finder = BranchFinder()
+    return await asyncio.to_thread(
+        lambda: [job for job in jobs if job.spec and repository.has_lost(finder.place_of(job)[1])]
+    )
 
 
 async def _last_jobs(projection: Jobs, prefix: str) -> Sequence[JobState]:

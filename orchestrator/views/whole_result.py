@@ -36,13 +36,14 @@ class WholeResult(NamedTuple):
     """Nothing is pending, since the user has deleted or reset the result branch."""
     is_of_other_branch: bool = False
     """The branch has had no job, so the latest one of any branch stands in."""
+    presumptions: Sequence[str] = ()
 
     @property
     def notes(self) -> tuple[str, ...]:
         if not self.not_carried:
-            return ()
+            return tuple(self.presumptions)
         titles = quoted_titles(goal.title for goal in self.not_carried)
-        return (f"Not included until you run `convoy update`: {titles}",)
+        return (f"Not included until you run `convoy update`: {titles}", *self.presumptions)
 
 
 async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
@@ -68,7 +69,7 @@ async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
         latest = replace(latest, workspace=replace(latest.workspace, applied=known.applied))
         if known.is_discarded and not parts:
             return WholeResult([ResultPart(latest)], not_carried, is_discarded=True)
-    return WholeResult(parts or [ResultPart(latest)], not_carried)
+    return WholeResult(parts or [ResultPart(latest)], not_carried, presumptions=inbox.presumptions)
 
 
 def _is_replaced(inbox: BranchInbox, workspace: str) -> bool:

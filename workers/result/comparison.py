@@ -211,6 +211,10 @@ def _rewritten_away(
     return {commit.id for commit in commits if _is_among(commit, changes)}
 
 
+def names_task(commit: pygit2.Commit) -> bool:
+    return _TASK.search(trailers.text_of(commit)) is not None
+
+
 def _named_changes(commits: Iterable[pygit2.Commit]) -> set[_NamedChange]:
     changes: set[_NamedChange] = set()
     for text in map(trailers.text_of, commits):
@@ -354,7 +358,7 @@ class _Branch:
     def _completes(self, other: pygit2.Commit, commit: pygit2.Commit) -> bool:
         # Another task may have made the same edit earlier, which this one repeats after an undo.
         head = self._repo[self._head].peel(pygit2.Commit)
-        if _TASK.search(trailers.text_of(other)) and not self._holds(head, commit):
+        if names_task(other) and not self._holds(head, commit):
             return False
         return self._holds(other, commit) and not self._holds(other.parents[0], commit)
 

@@ -7,10 +7,13 @@
 A workspace records the renames that were past when it got its ref. The first other rename away from that name
 is therefore one of its own branch, whatever the clocks show. The git worker records that as `WorkspaceMoved`,
 since reflogs expire. Until then, each reader follows the rename by itself.
+
+Without a reflog, a rename looks like a deletion. The pending goals are then named, and not carried.
 """
 
 import asyncio
 import dataclasses
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -37,8 +40,11 @@ from codeconvoy.workers.git.reflogs import read_reflog
 from codeconvoy.workers.git.renamed_branches import Rename, read_renames
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
+from codeconvoy.workers.runtime.projection.workspace_index import place_of
 
 _HEADS = "refs/heads/"
+_RESULT_BRANCH = re.compile(rb"convoy/([\w.-]+?)(?:\.\d+)?")
+"""Captures the workspace. A number follows if the branch's name was taken."""
 _Request = TypeVar("_Request", JobSpec, ImportWork)
 
 
@@ -190,6 +196,13 @@ class BranchFinder:
 def repository_name(repository: str, identity: BranchIdentity | None = None) -> str:
     """Return one name for all spellings and worktrees of a repository, also for removed worktrees."""
     return RepositoryIdentity(existing_worktree(repository, identity)).name
+
+
+def last_workspaces(repo: pygit2.Repository) -> list[str]:
+    """Return the last workspace of each series that has a result branch, whatever became of its ref."""
+    matches = map(_RESULT_BRANCH.fullmatch, repo.raw_listall_branches())
+    names = (match[1].decode() for match in matches if match)
+    return list({place_of(name)[0]: name for name in sorted(names, key=place_of)}.values())
 
 
 def redirect(request: _Request, base: Base) -> _Request:

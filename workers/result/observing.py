@@ -8,12 +8,13 @@ from typing import NamedTuple
 import pygit2
 
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
-from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.merged import conflicts_of, merge_on
 from codeconvoy.workers.git.reflogs import read_reflog
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.comparison import Comparison, change_of, compare_result, squashed_tips
+from codeconvoy.workers.result.edited_copies import find_edited_copies
 from codeconvoy.workers.result.included_work import has_outdated_base
 from codeconvoy.workers.result.squashes import ResolvedSquash, read_squashes, squashed_commits
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -39,6 +40,8 @@ class ResultBranch(NamedTuple):
     """Recent commits of `HEAD`. They show a branch on which the result was edited before its squash."""
     squashes: tuple[ResolvedSquash, ...] = ()
     is_base_outdated: bool = False
+    may_presume: bool = False
+    """Similar content counts as applied. For a pull request, the forge reports what was merged."""
 
     @classmethod
     def of(cls, repo: pygit2.Repository, view: WorkspaceView, tip: str | None) -> "ResultBranch":
@@ -54,6 +57,7 @@ class ResultBranch(NamedTuple):
             checked_out=_recent_commits(Path(repo.path), "HEAD"),
             squashes=tuple(read_squashes(common)),
             is_base_outdated=has_outdated_base(repo, view.base),
+            may_presume=True,
         )
 
 
@@ -94,6 +98,9 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObse
     if left is None or left.is_applied:
         has_copies = not contains(repo, head, tip or result.published)
         return GitObservation(applied, is_exhausted=True, is_deleted=tip is None, has_copies=has_copies)
+    if presumed := _presumed_changes(repo, result, head, left):
+        applied |= AppliedChanges(later=presumed, presumed=presumed)
+        return observe(repo, result._replace(applied=applied, may_presume=False), head)
     has_copies = bool(_numbers(result, left.copied))
     seen = GitObservation(applied, has_copies=has_copies, has_foreign=bool(left.foreign))
     if not left.conflicts:
@@ -101,6 +108,17 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObse
     # If a person's commit on the result branch conflicts, no change can be applied.
     conflicting = _numbers(result, left.conflicting) or _numbers(result, left.pending)
     return replace(seen, conflicting=conflicting, conflicts=left.conflicts)
+
+
+def _presumed_changes(
+    repo: pygit2.Repository, result: ResultBranch, head: str, left: Comparison
+) -> tuple[int, ...]:
+    if not (result.may_presume and result.tip):
+        return ()
+    own = {commit.id for commit in (*left.pending, *left.copied)}
+    commits = [commit for commit in walk(repo, result.tip, [head]) if commit.id in own][::-1]
+    copies = find_edited_copies(repo, commits, result.tip, head)
+    return tuple(_numbers(result, (commit for commit in left.pending if commit.id in copies)))
 
 
 def returning_paths(

@@ -43,6 +43,7 @@ from codeconvoy.workers.tasks.git_work.carry_plan import add_carry_plan
 from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_pull_request, open_target
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
+from codeconvoy.workers.tasks.git_work.left_out_goals import describe_left_out
 from codeconvoy.workers.tasks.git_work.merged_early import is_merged_early
 from codeconvoy.workers.tasks.git_work.ownership import shared_check
 from codeconvoy.workers.tasks.git_work.pull_request_remote import link_of, open_remote
@@ -104,6 +105,7 @@ async def import_files(
     else:
         source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
         ref = await asyncio.to_thread(ref_name, source, work.ref)
+    before = await access.workspaces.view(task.workspace)
     view, start, commit, is_after_merge = await _enter(access, task, work, source, ref, environment or {})
     await asyncio.to_thread(protect, source, view.base.commit, access.cache)
     selection, seen, linked = await _select(access, view, work, source)
@@ -139,6 +141,8 @@ async def import_files(
     if work.follows_ref and not _is_for_plan(task):
         source = replace(source, commit=result.commit)
         result = await add_carry_plan(access, task, work, source, view, result)
+        left_out = await describe_left_out(access, task, source, view, before)
+        result = msgspec.structs.replace(result, left_out=left_out)
         if work.pull_request is None:  # else `start` compares the ref with the remote itself
             behind = await asyncio.to_thread(describe_behind, source, ref)
             result = msgspec.structs.replace(result, behind=behind)

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_que
 from codeconvoy.orchestrator.views.cost import spending
 from codeconvoy.orchestrator.views.goals import ResultState
 from codeconvoy.orchestrator.views.inbox import BranchInbox
+from codeconvoy.orchestrator.views.titles import quoted_titles
 
 REVIEW_COMMAND = "convoy status --review"
 OTHERS_SHOWN = 5
@@ -68,7 +69,14 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
         yield "", one_line(pull.describe(now))
     if inbox.pull_request is not None and all(pull.url != inbox.pull_request.url for pull in inbox.pulls):
         yield "pr", one_line(inbox.pull_request.url)
+    yield from (("note", one_line(note)) for note in (*inbox.presumptions, *_lost_branch_notes(inbox)))
     yield from next_rows(inbox)
+
+
+def _lost_branch_notes(inbox: BranchInbox) -> Iterator[str]:
+    if inbox.is_branch_gone and inbox.to_apply and inbox.pull_request is None:
+        titles = quoted_titles(goal.title for goal in inbox.to_apply)
+        yield f"The branch {inbox.branch} is gone, so no job carries {titles}"
 
 
 def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Iterator[tuple[str, str]]:
@@ -95,7 +103,7 @@ def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Itera
 def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, now: int, width: int) -> Iterator[Text]:
     """Yield a line for each result besides `main` that waits for something, and for its pull requests."""
     pending = [inbox for inbox in inboxes if inbox.is_pending and inbox is not main]
-    pending.sort(key=lambda inbox: not inbox.is_own)
+    pending.sort(key=lambda inbox: (not inbox.is_own, not inbox.is_branch_gone))
     has_many_repositories = len({inbox.repository for inbox in inboxes}) > 1
     for inbox in pending[:OTHERS_SHOWN]:
         repository = f"{inbox.repository.rstrip('/').rpartition('/')[2]}:" if has_many_repositories else ""
@@ -103,6 +111,7 @@ def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, now: int, wid
         owner = "" if inbox.is_own else inbox.owner or "no owner"
         parts = (name, owner, inbox.progress, inbox.before_next or inbox.next_command)
         yield named_row("also", " · ".join(filter(None, parts)))
+        yield from (named_row("", one_line(note)) for note in _lost_branch_notes(inbox))
         yield from (named_row("", one_line(f"{pull.url} {pull.describe(now)}")) for pull in inbox.open_pulls)
     if (more := len(pending) - OTHERS_SHOWN) > 0:
         yield named_row("also", f"{counted(more, 'more result')}: convoy jobs")

@@ -47,6 +47,7 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
         for skip in after.imported.skipped:
             yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"
     yield from _move(before, after)
+    yield from _left_out(before, after)
     for task_id, state in after.tasks.items():
         yield from _preflight_changes(before.tasks.get(task_id) if before else None, state)
     yield from _prepare_runs(before, after)
@@ -66,6 +67,7 @@ def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     for task_id, state in after.tasks.items():
         yield from _preflight_warnings(before.tasks.get(task_id) if before else None, state)
     yield from _move(before, after)
+    yield from _left_out(before, after)
     yield from _assumptions(before, after)
 
 
@@ -73,6 +75,12 @@ def _move(before: JobState | None, after: JobState) -> Iterator[str]:
     """Yield a line if a running job has left its branch for a new one."""
     if before and before.imported and after.imported and before.imported.choice != after.imported.choice:
         yield plain(f"The job now {after.imported.start}")
+
+
+def _left_out(before: JobState | None, after: JobState) -> Iterator[str]:
+    shown = before.imported.left_out if before and before.imported else ()
+    if after.imported is not None:
+        yield from (plain(sentence) for sentence in after.imported.left_out if sentence not in shown)
 
 
 def _assumptions(before: JobState | None, after: JobState) -> Iterator[str]:

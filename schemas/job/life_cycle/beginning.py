@@ -186,7 +186,10 @@ def _on_imported_again(step: Step, result: Imported) -> None:
         return
     _enter_chosen(step, result)
     _note_work_to_follow(step, result)
-    imported = msgspec.structs.replace(before, commit=result.commit, has_gate=result.has_gate)
+    left_out = tuple(dict.fromkeys((*before.left_out, *result.left_out)))
+    imported = msgspec.structs.replace(
+        before, commit=result.commit, has_gate=result.has_gate, left_out=left_out
+    )
     if result.choice is not None:
         imported = msgspec.structs.replace(
             imported, choice=result.choice, start=result.start, has_pull_request=result.has_pull_request

@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.user_branch import jobs_in_view
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.private_git_server import WRITER, serve_privately
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
@@ -134,3 +135,30 @@ def test_the_users_own_version_of_an_undone_goal_is_not_taken_out(repo, jobs):
     commit(repo, {"a": code("a", 5).encode()})
     assert jobs.apply().outcome == "merged"
     assert texts_of(repo, "HEAD")["a"] == code("a", 5)
+
+
+def test_a_running_job_names_a_goal_that_is_squashed_meanwhile(repo, jobs):
+    first = jobs.run("a", **OWN)
+    jobs.wait(jobs.memory.pause.acquire())
+    job_id = jobs.submit(jobs.spec("b", **OWN))
+    jobs.wait(jobs.memory.until(lambda: jobs.fleet.jobs().imported(job_id)))
+    commit(repo, {"a": code("a", 5).encode()})
+    jobs.memory.pause.release()
+    assert advised(jobs.wait(jobs.memory.end_of(job_id)), "a") == goal_ids(first)["a"][:8]
+    assert len(jobs.rounds) == 2
+
+
+def test_goals_of_a_branch_that_was_renamed_at_a_url_are_named(repo, jobs, tmp_path, monkeypatch):
+    git(tmp_path, "clone", "--bare", str(repo), "shop.git")
+    with serve_privately(tmp_path) as host:
+        (tmp_path / "logins").write_text(f"http://{WRITER}@{host}\n")
+        (tmp_path / "config").write_text(f"[credential]\nhelper = store --file {tmp_path}/logins\n")
+        monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(tmp_path / "config"))
+        jobs.repo = f"http://{host}/shop.git"
+        jobs.run("a", **OWN)
+        git(tmp_path / "shop.git", "branch", "-m", "better")
+        job = jobs.run("b", **OWN)
+        jobs.repo = repo
+        assert "feature · 1 of 1 ready" in status(jobs)
+        jobs.apply(advised(job, "a"))
+    assert texts_of(repo, "HEAD")["a"] == code("a")

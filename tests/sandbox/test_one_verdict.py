@@ -184,6 +184,26 @@ def test_a_clone_that_lacks_the_base_of_its_pull_request_gets_a_check_that_runs(
 
 
 @pytest.mark.node
+@pytest.mark.extended
+@pytest.mark.parametrize("is_update", [False, True])
+def test_a_pull_request_loses_a_goal_that_its_base_has_picked_and_reverted(jobs, server, is_update):
+    first = jobs.run("sign bob", "write b", pull_request=PullRequestSpec())
+    branch = first.published.branch
+    git(jobs.repo, "cherry-pick", "-x", git(jobs.repo, "log", "-1", "--format=%H", branch, "--", "list"))
+    git(jobs.repo, "revert", "--no-edit", "HEAD")
+    git(server, "fetch", str(jobs.repo), "main:main")
+    if is_update:
+        succeeded(jobs.update(first))
+        assert texts_of(server, branch)["list"] == "names:\n"
+    succeeded(jobs.run("sign cay", pull_request=PullRequestSpec()))
+    succeeded(jobs.run("write c", pull_request=PullRequestSpec()))
+    files = texts_of(server, branch)
+    assert (files["list"], files["b"], len(jobs.rounds)) == ("names: cay\n", "b\n", 4)
+    git(server, "merge-base", "--is-ancestor", first.published.commit, branch)
+    assert jobs.audit().clean
+
+
+@pytest.mark.node
 def test_an_update_of_a_pull_request_takes_neither_an_older_nor_an_unpushed_check(jobs, server):
     commit(jobs.repo, NEW_SCRIPT)
     first = jobs.run("call a", check="sh tests.sh", pull_request=PullRequestSpec())

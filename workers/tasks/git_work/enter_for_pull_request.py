@@ -24,6 +24,7 @@ from codeconvoy.workers.tasks.git_work.choose_workspace import (
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace, take_in_ref
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
+from codeconvoy.workers.tasks.git_work.removed_work import take_out_removed_work
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
 _STEM_CHARS = 80
@@ -87,6 +88,9 @@ async def enter_for_pull_request(
     tip = await asyncio.to_thread(branch_tip, remote.source, view.base.branch)
     for commit in dict.fromkeys(filter(None, (entered.commit, tip))):
         await remote.check_branch(view, commit)
+    # Only the remote's base counts: a goal that was tried and reverted in a clone stays in the pull request.
+    if work.follows_ref and view.has_pull_request and entered.commit == remote.base_tip:
+        await take_out_removed_work(remote.access, view.name, remote.base_source)
     only_pushed = "; the remote is not on a forge with a token, so the branch will only be pushed"
     start = entered.start + only_pushed if remote.forge is None else entered.start
     return entered._replace(view=await remote.access.view(view.name), start=start)

@@ -34,7 +34,7 @@ async def describe_left_out(
         sentences += await _describe_presumed(access, task, replaced, ())
     for name in await asyncio.to_thread(last_workspaces, source.repo):
         other = await read_followed(access.workspaces, name)
-        if other and await asyncio.to_thread(_has_lost_branch, other, view, source):
+        if other is not None and await asyncio.to_thread(_has_lost_branch, other, view, source):
             sentences += await _describe_pending(access, task, source, other)
     if (more := len(sentences) - _MAX_SENTENCES) > 0:
         return (*sentences[:_MAX_SENTENCES], f"For {more} more, see `convoy status`")

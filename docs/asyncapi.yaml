@@ -626,6 +626,38 @@ components:
       enum:
       - eventual
       - strong
+    DirectoryCheck:
+      title: DirectoryCheck
+      description: The check of one directory. The fields mean what those of a job mean.
+      type: object
+      properties:
+        directory:
+          type: string
+          default: ''
+        check:
+          anyOf:
+          - type: string
+          - type: object
+            additionalProperties:
+              type: string
+          default: ''
+        prepare:
+          type: string
+          default: ''
+        prepare_inputs:
+          type: array
+          items:
+            type: string
+          default: []
+        check_report:
+          type: string
+          default: ''
+        services:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/ServiceSpec'
+          default: {}
+      required: []
     Example:
       title: Example
       description: 'The changes that a campaign''s agents are shown: those of its groundwork, or else of its pilot.'
@@ -1062,6 +1094,7 @@ components:
               tokens: 0
               seconds: 0
               task_usd: 0.0
+            other_checks: []
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1636,6 +1669,13 @@ components:
             tokens: 0
             seconds: 0
             task_usd: 0.0
+        other_checks:
+          description: The checks that convoy.toml has now for the other directories in which jobs of the result
+            began.
+          type: array
+          items:
+            $ref: '#/components/schemas/DirectoryCheck'
+          default: []
       required: []
       additionalProperties: false
     RetryCommand:

@@ -102,6 +102,30 @@ class Paused(Unavailable):
 class Outage(Paused):
     """A git host, a forge or a package index is unavailable. The work waits for it, and holds no slot."""
 
+    SHORT_PATIENCE = 45.0
+    """The `patience` with an address or a command that has never worked, and may be mistyped."""
+    patience = 3600.0
+    """The seconds after which a waiting task fails."""
+
+    def __init__(self, service: str, reason: str, remedy: str, *, retry_within: float | None = 15.0) -> None:
+        super().__init__(service, reason, remedy, retry_within=retry_within)
+
+
+class Unreachable(Outage):
+    """A git host or a forge can't be reached. A wrong address looks the same."""
+
+
+class NoAnswer(Unreachable):
+    """A request to a git host or a forge has timed out."""
+
+
+class RateLimited(Unavailable):
+    """A forge has asked for a wait of some seconds."""
+
+    def __init__(self, service: str, reason: str, seconds: float) -> None:
+        super().__init__(service, reason, f"Wait {seconds:.0f} s", retry_within=seconds)
+        self.seconds = seconds
+
 
 class NotStarted(Unavailable):
     """Work could not start on this worker. Another worker shows whether the fault is this one's."""

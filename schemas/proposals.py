@@ -421,3 +421,5 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     """The runs in `output`."""
     edited_by: str = ""
     """The person who has edited this draft and handed it back. Its agent runs only if it has a fault."""
+    is_unjudged: bool = False
+    """The agent has finished its turn, but an outage has kept the hooks or the check from judging it."""

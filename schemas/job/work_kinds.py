@@ -54,6 +54,8 @@ class WorkRules:
     is_shared: bool = False
     """The work serves all rounds of its workspace, in one lane. It writes its own records, and neither the
     deadline nor the answer of its round stops it."""
+    may_pause: bool = True
+    """The job needs this work, so it is paused while the work waits for an outage."""
 
 
 _KINDS: Mapping[type[tasks.Work], WorkRules] = {
@@ -134,6 +136,7 @@ def kind_of(work: tasks.Work) -> WorkRules:
         case tasks.ReviewWork(ballots=ballots) if ballots:
             return replace(kind, label="arbitration")
         case tasks.PublishWork(is_interim=True):  # the job publishes again at its end
+            kind = replace(kind, may_pause=False)
             return replace(kind, follows_close=False, survives_cancel=False, extra_rounds=0, waits_for=())
         case tasks.MergeWork(merge=merge) if merge.strategy is Strategy.SEMANTIC:
             return replace(kind, is_stored=True)

@@ -9,14 +9,10 @@ import random
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 
-from codeconvoy.workers.checks import time_limits
-from codeconvoy.workers.checks.runs import preparation
-from tests.support.processes.command_line import run_command_line
-from tests.support.processes.fleets import CORE, ProcessFleet, forked
+from tests.support.processes.fleets import CORE, ProcessFleet
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.seeds import seeds
 from tests.support.servers.registry import serve_registry
@@ -163,15 +159,6 @@ def draw_changes(project, chance):
     ]
 
 
-def run_without_waiting_for_outages():
-    """Run `convoy`. The test's registry is never down, so a failed install would only fail again.
-
-    tests/unit/workers/gate/test_doubts.py and tests/sandbox/test_prepare_runs.py test the retries.
-    """
-    with patch.object(preparation, "RETRY_SECONDS", ()), patch.object(time_limits, "PATIENCE_SECONDS", 0):
-        run_command_line()
-
-
 @pytest.fixture
 def tools(monkeypatch):
     """The variables that lead all package managers to a registry on loopback, and nowhere else."""
@@ -234,7 +221,6 @@ def test_a_job_succeeds_if_and_only_if_a_fresh_clone_passes(
         tmp_path / "fleet",
         roles=ROLES,
         environment=with_empty_home(),
-        program=forked(run_without_waiting_for_outages),
     ) as fleet:
         fleet.share(*CORE, "script")
         for change, is_sound in draw_changes(project, chance):

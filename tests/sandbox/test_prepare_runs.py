@@ -1,4 +1,4 @@
-"""`prepare` runs when it must, the log has the reason, and a failed download is retried."""
+"""`prepare` runs when it must, the log has the reason, and an outage is waited for."""
 
 import asyncio
 import http.server
@@ -8,10 +8,12 @@ import threading
 
 import pytest
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, Outage
 from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.checks.runs import preparation
+from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.sandbox import addresses
 from codeconvoy.workers.sandbox.command_log import CommandLog
@@ -114,7 +116,7 @@ def test_folders_that_only_a_result_has_are_writable(tmp_path):
 
 
 @pytest.fixture
-def mirror(project, monkeypatch):
+def mirror(project):
     """Return the statuses with which a mirror will answer, and a command that downloads from it."""
     statuses = []
 
@@ -123,7 +125,6 @@ def mirror(project, monkeypatch):
             self.send_response(statuses.pop(0))
             self.end_headers()
 
-    monkeypatch.setattr(preparation, "RETRY_SECONDS", (0, 0))
     with http.server.HTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever).start()
         url = f"http://127.0.0.1:{server.server_port}/"
@@ -132,38 +133,46 @@ def mirror(project, monkeypatch):
         server.shutdown()
 
 
-def test_a_failed_download_is_retried_on_a_fresh_checkout(project, mirror):
+def as_worker(project, command, **options):
+    project.preparations.outages = InstallOutages(project.snapshots, jobs=None)
+    return SnapshotCommands(project.preparations, CheckSetup(prepare=command), **options)
+
+
+def test_a_failed_download_pauses_the_preflight_after_one_try(project, mirror):
     statuses, command = mirror
-    statuses += [503, 429, 200]
-    _, second, third = reasons(project, command)
-    assert "503: Service Unavailable); attempt 2 of 3" in second
-    assert "429: Too Many Requests); attempt 3 of 3" in third
+    statuses += [503, 200]
+    commands = as_worker(project, command)
+    with pytest.raises(Outage, match="HTTP Error 503"):
+        asyncio.run(run_preflight(commands, project.tree()))
+    assert not asyncio.run(commands.has_installed(project.tree()))
+    assert asyncio.run(run_preflight(commands, project.tree())).passed
+    assert asyncio.run(commands.has_installed(project.tree()))
 
 
-def test_retries_end_and_do_not_depend_on_the_wording(project, mirror):
+def test_hooks_wait_for_an_outage_although_the_head_is_in_the_cache(project, mirror):
     statuses, command = mirror
-    statuses += [404, 503, 502, 200]
-    with pytest.raises(AgentError, match="HTTP Error 502"):
-        project.prepare(command)
-    assert statuses == [200]
+    statuses += [200, 503, 503]
+    project.prepare(command)
+    hooks = HookRunner("true", as_worker(project, command), 60)
+    with pytest.raises(Outage):
+        asyncio.run(hooks.run(project.tree(), edited(project, {"package.json": b"[]"})))
+    assert statuses == []
 
 
-def test_the_preflight_names_the_network_and_the_retries(project, mirror):
+def test_the_preflight_names_the_network(project, mirror):
     statuses, command = mirror
-    statuses += [503] * 3
+    statuses += [503]
     commands = SnapshotCommands(project.preparations, CheckSetup(prepare=command))
     result = asyncio.run(run_preflight(commands, project.tree()))
     assert not result.executed
     assert "HTTP Error 503" in result.reason
     assert "network" in result.remedy
-    assert "retries" in result.remedy
 
 
 def test_a_name_server_that_does_not_answer_is_a_failure_of_the_network(project, monkeypatch):
     async def look_up(host):
         raise socket.gaierror(socket.EAI_AGAIN, "no answer")
 
-    monkeypatch.setattr(preparation, "RETRY_SECONDS", (0, 0))
     monkeypatch.setattr(addresses, "_look_up", look_up)
     project.preparations = preparation.Preparations(project.root)  # without this machine's proxy
     with pytest.raises(AgentError, match="no answer") as raised:
@@ -171,11 +180,9 @@ def test_a_name_server_that_does_not_answer_is_a_failure_of_the_network(project,
     assert raised.value.may_be_outage
 
 
-def test_a_prepare_that_has_not_used_the_network_is_not_retried(project):
-    log = CommandLog()
+def test_a_prepare_that_has_not_used_the_network_is_no_outage(project):
     with pytest.raises(AgentError, match="Service Unavailable"):
-        asyncio.run(project.preparations.get("echo 503 Service Unavailable; false", project.tree(), log=log))
-    assert b"attempt" not in log.content()
+        asyncio.run(as_worker(project, "echo 503 Service Unavailable; false").prepare(project.tree()))
 
 
 def test_a_reused_prepare_is_one_line_of_the_output(project):

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, Self
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, NoSandbox, ServiceFailed
+from codeconvoy.schemas.errors import AgentError, NoSandbox, Outage, ServiceFailed
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
@@ -24,6 +24,7 @@ from codeconvoy.workers.checks.runs.passes import CommandPasses, Reuse
 from codeconvoy.workers.checks.runs.preparation import (
     Preparations,
     PrepareCutShort,
+    PrepareFailed,
     outcome_of_prepare,
 )
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
@@ -49,7 +50,7 @@ class SharedPrepare:
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
-        self._result: Prepared | AgentError | None = None
+        self._result: Prepared | AgentError | Outage | None = None
 
     async def get(self, commands: "SnapshotCommands", tree: SnapshotTree) -> Prepared | None:
         """Return or raise what `SnapshotCommands.prepare` does."""
@@ -57,9 +58,9 @@ class SharedPrepare:
             if self._result is None:
                 try:
                     self._result = await commands.prepare(tree)
-                except AgentError as error:
+                except (AgentError, Outage) as error:
                     self._result = error
-        if isinstance(self._result, AgentError):
+        if isinstance(self._result, AgentError | Outage):
             raise self._result
         return self._result
 
@@ -102,7 +103,35 @@ class SnapshotCommands:
 
         Raises:
             AgentError: the command has failed.
+            Outage: it fails without any change too, and has used the network.
         """
+        began = asyncio.get_running_loop().time()
+        try:
+            return await self._prepare(tree)
+        except PrepareFailed as failed:
+            outages = self.preparations.outages
+            is_in_doubt = failed.may_be_outage and not failed.remedy
+            if outages and is_in_doubt and await outages.should_wait(self, failed.command, tree, began):
+                reason = f"prepare fails without any change: {failed.cause}"
+                raise Outage(
+                    "package index", reason, "It is retried, since the index may be down"
+                ) from failed
+            raise
+
+    async def fails_online(self, tree: SnapshotTree) -> bool:
+        self.log.note("[prepare runs again, on the base commit]")
+        try:
+            await replace(self, is_fresh=True)._prepare(tree)
+        except PrepareFailed as failed:
+            return failed.may_be_outage
+        return False
+
+    async def has_installed(self, tree: SnapshotTree) -> bool:
+        setup = self.setup
+        has_result = self.preparations.has_result
+        return await asyncio.to_thread(has_result, setup.prepare, tree, setup.directory, setup.prepare_inputs)
+
+    async def _prepare(self, tree: SnapshotTree) -> Prepared | None:
         setup = self.setup
         if not setup.prepare:
             return None

@@ -29,7 +29,7 @@ This is below `OVERDUE_FACTOR`, since the run without the change may itself be a
 SILENT_SHARE = 0.25
 """A run that has printed nothing in this last part of its time seems to hang."""
 PATIENCE_SECONDS = 180.0
-"""The time for which a failure that may be an outage is retried."""
+"""The time for which the gate waits for a red head to recover."""
 MIN_PAUSE_SECONDS = 5.0
 MAX_PAUSE_SECONDS = 45.0
 

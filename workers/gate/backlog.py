@@ -45,8 +45,6 @@ class Backlog:
     """When edits were found slow, by their fingerprint."""
     _failed_warm: LRUCache[object, float] = field(default_factory=_remember)
     """When edits were sent back for a warm run, by their fingerprint."""
-    _uninstalled: LRUCache[object, float] = field(default_factory=_remember)
-    """When a job's edits were first postponed because they can't be installed."""
     _asked: LRUCache[object, float] = field(default_factory=_remember)
     """When a task was asked about a doubt."""
     _blocked: dict[str, float] = field(default_factory=dict)
@@ -83,13 +81,12 @@ class Backlog:
     def standing_of(self, item: Stacked, now: float, patience: float) -> Standing:
         entry = item.entry
         ticket = self._tickets[entry.proposal]
-        waits = {Doubt.INSTALL: self._uninstalled.get((entry.job_id, ticket.edits), now)}
-        if ticket.due is not None:  # so every proposal that came later has had its try
-            waits[Doubt.HEAD] = self._blocked.get(entry.job_id, now)
+        was_postponed = ticket.due is not None  # so every proposal that came later has had its try
+        has_waited = was_postponed and now - self._blocked.get(entry.job_id, now) >= patience
         has_agent = not item.proposed.terms.may_be_slow or (entry.task_id, Doubt.SLOW) in self._asked
         return Standing(
             since=ticket.since,
-            expired={doubt for doubt, begun in waits.items() if now - begun >= patience},
+            expired={Doubt.HEAD} if has_waited else set(),
             free={doubt for doubt in Doubt if has_agent and (entry.task_id, doubt) not in self._asked},
             has_agent=has_agent,
             is_slow=self.is_slow(entry),
@@ -100,11 +97,8 @@ class Backlog:
         ticket.since = order
         if doubt is Doubt.SLOW:
             self._slow[ticket.edits] = now
-        elif doubt is Doubt.HEAD:
-            ticket.due = now + pause_after(now - self._blocked.setdefault(entry.job_id, now))
         else:
-            begun = self._uninstalled.setdefault((entry.job_id, ticket.edits), now)
-            ticket.due = now + pause_after(now - begun)
+            ticket.due = now + pause_after(now - self._blocked.setdefault(entry.job_id, now))
 
     def note_question(self, entry: QueueEntry, doubt: Doubt, now: float) -> None:
         """Note that a proposal is sent back in spite of a doubt."""

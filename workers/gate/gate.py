@@ -68,7 +68,6 @@ MAX_WAIT_RUNS = 2
 """The longest wait, in runs, for the last changes of a job while they are checked after their turns."""
 _WAITS_FOR = {
     Doubt.HEAD: f"it waits, because {RED_HEAD}",
-    Doubt.INSTALL: "it is tried again for some minutes, because of a failure that may be an outage",
     Doubt.SLOW: "it makes the check slower, so it is checked after the others",
 }
 

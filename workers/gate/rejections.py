@@ -13,7 +13,7 @@ from codeconvoy.workers.gate.search import SendBack
 
 _ADVICE = {
     Doubt.INSTALL: (
-        "The project could not be set up with your change, in several tries. Without it, that works. If the "
+        "The project could not be set up with your change, in two tries. Without it, that works. If the "
         "cause is an outage and not your change, keep the change as it is, and just say so."
     ),
     Doubt.SLOW: SLOW_ADVICE,

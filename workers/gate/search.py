@@ -4,7 +4,7 @@
 2. After a failure, the search narrows down to the first proposal. `recheck` and warm runs only guide it.
 3. If that proposal fails a warm run that the head passes, its agent gets the output, once for free.
    It is blamed if it fails, a new run of the head does not, and it fails again alone.
-4. If it can't be installed or is slow, it waits behind the others. Then its agent is asked, once for free.
+4. If it is slow, it waits behind the others. If it hangs or can't be installed, its agent gets a free round.
 5. On a red head, a change that breaks no further test of the report lands. Without a report, nothing else
    lands if the workspace has ever passed. If it has not, changes land one at a time. Goals that were carried
    or updated keep their pass, but on a red branch of the user, the named commands that pass can judge them.
@@ -233,8 +233,6 @@ def _judge_first(evidence: Evidence) -> Move:
     last = alone[-1]
     first = evidence.first
     doubt = _doubt_about(last)
-    if last.may_be_outage and Doubt.INSTALL not in first.expired:
-        return Postpone(Doubt.INSTALL, last)
     if doubt is Doubt.SLOW and not (first.has_agent and is_overdue(last, control)):
         return Postpone(doubt, last)
     if doubt is Doubt.SLOW and doubt in first.free:

@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from codeconvoy.schemas.errors import BadInput, Exhausted, Unavailable
+from codeconvoy.schemas.errors import BadInput, Exhausted, NoAnswer, Unavailable
 from codeconvoy.workers.disk_space import NO_ROOM_MESSAGE
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
@@ -156,9 +156,10 @@ def git(
             own_session=True,  # so that no helper (ssh, remote-https) is left behind
         )
     except ProgramTimeout as late:
-        raise Unavailable(
-            "git", f"`git {arguments[0]}` took over {deadline:.0f} seconds", "Try again, or see why"
-        ) from late
+        reason = f"`git {arguments[0]}` took over {deadline:.0f} seconds"
+        if arguments[0] in _CONNECTING:
+            raise NoAnswer("git remote", reason, "Check the network and the server") from late
+        raise Unavailable("git", reason, "Try again, or see why") from late
     except OSError as error:
         raise Unavailable("git", f"it can't be started: {error}", "Install git") from error
     if done.status != 0:

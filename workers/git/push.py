@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pygit2
 
-from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
+from codeconvoy.schemas.errors import BadInput, CheckedOut, Unreachable
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.source import Remote, Source, remote_refs_of
 
@@ -96,4 +96,4 @@ def is_outage(output: str) -> bool:
 
 def _raise_if_outage(failed: GitFailed) -> None:
     if is_outage(failed.output):
-        raise Unavailable("git remote", failed.reason, "Check the network and the server") from failed
+        raise Unreachable("git remote", failed.reason, "Check the network and the server") from failed

@@ -22,7 +22,7 @@ import filelock
 import pygit2
 from pygit2.enums import RepositoryOpenFlag
 
-from codeconvoy.schemas.errors import AccessDenied, BadInput, Unavailable
+from codeconvoy.schemas.errors import AccessDenied, BadInput, Unavailable, Unreachable
 from codeconvoy.workers.git.command import (
     DEADLINE_SECONDS,
     GitFailed,
@@ -295,7 +295,7 @@ def explained(failed: GitFailed) -> BadInput | Unavailable:
         return BadInput("repository", failed.reason, "Check the URL, and that git may read it")
     if _DENIED.search(failed.output):
         return AccessDenied(failed.output)
-    return Unavailable("git remote", failed.reason, "Check the network, and git's credentials for it")
+    return Unreachable("git remote", failed.reason, "Check the network, and git's credentials for it")
 
 
 def _split_url(url: str) -> "_Url":

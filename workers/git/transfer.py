@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import pygit2
 
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, Unavailable, Unreachable
 from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
 from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.linked_worktrees import common_directory
@@ -151,7 +151,7 @@ class GitServer:
         except GitFailed as failed:
             redact = Redactor(url_secrets(self.url))
             if is_outage(failed.output):
-                raise Unavailable(
+                raise Unreachable(
                     "git remote", redact(failed.reason), "Check the network and the server" + self._ignored()
                 ) from failed
             reason = f"{doing} {without_login(self.url)} is refused:\n{redact(failed.output)}\n"

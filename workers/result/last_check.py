@@ -10,7 +10,6 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.blame import Blame, judge_head
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
-from codeconvoy.workers.checks.time_limits import patience_within, pause_after
 from codeconvoy.workers.result.verdict import ResultRun, judge_result
 
 RunCheck = Callable[[float, Reuse], Awaitable[CommandOutcome]]
@@ -33,21 +32,17 @@ async def run_last_check(
 ) -> Checked:
     """Run the check until it passes, its failure is certain, or `seconds` leave no time for another run."""
     clock = asyncio.get_running_loop().time
-    began = clock()
-    ends = began + seconds
+    ends = clock() + seconds
     outcomes: list[CommandOutcome] = []
     while True:
         begun = clock()
         last = await run(ends - begun, Reuse.NONE if outcomes else Reuse.SAME_TREE)
         outcomes.append(last)
         took = clock() - begun
-        waited = clock() - began
         if last.has_passed or clock() + took >= ends:
             return _as_checked(last, snapshot)
-        if last.may_be_outage and waited < patience_within(seconds):
-            await asyncio.sleep(min(pause_after(waited), (ends - clock()) / 2))
         # A comparison repeats the run by itself, after the control run.
-        elif (read_control and not is_flaky) or judge_head(outcomes, is_flaky=is_flaky) is not None:
+        if (read_control and not is_flaky) or judge_head(outcomes, is_flaky=is_flaky) is not None:
             break
     if read_control is None:
         return _as_checked(last, snapshot)

@@ -13,6 +13,7 @@ from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
 from codeconvoy.workers.agents.model.repo_map.mapper import Mapper, RedisMaps
 from codeconvoy.workers.campaigns.runner import SandboxFinders
 from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent import CodingAgent
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
@@ -49,6 +50,7 @@ from codeconvoy.workers.tasks.git_work.publish_pull_request import Describe
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.merge_work.executor import MergeTasks
+from codeconvoy.workers.tasks.outage_limit import OutageLimit
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.task_handler import Executor, TaskHandler
 
@@ -124,7 +126,7 @@ class Handlers:
     def for_executor(self, executor: Executor) -> TaskHandler:
         fleet = self._fleet
         return TaskHandler(
-            executor,
+            OutageLimit(executor, fleet.jobs()),
             codec=fleet.codec,
             workspaces=self.workspaces,
             records=self.records,
@@ -151,8 +153,8 @@ class Handlers:
         redact = self._fleet.redact
         settings = self._fleet.settings
         outputs = CommandOutputs(self.writer, redact)
-        preparations = preparations_of(settings)
         snapshots = Snapshots(self.files)
+        preparations = preparations_of(settings, InstallOutages(snapshots, self._fleet.jobs()))
         finders = SandboxFinders(preparations)
         sandboxed = SandboxTasks(
             self.files,
@@ -197,6 +199,7 @@ class Handlers:
         settings = self._fleet.settings
         program, _ = coding_agent(role, fleet.credentials)
         access = agent_access(role, fleet.credentials)
+        checkouts = Checkouts(self.files)
         proxy = ModelProxy(program.model, access, chain, has_internet=program.has_internet, pause=pause)
         # The defaults are for models without a checkout: they ask for unittest, and one file a task.
         instructions = "" if role.prompt in DEFAULT_PROMPTS.values() else role.prompt
@@ -205,8 +208,8 @@ class Handlers:
             instructions=instructions,
             workspaces=self.workspaces,
             records=self.records,
-            checkouts=Checkouts(self.files),
-            preparations=preparations_of(settings),
+            checkouts=checkouts,
+            preparations=preparations_of(settings, InstallOutages(checkouts.snapshots, fleet.jobs())),
             proxy=proxy,
             writer=self.writer,
             activities=RedisActivities(fleet.redis, fleet.redis_prefix, fleet.redact),

@@ -2,6 +2,7 @@
 
 import os
 
+from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
@@ -12,7 +13,7 @@ def toolchains_of(sandbox: SandboxSettings) -> Toolchains:
     return find_toolchains(os.environ, sandbox.paths, sandbox.variables, sandbox.mirrors, sandbox.files)
 
 
-def preparations_of(settings: WorkerSettings) -> Preparations:
+def preparations_of(settings: WorkerSettings, outages: InstallOutages | None = None) -> Preparations:
     sandbox = settings.sandbox
     policy = SandboxPolicy(
         toolchains_of(sandbox),
@@ -21,4 +22,4 @@ def preparations_of(settings: WorkerSettings) -> Preparations:
         sandbox.overlay_files,
         sandbox.agent_downloads,
     )
-    return Preparations(settings.cache, policy, sandbox.prepared_megabytes)
+    return Preparations(settings.cache, policy, sandbox.prepared_megabytes, outages)

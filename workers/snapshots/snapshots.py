@@ -23,6 +23,7 @@ from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.git.attributes import FILE_NAME
 from codeconvoy.workers.git.contents import changed_since, open_with, read_blob
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.git.host_pause import HostPause, host_part
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import open_source
@@ -210,6 +211,7 @@ class Snapshots:
 
     def __init__(self, files: FileReader) -> None:
         self._files = files
+        self._host_pause = HostPause()
         self._known = LRUCache[str, _Known](_KEPT)
         self._in_use = weakref.WeakValueDictionary[tuple[str, str], WorkspaceRepositories]()
         """The open repositories by workspace and base commit. A running sandbox can't switch to another
@@ -285,7 +287,8 @@ class Snapshots:
                     )
                 return _Known(base.commit, repository, repository.new_contents(), forgotten_at)
 
-            known = await asyncio.to_thread(begin)
+            with self._host_pause.obeying(host_part(base.repository)):
+                known = await asyncio.to_thread(begin)
             self._in_use[workspace, base.commit] = known.repositories
         self._known[workspace] = known
         return known

@@ -12,7 +12,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.upkeep import PullVisit, PullWork
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, RateLimited, Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.pull_records import PullReport, PullStage
 from codeconvoy.schemas.pull_request.polling import (
@@ -26,7 +26,6 @@ from codeconvoy.schemas.pull_request.polling import (
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.tasks.git_work.forge_pause import rate_limit_seconds
 
 VISIT_SECONDS = 900.0
 """The time limit of a visit, which may fetch a repository and several logs."""
@@ -128,9 +127,9 @@ class HostPolls:
         except TimeoutError:
             return PullReport(detail=f"there was no answer within {VISIT_SECONDS:.0f} s", memory=visit.memory)
         except (BadInput, Unavailable) as error:
-            if isinstance(error, Unavailable) and (seconds := rate_limit_seconds(error)):
+            if isinstance(error, RateLimited):
                 self._rate_limit = error
-                self._limited_until = self._now() + 1000 * seconds
+                self._limited_until = self._now() + 1000 * error.seconds
             return self._unknown(visit, error)
 
     def _unknown(self, visit: PullVisit, error: BadInput | Unavailable) -> PullReport:

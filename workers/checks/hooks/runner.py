@@ -5,7 +5,8 @@ import os
 import posixpath
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from functools import partial
 
 import msgspec
@@ -158,7 +159,10 @@ class HookRunner:
             tools = await self._install(before, after)
         except AgentError as error:
             outcome = outcome_of_prepare(error)
-            if outcome.may_be_outage:  # the control run would find its results in the cache
+            if isinstance(error, PrepareFailed) and error.may_be_outage:
+                if error.command == setup.prepare:
+                    with suppress(AgentError):  # this control run raises `Outage` if the edits are sound
+                        await replace(commands, is_fresh=True).prepare(before)
                 return HookResult(problem=outcome.cause)
             if isinstance(error, PrepareFailed) and error.command == manager.install:
                 return HookResult(error.describe("their installation"), cause=outcome.cause)

@@ -28,7 +28,7 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missin
 
 CHECK_SECONDS = 180.0
 """A check that runs this long has shown that it starts, and agents don't wait for its end."""
-_OUTAGE_REMEDY = "If the network or a package index is down, try again later: retries did not help"
+_OUTAGE_REMEDY = "If the network or a package index is down, try again later"
 _REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
 
 

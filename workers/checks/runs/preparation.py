@@ -16,6 +16,7 @@ from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.checks.runs.causes import find_cause, shorten
 from codeconvoy.workers.checks.runs.cores import Cores
 from codeconvoy.workers.checks.runs.failed_installs import FailedInstalls
+from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.checks.runs.toolchain_builds import ToolchainBuilds
@@ -39,8 +40,6 @@ from codeconvoy.workers.sandbox.limits import FOR_PREPARE, PREPARED_MEGABYTES
 from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
-RETRY_SECONDS = (2.0, 8.0)
-"""The pause before each further attempt of a `prepare` that has used the network and failed."""
 _MEGABYTE = 1024**2
 _EXCERPT_CHARS = 1000
 _FIRST_RUN = "this worker has no result of it for these tools"
@@ -144,9 +143,15 @@ class Preparations:
     """Runs `prepare` commands, in a sandbox with the web and without keys."""
 
     def __init__(
-        self, cache: Path, policy: SandboxPolicy = STRICT, megabytes: int = PREPARED_MEGABYTES
+        self,
+        cache: Path,
+        policy: SandboxPolicy = STRICT,
+        megabytes: int = PREPARED_MEGABYTES,
+        outages: InstallOutages | None = None,
     ) -> None:
         """Keep up to `megabytes` of results in the worker's cache, which several processes may use."""
+        self.outages = outages
+        """None outside a fleet, where nothing waits for an outage."""
         self.policy = policy
         """A result only works in a sandbox with the policy under which it was made."""
         self._cache = PreparedCache(cache / "prepared", megabytes * _MEGABYTE)
@@ -192,7 +197,10 @@ class Preparations:
             if cached is None:
                 explanation = _FRESH_RUN if fresh else await asyncio.to_thread(self._explain, run)
                 await log.announce_prepare(explanation)
-                prepared = await self._make_with_retries(run)
+                older = await asyncio.to_thread(self._cache.find, key, run.may_use)
+                prepared = await self._make(replace(run, log=CommandLog(log.write)), older)
+                if self.outages is not None:
+                    self.outages.note_pass(command, tree)
                 await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, prepared.manifest))
                 return prepared
         log.note("[prepare is reused: none of its inputs has changed]")
@@ -205,6 +213,12 @@ class Preparations:
         if self._find(_Run(command, tree, directory, key, selected, CommandLog(), is_fresh=False)):
             return 0.0
         return self.latest_seconds(command, tree, directory)
+
+    def has_result(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> bool:
+        """Return whether a command has passed here with the inputs of a tree. This blocks."""
+        wanted = digest(select_inputs(command, inputs, directory, tree))
+        key = self.key(command, tree, directory)
+        return self._cache.find(key, lambda result: result.inputs == wanted) is not None
 
     def latest_seconds(self, command: str, tree: SnapshotTree, directory: str) -> float:
         """Return the seconds of a command's latest run; 0 if there is none. This blocks."""
@@ -245,19 +259,6 @@ class Preparations:
         if paths:
             return f"it depends on {paths}, which changed"
         return _OTHER_EDITS
-
-    async def _make_with_retries(self, run: _Run) -> Prepared:
-        older = await asyncio.to_thread(self._cache.find, run.key, run.may_use)
-        for attempt, seconds in enumerate(RETRY_SECONDS, 2):
-            try:
-                return await self._make(replace(run, log=CommandLog(run.log.write)), older)
-            except PrepareFailed as error:
-                if not error.may_be_outage:
-                    raise
-                attempts = f"attempt {attempt} of {len(RETRY_SECONDS) + 1}"
-                await run.log.announce_prepare(f"it failed ({error.cause}); {attempts} in {seconds:.0f} s")
-            await asyncio.sleep(seconds)
-        return await self._make(replace(run, log=CommandLog(run.log.write)), older)
 
     async def _make(self, run: _Run, older: Prepared | None) -> Prepared:
         """Run the command on a fresh checkout, with the downloads of an earlier run."""

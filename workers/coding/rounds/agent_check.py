@@ -188,7 +188,7 @@ class AgentCheck:
         if first.timed_out:
             # Otherwise each agent that waits for a core would find out the same before the next run begins.
             durations.update(first.durations | durations)
-        if self.is_gated and (first.timed_out or first.may_be_outage):  # the gate has more patience
+        if self.is_gated and (first.timed_out or first.may_be_outage):  # the gate asks for free
             return None
         if first.timed_out and limit < self.seconds:
             without = await run_check(commands, tree, self.seconds, Reuse.NONE)

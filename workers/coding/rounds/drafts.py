@@ -50,7 +50,7 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
         # A cancelled job ends before its agents have stopped and their drafts are stored.
         await tools.activities.wait_until_ended(earlier)
     draft = await _take_over(tools, task, await latest_draft(tools.records, task))
-    if tools.program.starts_over and not (draft and draft.edited_by):
+    if tools.program.starts_over and not (draft and (draft.edited_by or awaits_judgement(draft, task))):
         return None
     carried = task.carried
     if carried and carried.change != NO_CHANGE and (not draft or draft.proposal.task_id in carried.continues):
@@ -64,6 +64,11 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     rebased = await tools.checkouts.rebase(draft, task.workspace, newest)
     news = rebased_message(rebased.conflicts, rebased.changed)
     return msgspec.structs.replace(rebased.draft, objection=f"{news}\n\n{draft.objection}".strip())
+
+
+def awaits_judgement(draft: StoredResult, task: Task) -> bool:
+    """Return whether a draft is a finished turn of this round, which must not be paid for again."""
+    return draft.is_unjudged and (draft.proposal.task_id, draft.proposal.round) == (task.task_id, task.round)
 
 
 async def _carried_draft(

@@ -18,7 +18,7 @@ from functools import partial
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
+from codeconvoy.schemas.errors import AgentError, Outage, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.proposals import LeftOut, Proposed, StoredResult
 from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.tasks import EditWork
@@ -33,6 +33,7 @@ from codeconvoy.workers.coding.rounds.checkout_updates import CheckoutUpdates
 from codeconvoy.workers.coding.rounds.checkpoints import Checkpoints
 from codeconvoy.workers.coding.rounds.drafts import (
     CANCELLED_SECONDS,
+    awaits_judgement,
     collect_unfinished,
     load_draft,
     storing_draft,
@@ -157,6 +158,7 @@ class EditRound:
         self._proposer = RoundProposer(tools, self._state)
         self._stores_failure = stores_failure
         self._proposed: Proposed | None = None
+        self._is_unjudged = False
 
     async def complete_and_store(self, draft: StoredResult | None, ends: float) -> Proposed:
         """Complete the round and store its draft. `ends` is the task's deadline on the loop's clock."""
@@ -186,6 +188,8 @@ class EditRound:
         message = paragraphs(message, await self._updates.red_head_message())
         if draft is not None and draft.edited_by:
             outcome = await self._continue_hand_edits(description, message)
+        elif draft is not None and awaits_judgement(draft, self.task):
+            outcome = await self._continue_finished_turn(description, message)
         else:
             outcome = await self._run_agent(description, message)
         if isinstance(outcome, Asked):  # the edits are unfinished, so they are stored only as a draft
@@ -201,20 +205,40 @@ class EditRound:
 
     async def _run_agent(self, description: str, message: str) -> Reconciled | Asked:
         outcome: Reconciled | Asked = await self.run.complete(
-            description, self._judge.judge, message, self._updates.follow_workspace
+            description, self._judge_turn, message, self._updates.follow_workspace
         )
         return outcome
 
+    async def _judge_turn(self, ended: Ended) -> Reconciled | Asked | Objection:
+        try:
+            return await self._judge.judge(ended)
+        except Outage:
+            self._is_unjudged = True
+            raise
+
+    async def _judge_draft(self) -> Reconciled | Asked | Objection | None:
+        """Judge the checkout without a turn. Return None if the agent has to run anyway."""
+        if self.run.inbox.unread or self.run.conflicts:
+            return None
+        return await self._judge.judge(Ended(Progress(has_ended=True)))
+
+    async def _continue_finished_turn(self, description: str, message: str) -> Reconciled | Asked:
+        verdict = await self._judge_draft()
+        if isinstance(verdict, Reconciled):
+            return verdict
+        if isinstance(verdict, Objection):
+            message = verdict.message
+        return await self._run_agent(description, message)
+
     async def _continue_hand_edits(self, description: str, message: str) -> Reconciled | Asked:
         """Accept a draft that a person has edited. The agent runs only if something is left to do."""
-        if not (self.run.inbox.unread or self.run.conflicts):
-            verdict = await self._judge.judge(Ended(Progress(has_ended=True)))
-            if isinstance(verdict, Reconciled):
-                # The gate, a reviewer or a merge may bring back the agent, which has not seen these edits.
-                self._state.objection = EDITED_BY_HAND
-                return verdict
-            if isinstance(verdict, Objection):
-                message = verdict.message
+        verdict = await self._judge_draft()
+        if isinstance(verdict, Reconciled):
+            # The gate, a reviewer or a merge may bring back the agent, which has not seen these edits.
+            self._state.objection = EDITED_BY_HAND
+            return verdict
+        if isinstance(verdict, Objection):
+            message = verdict.message
         return await self._run_agent(description, edited_by_hand_message(message))
 
     async def _reconcile_draft(self, collected: Collected) -> Reconciled:
@@ -248,6 +272,7 @@ class EditRound:
             objection=clean_text(objection, redact, MAX_OBJECTION_CHARS),
             left_out=(*left_out, *self._state.unseen.ignored),
             named_files=self._state.unseen.named,
+            is_unjudged=self._is_unjudged,
         )
 
     async def _store_draft(self) -> None:

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from codeconvoy.schemas import decoding
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Outage
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
@@ -90,7 +90,12 @@ async def _judge_tests(
     collected = await run.checkout.collect()
     refusal = None
     if _differences(initial, collected):
-        collected, changed, refusal = await hooks.apply(run.checkout, collected)
+        try:
+            collected, changed, refusal = await hooks.apply(run.checkout, collected)
+        except Outage as outage:  # a tester leaves no draft, so waiting would pay for its turn again
+            hooks.report(hooks.runner.warning(outage.reason))
+            changed = ()
+            refusal = None
         await asyncio.to_thread(run.checkout.write_edits, changed)
     if protected := protected_edits(run.task, collected):
         return protected

@@ -17,7 +17,7 @@ from gidgethub.sansio import format_url
 from typing_extensions import override
 
 from codeconvoy.schemas import decoding
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, NoAnswer, Outage, RateLimited, Unavailable, Unreachable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.workers.git.forge.hosts import ForgeHost, ForgeKind
 from codeconvoy.workers.redact import PATTERN_REDACTOR
@@ -200,7 +200,7 @@ class ForgeApi(GitHubAPI):
             wait = _RETRY_SECONDS * attempt
         elif attempt >= TRIES or wait > MAX_WAIT_SECONDS:
             reason = f"the rate limit of {self.host.url} is used up"
-            raise Unavailable(SERVICE, reason, f"Wait {wait:.0f} s", retry_within=wait) from exception
+            raise RateLimited(SERVICE, reason, wait) from exception
         else:
             logger.warning("waiting %.0f s for the rate limit of %s", wait, self.host.url)
         await self.sleep(wait)
@@ -216,16 +216,17 @@ class ForgeApi(GitHubAPI):
             status = error.status_code
             reason = f"{host.url} answered {request} with HTTP {status:d}: {self._quote(error)}"
             if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-                raise Unavailable(SERVICE, reason, "Try again later") from error
+                raise Outage(SERVICE, reason, "Try again later") from error
             remedy = _REMEDIES.get(status, "Correct the cause").format(host.token_source)
             raise ForgeRefusal(status, reason, remedy) from error
         except httpx2.HTTPError as error:
             reason = f"{host.url} can't be reached: {self._quote(error)}"
-            raise Unavailable(SERVICE, reason, "Check the network and the server") from error
+            kind = NoAnswer if isinstance(error, httpx2.TimeoutException) else Unreachable
+            raise kind(SERVICE, reason, "Check the network and the server") from error
         except (msgspec.ValidationError, ValueError, KeyError, TypeError) as error:
             # gidgethub raises the last three for a body or a status that it does not know.
             reason = f"the reply of {host.url} to {request} is not {host.kind}'s: {self._quote(error)}"
-            raise Unavailable(SERVICE, reason, "Check the server and its address") from error
+            raise Unreachable(SERVICE, reason, "Check the server and its address") from error
 
     def _quote(self, error: Any) -> str:
         return PATTERN_REDACTOR(str(error) or type(error).__name__)[:MAX_QUOTE_CHARS]

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import Outage, RateLimited
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.pull_records import ReviewState
 from codeconvoy.workers.git.forge.api import (
@@ -233,9 +233,9 @@ class GitHubForge(RestForge):
             messages = "; ".join(str(error.get("message")) for error in reply.errors)[:MAX_QUOTE_CHARS]
             kinds = {error.get("type") for error in reply.errors}
             if kinds & _RATE_LIMITS:
-                raise Unavailable(SERVICE, messages, "Wait", retry_within=SECONDARY_LIMIT_SECONDS)
+                raise RateLimited(SERVICE, messages, SECONDARY_LIMIT_SECONDS)
             if kinds <= _OUTAGES:
-                raise Unavailable(SERVICE, f"GitHub failed: {messages}", "Try again later")
+                raise Outage(SERVICE, f"GitHub failed: {messages}", "Try again later")
             if kinds & _NO_RIGHT:
                 raise ForgeRefusal(
                     HTTPStatus.FORBIDDEN,

@@ -5,26 +5,32 @@ delivered again finds what it has done before, and does the rest.
 """
 
 from collections.abc import Awaitable, Mapping
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 
+from cachetools import LRUCache
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut
+from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut, Outage, Unreachable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import CarryWork, FollowWork, ImportWork, PublishWork, RevertWork, Task
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.git.forge.api import SERVICE
+from codeconvoy.workers.git.host_pause import HostPause, host_part
+from codeconvoy.workers.git.source import mirror_of
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work.carry_change import carry_change
 from codeconvoy.workers.tasks.git_work.early_commits import EarlyCommits
-from codeconvoy.workers.tasks.git_work.forge_pause import ForgePause
 from codeconvoy.workers.tasks.git_work.import_files import import_files
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git_work.publish_pull_request import Describe, publish_pull_request
 from codeconvoy.workers.tasks.git_work.revert import revert
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.outage_limit import may_wait
 from codeconvoy.workers.tasks.task_handler import Executor
+
+_MAX_REPOSITORIES = 10_000
 
 
 class GitTasks(Executor):
@@ -44,19 +50,16 @@ class GitTasks(Executor):
         self._environment = environment or {}
         self._describe = describe
         self._commits = commits
-        self._forge_pause = ForgePause()
+        self._host_pause = HostPause()
+        self._imported = LRUCache[tuple[str, bool], None](_MAX_REPOSITORIES)
+        """The repositories that this worker has imported, and whether that was for a pull request."""
         self._snapshots = Snapshots(FileReader(access.workspaces, access.cache))
 
     @override
     async def execute(self, task: Task) -> ProposalPayload | None:
         match work := task.work:
             case ImportWork():
-                with (
-                    self._forge_pause.obeying() if await self._waits_for_forge(task, work) else nullcontext()
-                ):
-                    return await self._with_remedy(
-                        task, import_files(self._access, task, work, self._environment)
-                    )
+                return await self._import(task, work)
             case FollowWork() if self._commits is not None:
                 await self._commits.take_in(task, work.commit, lambda merged: merged.land())
                 return None
@@ -65,11 +68,27 @@ class GitTasks(Executor):
             case RevertWork():
                 return await self._with_remedy(task, revert(self._access, task, work))
             case PublishWork():
-                with (
-                    self._forge_pause.obeying() if await self._waits_for_forge(task, work) else nullcontext()
-                ):
+                view = await self._access.workspaces.view(task.workspace)
+                with await self._obeying_host(task, work, view.base.repository if view else ""):
                     return await self._publish(task, work)
         raise AgentError(f"role git can't do {type(work).__name__}")
+
+    async def _import(self, task: Task, work: ImportWork) -> ProposalPayload:
+        route = work.repository, work.pull_request is not None
+        try:
+            with await self._obeying_host(task, work, work.repository):
+                imported = await self._with_remedy(
+                    task, import_files(self._access, task, work, self._environment)
+                )
+        except Unreachable as outage:
+            job = await self._job_of(task)
+            has_begun = job is not None and job.imported is not None
+            has_mirror = outage.service != SERVICE and mirror_of(work.repository, self._access.cache).exists()
+            if not (has_begun or has_mirror or route in self._imported):
+                outage.patience = Outage.SHORT_PATIENCE
+            raise
+        self._imported[route] = None
+        return imported
 
     async def _publish(self, task: Task, work: PublishWork) -> ProposalPayload | None:
         # A restarted orchestrator repeats its last tasks. The user may have deleted the branch since.
@@ -83,7 +102,7 @@ class GitTasks(Executor):
                 task,
                 work,
                 self._environment,
-                raises_rate_limit=await self._waits_for_forge(task, work),
+                may_wait=await may_wait(self._jobs, task),
             )
         else:
             publishing = publish_changes(self._access, task, work)
@@ -99,29 +118,24 @@ class GitTasks(Executor):
         except AccessDenied as denied:
             raise BadInput("repository", denied.reason, denied.remedy + advice) from denied
         except CheckedOut as used:
-            if await self._may_wait(task):
+            if await may_wait(self._jobs, task):
                 raise
             raise BadInput(
                 "branch", used.reason, "Switch to another one, then run `convoy publish`"
             ) from used
 
-    async def _waits_for_forge(self, task: Task, work: ImportWork | PublishWork) -> bool:
-        return work.pull_request is not None and await self._may_wait(task)
+    async def _obeying_host(
+        self, task: Task, work: ImportWork | PublishWork, repository: str
+    ) -> AbstractContextManager[None]:
+        if not await may_wait(self._jobs, task):
+            return nullcontext()
+        # A forge's API may fail while its git server works.
+        return self._host_pause.obeying((host_part(repository), work.pull_request is not None))
 
     async def _job_of(self, task: Task) -> JobState | None:
         if task.job_id and self._jobs is not None:
             return await self._jobs.job(task.job_id)
         return None
-
-    async def _may_wait(self, task: Task) -> bool:
-        """Return whether a task may wait for its user.
-
-        A command without a job shows no notice, and a cancelled job must end.
-        """
-        if not task.job_id:
-            return False
-        job = await self._job_of(task)
-        return job is None or not job.is_cancel_requested
 
     @override
     async def close(self) -> None:

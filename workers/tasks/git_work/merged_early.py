@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 
 from codeconvoy.schemas.applied import AppliedChanges
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, Outage, Unavailable
 from codeconvoy.schemas.proposals import ChangesApplied
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.tasks import ImportWork, Task
@@ -53,6 +53,8 @@ async def is_merged_early(
         source = await asyncio.to_thread(open_base, view.base, access.cache)
         async with open_remote(access, source, view.base.ref, work.pull_request, environment) as remote:
             return await has_missed_merge(remote, view)
+    except Outage:
+        raise
     except (BadInput, Unavailable):
         return False
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import msgspec
 import pygit2
 
-from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
+from codeconvoy.schemas.errors import BadInput, CheckedOut, Outage, Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import Proposed
@@ -268,6 +268,8 @@ async def _publish_red(
             number = green.change
         writer = _BranchWriter(access, view, work, source, lineage)
         moved = await writer.advance(branch, tip, start, lineage.after(number))
+    except Outage:
+        raise
     except (BadInput, Unavailable) as error:
         logger.warning("branch %a was not written: %s", branch, error)
         return ""

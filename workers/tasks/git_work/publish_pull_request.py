@@ -10,7 +10,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, Outage, RateLimited, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec
 from codeconvoy.schemas.proposals import Proposed
@@ -24,7 +24,6 @@ from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.references import defuse_ci_skips
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, WorkspaceView
-from codeconvoy.workers.tasks.git_work.forge_pause import rate_limit_seconds
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge, missed_changes
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of, open_remote
@@ -68,7 +67,7 @@ async def publish_pull_request(
     work: PublishWork,
     environment: Mapping[str, str],
     *,
-    raises_rate_limit: bool = False,
+    may_wait: bool = False,
 ) -> Proposed:
     """Do what `publish_changes` does, and update the pull request. Its link names what has failed there."""
     wanted = work.pull_request
@@ -87,6 +86,8 @@ async def publish_pull_request(
             )
             await remote.pull(view)
         except (BadInput, Unavailable) as error:
+            if may_wait and isinstance(error, Outage):  # the branch may lack commits of the server
+                raise
             failure = error
         proposed = await publish_changes(access, task, work)
         published = proposed.result
@@ -97,7 +98,7 @@ async def publish_pull_request(
                 await update.run(remote)
             except (BadInput, Unavailable) as error:
                 failure = error
-    if failure is not None and raises_rate_limit and rate_limit_seconds(failure):
+    if may_wait and isinstance(failure, Outage | RateLimited):
         raise failure
     link = update.link
     if failure is not None and published.change:

@@ -4,7 +4,6 @@ from random import Random
 
 import pytest
 
-from codeconvoy.workers.checks.time_limits import PATIENCE_SECONDS
 from tests.simulation.gate_job import GateJob, Goal
 from tests.simulation.gate_project import Outage, Project, Trait
 
@@ -38,13 +37,10 @@ def test_the_job_goes_on_while_an_agent_may_still_repair_the_head():
 
 
 @pytest.mark.parametrize(("tries", "lost_rounds"), [(1, []), (2, ["typo"])])
-def test_a_change_that_cannot_be_installed_waits_and_its_agent_is_told_once_for_free(tries, lost_rounds):
-    job = play(
-        [Goal("typo", 0, [*[Trait.UNINSTALLABLE] * tries, Trait.SOUND]), Goal("other", 9, [Trait.SOUND])]
-    )
-    assert job.answer("other").change == 1
+def test_a_change_that_cannot_be_installed_returns_after_one_control_run(tries, lost_rounds):
+    job = play([Goal("typo", 0, [*[Trait.UNINSTALLABLE] * tries, Trait.SOUND])])
     assert job.lost_rounds == lost_rounds
-    assert PATIENCE_SECONDS <= job.loop.time() < 2 * PATIENCE_SECONDS
+    assert [request.prefix for request in job.requests] == [1, 0, 1, *[1] * tries]
 
 
 def test_a_second_version_that_hangs_gets_only_the_short_time_limit():

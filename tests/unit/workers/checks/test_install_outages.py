@@ -1,0 +1,56 @@
+"""A failed install is waited for only if the base commit fails too, and long only if that has worked."""
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from codeconvoy.workers.checks.runs import install_outages
+from tests.support.models.scripted_provider import virtually
+
+
+def a_tree(changes=(), edited=(), workspace="w"):
+    return SimpleNamespace(
+        edited=edited,
+        committed=SimpleNamespace(changes=changes),
+        repositories=SimpleNamespace(workspace=workspace),
+    )
+
+
+async def waits(tree, *, base_fails=True, has_installed=False, preflight=""):
+    """Return for how many seconds a task waits, in each of two lasting failures an hour apart."""
+    job = SimpleNamespace(spec=SimpleNamespace(workspace="w", prepare=preflight))
+    outages = install_outages.InstallOutages(
+        SimpleNamespace(read=AsyncMock(return_value=a_tree())),
+        SimpleNamespace(recent=AsyncMock(return_value=[job])),
+    )
+    installer = SimpleNamespace(
+        fails_online=AsyncMock(return_value=base_fails), has_installed=AsyncMock(return_value=has_installed)
+    )
+    clock = asyncio.get_running_loop().time
+    seconds = []
+    for _ in range(2):
+        began = clock()
+        while await outages.should_wait(installer, "install", tree, clock()):
+            await asyncio.sleep(70)
+        seconds.append(round(clock() - began))
+        await asyncio.sleep(3600)
+    return seconds
+
+
+@pytest.mark.parametrize(
+    ("tree", "facts", "seconds"),
+    [
+        (a_tree(), {}, 70),
+        (a_tree(), {"preflight": "another command"}, 70),
+        (a_tree(), {"preflight": "install"}, 1820),
+        (a_tree(["a"]), {"has_installed": True}, 1820),
+        (a_tree(["a"]), {"has_installed": True, "base_fails": False}, 0),
+        (a_tree(["a"], edited=["a"]), {"has_installed": True}, 0),
+        (a_tree(workspace=""), {"has_installed": True}, 0),
+    ],
+)
+def test_how_long_a_failed_install_is_waited_for(monkeypatch, tree, facts, seconds):
+    monkeypatch.setattr(install_outages, "preflight_of", lambda job: SimpleNamespace(executed=True))
+    assert virtually(waits(tree, **facts)) == [seconds, seconds]

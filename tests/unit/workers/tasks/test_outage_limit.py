@@ -1,0 +1,67 @@
+"""An outage pauses a task instead of ending its round, but not for ever."""
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import Outage, Unavailable, Unreachable
+from codeconvoy.schemas.job_facts import WorkPaused
+from codeconvoy.schemas.tasks import ImportWork, PublishWork
+from codeconvoy.workers.git.source import mirror_of
+from codeconvoy.workers.tasks.git_work import executor
+from codeconvoy.workers.tasks.outage_limit import OutageLimit
+from tests.support.models.scripted_provider import virtually
+from tests.support.worlds.task_world import TaskWorld, a_task, task_record
+
+URL = "git://host.test/shop"
+
+
+@pytest.mark.parametrize(
+    ("kind", "service", "has_mirror", "seconds"),
+    [
+        (Unreachable, "git remote", False, 45),
+        (Unreachable, "git remote", True, 3600),
+        (Unreachable, "git forge", True, 45),
+        (Outage, "git forge", False, 3600),
+    ],
+)
+def test_an_import_waits_long_unless_the_address_may_be_wrong(
+    tmp_path, monkeypatch, kind, service, has_mirror, seconds
+):
+    monkeypatch.setattr(executor, "import_files", AsyncMock(side_effect=kind(service, "it is down", "Wait")))
+    if has_mirror:
+        mirror_of(URL, tmp_path).mkdir(parents=True)
+
+    async def run():
+        world = TaskWorld({"a": b"1"})
+        git_tasks = executor.GitTasks(SimpleNamespace(workspaces=world.log, cache=tmp_path))
+        worker = world.handler(OutageLimit(git_tasks, None))
+        record = task_record(a_task(ImportWork(repository=URL, ref="main", branch="result", files=())))
+        for pause in (seconds - 1, 2):
+            with pytest.raises(Outage):
+                await worker.handle(record)
+            await asyncio.sleep(pause)
+        assert {type(fact.payload) for fact in world.log.facts} == {WorkPaused}
+        [void] = await worker.handle(record)
+        assert f"it is down. Wait (retried for {seconds + 1} s)".encode() in void.value
+
+    virtually(run())
+
+
+@pytest.mark.parametrize(
+    ("task", "is_cancelled"),
+    [
+        (a_task(PublishWork()), True),
+        (a_task(PublishWork(is_interim=True)), False),
+        (replace(a_task(PublishWork()), job_id=""), False),
+    ],
+)
+def test_only_work_that_a_running_job_needs_is_paused(task, is_cancelled):
+    failing = SimpleNamespace(execute=AsyncMock(side_effect=Outage("git remote", "it is down", "Wait")))
+    jobs = SimpleNamespace(job=AsyncMock(return_value=SimpleNamespace(is_cancel_requested=is_cancelled)))
+    with pytest.raises(Unavailable) as raised:
+        asyncio.run(OutageLimit(failing, jobs).execute(task))
+    assert raised.type is Unavailable

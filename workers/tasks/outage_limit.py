@@ -1,0 +1,50 @@
+"""Ends a task's wait for an outage. The engine does the retries, and no deadline runs meanwhile."""
+
+import asyncio
+
+from cachetools import LRUCache
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import AgentError, Outage, Unavailable
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.proposals import ProposalPayload
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.tasks.task_handler import Executor
+
+_MAX_TASKS = 100_000
+
+
+async def may_wait(jobs: Jobs | None, task: Task) -> bool:
+    """Return whether a task may pause. A command without a job shows no notice, and a cancelled job ends."""
+    if not task.job_id:
+        return False
+    job = await jobs.job(task.job_id) if jobs else None
+    return job is None or not job.is_cancel_requested
+
+
+class OutageLimit(Executor):
+    """Passes on the outages of another executor, until a task has waited long enough."""
+
+    def __init__(self, executor: Executor, jobs: Jobs | None) -> None:
+        self._executor = executor
+        self._jobs = jobs
+        self._since = LRUCache[tuple[str, int, str], float](_MAX_TASKS)
+        """When each round first met the outage of a service, on the loop's clock."""
+
+    @override
+    async def execute(self, task: Task) -> ProposalPayload | None:
+        try:
+            return await self._executor.execute(task)
+        except Outage as outage:
+            if not (kind_of(task.work).may_pause and await may_wait(self._jobs, task)):
+                raise Unavailable(outage.service, outage.reason, outage.remedy) from outage
+            now = asyncio.get_running_loop().time()
+            waited = now - self._since.setdefault((task.task_id, task.round, outage.service), now)
+            if waited < outage.patience:
+                raise
+            raise AgentError(f"{outage} (retried for {waited:.0f} s)") from outage
+
+    @override
+    async def close(self) -> None:
+        await self._executor.close()

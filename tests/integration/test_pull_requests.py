@@ -518,12 +518,14 @@ def test_github_with_outages(world, tmp_path):
     assert refused.status == 2
     assert "GH_ENTERPRISE_TOKEN the rights" in refused.err
 
-    # The forge fails only when the job ends.
+    # The forge fails only when the job ends. The job outlasts its outage, but not a refusal.
     github.failures = [
-        Failure("GET .*/pulls$", Reply(502, b"Bad Gateway", {"Content-Type": "text/html"}), 99)
+        Failure("GET .*/pulls$", Reply(502, b"Bad Gateway", {"Content-Type": "text/html"}), 4),
+        Failure("GET .*/pulls$", Reply(403, {"message": "suspended"}), 99),
     ]
     job = project.run("--issue", "12").json()
     assert job["status"] == "failed"
+    assert "suspended" in job["reason"]
     assert f"convoy publish {job['job_id'][:8]}" in job["reason"]
     assert git(project.clone, "show", f"{job['branch']}:one.txt") == "1"
     assert github.pulls == []

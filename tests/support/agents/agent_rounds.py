@@ -39,7 +39,7 @@ class Scripted(AgentRun):
     """Does what a test says, with its checkout."""
 
     script: Script
-    told: str
+    told: str = ""
 
     async def _run_turn(self, description, message, news) -> Ended:
         self.told = message

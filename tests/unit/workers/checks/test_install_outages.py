@@ -31,10 +31,11 @@ async def waits(tree, *, base_fails=True, has_installed=False, preflight=""):
     clock = asyncio.get_running_loop().time
     seconds = []
     for _ in range(2):
-        began = clock()
+        waited = 0
         while await outages.should_wait(installer, "install", tree, clock()):
             await asyncio.sleep(70)
-        seconds.append(round(clock() - began))
+            waited += 70
+        seconds.append(waited)
         await asyncio.sleep(3600)
     return seconds
 
@@ -53,4 +54,4 @@ async def waits(tree, *, base_fails=True, has_installed=False, preflight=""):
 )
 def test_how_long_a_failed_install_is_waited_for(monkeypatch, tree, facts, seconds):
     monkeypatch.setattr(install_outages, "preflight_of", lambda job: SimpleNamespace(executed=True))
-    assert virtually(waits(tree, **facts)) == [seconds, seconds]
+    assert virtually(lambda: waits(tree, **facts)) == [seconds, seconds]

@@ -1,9 +1,13 @@
 """Tasks wait for a rate limit or a silent host, and send no request meanwhile."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from codeconvoy.schemas.errors import NoAnswer, Paused, RateLimited, Unreachable
+from codeconvoy.workers.git import command
 from codeconvoy.workers.git.host_pause import HostPause, host_part
+from codeconvoy.workers.run_program import ProgramTimeout
 
 
 def is_admitted(pause, host):
@@ -42,3 +46,10 @@ def test_after_a_time_out_one_task_probes_until_the_host_answers(failure, admits
 def test_the_repositories_of_a_host_share_its_pause():
     repositories = ["git://a.test:7/x/y", "git@a.test:x/y", "/code/a:b"]
     assert [*map(host_part, repositories)] == ["git://a.test:7", "git@a.test:", ""]
+
+
+def test_a_remote_that_times_out_is_silent(monkeypatch):
+    monkeypatch.setattr(command, "_list_config", Mock(return_value=[]))
+    monkeypatch.setattr(command, "run_program", Mock(side_effect=ProgramTimeout(["git"], 60)))
+    with pytest.raises(NoAnswer):
+        command.remote_refs("git://a.test/x")

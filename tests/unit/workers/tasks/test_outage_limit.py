@@ -39,7 +39,13 @@ def test_an_import_waits_long_unless_the_address_may_be_wrong(
         world = TaskWorld({"a": b"1"})
         git_tasks = executor.GitTasks(SimpleNamespace(workspaces=world.log, cache=tmp_path))
         worker = world.handler(OutageLimit(git_tasks, None))
-        record = task_record(a_task(ImportWork(repository=URL, ref="main", branch="result", files=())))
+        record = task_record(
+            a_task(
+                ImportWork(
+                    repository=URL, ref="main", branch="result", check="", files=(), exclude=(), paths=()
+                )
+            )
+        )
         for pause in (seconds - 1, 2):
             with pytest.raises(Outage):
                 await worker.handle(record)
@@ -48,7 +54,7 @@ def test_an_import_waits_long_unless_the_address_may_be_wrong(
         [void] = await worker.handle(record)
         assert f"it is down. Wait (retried for {seconds + 1} s)".encode() in void.value
 
-    virtually(run())
+    virtually(run)
 
 
 @pytest.mark.parametrize(

@@ -103,6 +103,8 @@ class Example(_Record, frozen=True, kw_only=True, forbid_unknown_fields=True):
     until: int = 0
     """The changes come after `since`, and none after `until`. 0: the tasks have landed nothing."""
     is_groundwork: bool = False
+    script: str = ""
+    """The script that has made the changes, if any."""
 
 
 class FailedTask(_Record, frozen=True, kw_only=True, forbid_unknown_fields=True):

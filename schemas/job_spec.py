@@ -189,6 +189,8 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
     """The reason that the person in `rejected_by` gave."""
     is_carrying: bool = False
     """The agent has stopped while it adapted its earlier work to the user's branch."""
+    has_script: bool = False
+    """The task begins with the job's script, whose edits have not landed."""
 
 
 class CarriedAnswer(_Spec, frozen=True, kw_only=True):
@@ -428,6 +430,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     given: GivenSettings | None = None
     """The settings of the check that the user has chosen. Later work on the result reads the others from
     convoy.toml again. None: it was not recorded."""
+    script: str = ""
+    """A shell command that makes the change. It runs once, and an agent only does what it leaves."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

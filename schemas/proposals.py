@@ -399,6 +399,19 @@ class CommandRun(_Record, frozen=True, kw_only=True):
     """The position of the run's heading in the output. The run's output ends at the next run."""
 
 
+class ScriptRun(_Record, frozen=True, kw_only=True):
+    """The run of a job's script with which a draft began."""
+
+    command: str
+    exit_code: int = 0
+    output: str = ""
+    """The last lines that the script has printed."""
+    files: str = ""
+    """The files that the script has changed, as they are listed to an agent."""
+    needs_agent: bool = False
+    """The script has failed halfway, or an agent has taken over."""
+
+
 class StoredResult(_Record, frozen=True, kw_only=True):
     """A task's result on the `results` log, keyed by task. It is stored before it is proposed, so that it is
     paid for once: a worker that gets the task again repeats the proposal."""
@@ -423,3 +436,4 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     """The person who has edited this draft and handed it back. Its agent runs only if it has a fault."""
     is_unjudged: bool = False
     """The agent has finished its turn, but an outage has kept the hooks or the check from judging it."""
+    script: ScriptRun | None = None

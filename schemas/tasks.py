@@ -69,6 +69,8 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     example: Example | None = None
     carried: CarriedChange | None = None
     """The author's earlier change, which conflicts with the user's branch or fails the check on it."""
+    script: str = ""
+    """The job's `script`, if this task begins with it."""
 
 
 class CarryWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CarryWork"):
@@ -368,6 +370,15 @@ class Task(_Part, frozen=True, kw_only=True):
         has_checkout = EditWork | ReviewWork | AddTestsWork | PlanWork | TrialWork | RunWork | CheckWork
         if isinstance(self.work, has_checkout):
             return self.work.prepare
+        return ""
+
+    @property
+    def script(self) -> str:
+        """The script with which the task begins; empty if it has none, or has been finished before."""
+        has_landed = self.former is not None and self.former.has_landed
+        was_finished = has_landed or any(message.is_follow_up for message in self.messages)
+        if isinstance(self.work, EditWork) and not was_finished:
+            return self.work.script
         return ""
 
     @property

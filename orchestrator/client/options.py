@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.actions.project.job_of_goals import (
 )
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.orchestrator.job_file.script import check_script_file
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import (
     CiSpec,
@@ -55,6 +56,7 @@ class JobOptions(TypedDict, total=False):
     budget: float | None
     task_budget: float | None
     escalate: str | None
+    script: str | None
     parallel: int | None
     include_uncommitted: bool
     no_preflight: bool
@@ -136,6 +138,8 @@ def make_job(
 
 def make_job_at(start: StartingPoint, defaults: JobDefaults, goal: str, options: JobOptions) -> JobSpec:
     """Return the job of one goal for a repository that may have no clone here."""
+    if (script := options.get("script")) and start.path.is_absolute():
+        check_script_file(script, Path.cwd(), start.path)
     chosen = _over_defaults(defaults, options)
     spec = job_of_goals(start, chosen, [goal], plan=options.get("plan", False), until=options.get("until"))
     spec = replace(spec, repository=start.repository, pull_request=pull_request_of(None, options))
@@ -214,6 +218,8 @@ def _over_defaults(defaults: JobDefaults, options: Mapping[str, object]) -> JobD
 
 
 def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
+    if options.get("script") == "" and not spec.script:  # as after "$(cat typo.sh)": agents would do it all
+        raise BadInput("--script", "it is empty", "Give a shell command, or leave it out")
     return _with_given(
         spec,
         accept=_with_given(
@@ -228,6 +234,7 @@ def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
         owner=options.get("owner"),
         labels=spec.labels | _labels_of(options.get("label") or ()),
         escalate=options.get("escalate"),
+        script=options.get("script"),
         groundwork=options.get("groundwork"),
         pilot=options.get("pilot"),
         forbid_silencing=spec.forbid_silencing or options.get("forbid_silencing"),

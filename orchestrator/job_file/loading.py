@@ -21,6 +21,7 @@ from codeconvoy.orchestrator.job_file.owner_checks import owner_problems
 from codeconvoy.orchestrator.job_file.plans import planning_problems
 from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
+from codeconvoy.orchestrator.job_file.script import script_problems
 from codeconvoy.schemas.errors import BadInput, NeedsField
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.globs import compile_glob, compile_globs, from_directory
@@ -192,6 +193,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from planning_problems(spec, roles)
     yield from _pipeline(spec, roles)
     yield from _escalation(spec, roles)
+    yield from script_problems(spec)
     yield from model_problems(spec, roles)
     yield from accept_problems(spec, roles)
     yield from protect_problems(spec)

@@ -232,6 +232,11 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         return self.coded_reason or self.reason
 
     @property
+    def has_open_script(self) -> bool:
+        """Whether the task begins with the job's script, and has landed nothing yet."""
+        return bool(self.task.script) and not self.changed and self.status is not TaskStatus.DONE
+
+    @property
     def is_stopped(self) -> bool:
         """Whether a person or the limit of cost has stopped the task. Its round may still be open."""
         return bool(self.control.stop_reason)

@@ -36,6 +36,7 @@ _QUOTED = re.compile(r"""'[^']*'|"(?:[^"\\]|\\.)*"|`[^`]*`|\\.|\$\{[^}]*\}|\$\(\
 _COMMENT_OR_QUOTED = re.compile(rf"(?P<comment>(?<!\S)#[^\n]*)|{_QUOTED.pattern}", re.S)
 _PIPE = re.compile(r"(?<!\|)\|(?!\|)")
 _PIPE_STATUSES = re.compile(r"^(\d{1,3}(?: \d{1,3})+) before ", re.MULTILINE)
+_ABSENCE = re.compile(r"^(?:\d+ )*12[67] (?:\d+ )*before ", re.MULTILINE)
 _IGNORED_ABSENCE = re.compile(r"^12[67] before (?:true|:|exit 0)$", re.MULTILINE)
 
 
@@ -57,9 +58,19 @@ def shell_script(command: str) -> str:
     """Return the script for /bin/sh. A command with `|` or `||` goes to bash, if that is installed."""
     if "|" not in without_quotes(command):
         return f"{_REDIRECT}\n{command}"
+    return f"{_REDIRECT}\n{recording_statuses(command)}"
+
+
+def recording_statuses(command: str) -> str:
+    """Return a script for /bin/sh that runs a command, and writes `STATUSES` if bash is installed."""
     script = shlex.quote(f"{_REPORT_STATUSES}\n{command}")
     in_bash = f'{_LIKE_SH}\nexec bash --posix "$@" -c {script}'
-    return f"{_REDIRECT}\nif command -v bash >/dev/null; then\n{in_bash}\nfi\n{command}"
+    return f"if command -v bash >/dev/null; then\n{in_bash}\nfi\n{command}"
+
+
+def has_missing_program(text: str) -> bool:
+    """Return whether the statuses show any program that could not start."""
+    return _ABSENCE.search(text) is not None
 
 
 def ignores_missing_program(text: str) -> bool:

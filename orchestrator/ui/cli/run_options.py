@@ -62,6 +62,14 @@ class RunOptions:
             "--plan", help="Have the first agent split the goal into tasks.", rich_help_panel=Panel.AGENTS
         ),
     ] = False
+    script: Annotated[
+        str | None,
+        typer.Option(
+            metavar="COMMAND",
+            help="Make the change with this shell command. An agent only does what it leaves.",
+            rich_help_panel=Panel.AGENTS,
+        ),
+    ] = None
     until: Annotated[
         str | None,
         typer.Option(

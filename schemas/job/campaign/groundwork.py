@@ -1,4 +1,7 @@
-"""A campaign's groundwork: a first task for which all others wait. Its changes are their example."""
+"""A campaign's groundwork: a first task for which all others wait. Its changes are their example.
+
+A campaign's script is its groundwork.
+"""
 
 from msgspec.structs import replace
 
@@ -6,9 +9,14 @@ from codeconvoy.schemas.campaign_records import Example
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import TaskAnswer
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
+
+
+def has_groundwork(spec: JobSpec) -> bool:
+    return bool(spec.groundwork or spec.script)
 
 
 def awaits_groundwork(step: Step) -> bool:
@@ -18,13 +26,15 @@ def awaits_groundwork(step: Step) -> bool:
     """
     campaign = step.job.campaign
     is_open = any(share.attempt.task_id == campaign.groundwork for share in campaign.open)
-    return bool(step.spec.groundwork) and (is_open or not campaign.curve)
+    return has_groundwork(step.spec) and (is_open or not campaign.curve)
 
 
 def why_no_groundwork(state: TaskState) -> str:
     """Return why the ended task of the groundwork ends its job; empty if the others can build on it."""
     if state.changed or state.status is TaskStatus.DONE:
         return ""
+    if state.task.script:
+        return state.reason
     return f"no other task was started, because the groundwork has failed: {state.reason}"
 
 
@@ -32,7 +42,7 @@ def groundwork_work(step: Step) -> EditWork:
     """Return the work of the first task, which continues the draft that an earlier job has left."""
     earlier = step.spec.retry.example
     drafts = earlier.tasks if earlier is not None and not earlier.until else ()
-    return EditWork(prepare=step.spec.prepare, continues=drafts)
+    return EditWork(prepare=step.spec.prepare, continues=drafts, script=step.spec.script)
 
 
 def guided_work(step: Step) -> EditWork:
@@ -57,7 +67,9 @@ def example_of(job: JobState, current: JobState | Step) -> Example | None:
     if campaign.groundwork:
         states = [current.tasks[campaign.groundwork]]
     else:
-        pilot = () if job.spec.groundwork else (current.tasks[task_id] for task_id in campaign.pilot_tasks)
+        pilot = (
+            () if has_groundwork(job.spec) else (current.tasks[task_id] for task_id in campaign.pilot_tasks)
+        )
         # Agents would copy a suppression, too.
         states = [state for state in pilot if state.changed and not state.weakened]
     if not states:
@@ -69,5 +81,6 @@ def example_of(job: JobState, current: JobState | Step) -> Example | None:
         tasks=tuple(task_id for state in states for task_id in (state.task.task_id, *state.task.continues)),
         since=since,
         is_groundwork=bool(campaign.groundwork),
+        script=job.spec.script,
     )
     return replace(example, until=max((state.change for state in states if state.changed), default=0))

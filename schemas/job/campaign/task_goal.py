@@ -47,6 +47,8 @@ def title_of(share: Share) -> str:
 
 def groundwork_goal(spec: JobSpec, problems: Sequence[Problem], count: int) -> str:
     """Return the goal of the first task. `problems` are the first of `count`."""
+    if spec.script:
+        return spec.goal
     purpose = (
         "This is the groundwork for other agents, who wait for it and will be shown your diff. Then they "
         f"fix the problems that `{spec.until}` reports, towards this goal:\n{spec.goal.strip()}"

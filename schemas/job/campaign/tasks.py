@@ -14,6 +14,7 @@ from codeconvoy.schemas.job.campaign.groundwork import (
     awaits_groundwork,
     groundwork_work,
     guided_work,
+    has_groundwork,
     why_no_groundwork,
 )
 from codeconvoy.schemas.job.campaign.memory import why_resisted
@@ -164,7 +165,8 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
         )
     )
     if step.job.ends_as is None and not why_stopped(step.spec, step.job.campaign):
-        if step.spec.groundwork and not campaign.curve and not found.has_groundwork:
+        needs_groundwork = step.spec.groundwork or (step.spec.script and found.count)
+        if needs_groundwork and not campaign.curve and not found.has_groundwork:
             _start_groundwork(step, found)
         for share in found.shares[: work.demand.tasks]:
             _start_task(step, share)
@@ -219,7 +221,7 @@ def _ask_finder(step: Step, tasks: int) -> None:
     step.change(
         campaign=campaign.updated(finding=task_id, seen_ended=campaign.ended, seen_changes=step.tally.changes)
     )
-    earlier = step.spec.retry.example if step.spec.groundwork and not campaign.curve else None
+    earlier = step.spec.retry.example if has_groundwork(step.spec) and not campaign.curve else None
     work = FindWork(finder=finder_of(step.spec), demand=demand_of(step, tasks), groundwork=earlier)
     step.send_to_service(task_id, work)
 

@@ -83,6 +83,8 @@ def _start_edits(
     )
     for task_id, (spec, earlier) in zip(authors, specs, strict=True):
         feedback = (earlier.feedback,) if earlier.feedback else ()
+        is_first_goal = unit_id == edit_unit_id(spec, 1) and not step.spec.retry.follow_up
+        has_script = earlier.has_script if earlier.continues else is_first_goal
         work = EditWork(
             also=spec.also,
             writes=spec.writes,
@@ -90,6 +92,7 @@ def _start_edits(
             feedback=feedback,
             continues=earlier.continues,
             messages=earlier.messages,
+            script=step.spec.script if has_script else "",
         )
         step.send(
             task_id, spec.role, path, work, unit=unit_id, goal=spec.goal, reads=spec.reads, earlier=earlier

@@ -54,6 +54,7 @@ def follow_up(
             messages=work.messages,
             is_carrying=work.carried is not None and state.status is not TaskStatus.DONE,
             feedback=feedback,
+            has_script=state.has_open_script,
         )
         continued.append(with_veto(job, state, retried))
     retry = Retry(

@@ -156,6 +156,7 @@ class AgentRuns:
                 activities=tools.activities,
                 url=url,
                 variables={**variables, **personal, **login},
+                web_variables=variables,
                 conflicts=conflicts,
                 instructions=tools.instructions,
                 briefing=await self._briefing(tree, sandbox),

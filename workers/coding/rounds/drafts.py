@@ -50,12 +50,16 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
         # A cancelled job ends before its agents have stopped and their drafts are stored.
         await tools.activities.wait_until_ended(earlier)
     draft = await _take_over(tools, task, await latest_draft(tools.records, task))
-    if tools.program.starts_over and not (draft and (draft.edited_by or awaits_judgement(draft, task))):
+    script = draft.script if draft else None
+    if script and task.script not in ("", script.command):  # the user has corrected it
+        return None
+    is_finished = draft is not None and bool(draft.edited_by or awaits_judgement(draft, task))
+    if tools.program.starts_over and not (script or is_finished):
         return None
     carried = task.carried
     if carried and carried.change != NO_CHANGE and (not draft or draft.proposal.task_id in carried.continues):
         session = draft.session if draft else None
-        return await _carried_draft(tools, task, carried, session)
+        return msgspec.structs.replace(await _carried_draft(tools, task, carried, session), script=script)
     if draft and tests and (draft.proposal.task_id != task.task_id or draft.proposal.round <= tests.round):
         return await _add_tests(tools, task, draft, tests.held)
     if draft is None or draft.proposal.workspace == task.workspace:

@@ -7,6 +7,8 @@ The steps of a round, which share a `RoundState`:
 3. `TurnJudge` accepts the edits after each turn, or sends the agent back with an objection.
 4. `RoundProposer` turns the accepted edits into a proposal.
 
+A job's script takes the place of the first turn. Its run is stored with the draft, so no round repeats it.
+
 The edits are stored as a draft every few minutes and, however the round ends, before the checkout is removed.
 """
 
@@ -19,7 +21,7 @@ from functools import partial
 import msgspec
 
 from codeconvoy.schemas.errors import AgentError, Outage, Refused, TooLarge, Unavailable
-from codeconvoy.schemas.proposals import LeftOut, Proposed, StoredResult
+from codeconvoy.schemas.proposals import LeftOut, Proposed, ScriptRun, StoredResult
 from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits
@@ -45,6 +47,7 @@ from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled
 from codeconvoy.workers.coding.rounds.round_opening import RoundOpening
 from codeconvoy.workers.coding.rounds.round_proposer import RoundProposer
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
+from codeconvoy.workers.coding.rounds.script import run_script, script_error
 from codeconvoy.workers.coding.rounds.turn_judge import TurnJudge
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.failures import Objection
@@ -53,6 +56,8 @@ from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
 )
 from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
+from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO
+from codeconvoy.workers.coding.wording.script_message import AFTER_SCRIPT, unchanged_summary
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_earlier_start
 from codeconvoy.workers.tasks.agent_work.proposals import proposal_of
@@ -180,16 +185,23 @@ class EditRound:
         Raises:
             AgentError: the agent could not do the task.
         """
+        script = draft.script if draft else await self._run_script()
+        self._state.script = script
         description = await self._opening.describe_task()
-        if draft is None:
-            message = await self._opening.start(description)
-        else:
+        if draft is not None:
             message = await self._opening.resume(draft)
+        elif script is not None:
+            message = paragraphs(description, AFTER_SCRIPT)
+        else:
+            message = await self._opening.start(description)
+        was_sent_back = draft is not None and bool(self.task.feedback) and not self.task.was_overtaken
         message = paragraphs(message, await self._updates.red_head_message())
         if draft is not None and draft.edited_by:
             outcome = await self._continue_hand_edits(description, message)
         elif draft is not None and awaits_judgement(draft, self.task):
             outcome = await self._continue_finished_turn(description, message)
+        elif script and self.task.script and not (script.needs_agent or was_sent_back):
+            outcome = await self._continue_script(script, description, message)
         else:
             outcome = await self._run_agent(description, message)
         if isinstance(outcome, Asked):  # the edits are unfinished, so they are stored only as a draft
@@ -230,6 +242,29 @@ class EditRound:
             message = verdict.message
         return await self._run_agent(description, message)
 
+    async def _run_script(self) -> ScriptRun | None:
+        if not self.task.script:
+            return None
+        return await run_script(self.task.script, self.run, self._state.check.commands.log, self.tools.redact)
+
+    async def _continue_script(self, script: ScriptRun, description: str, message: str) -> Reconciled | Asked:
+        """Accept the edits of a script. The agent runs only if something is left to do."""
+        inbox = self.run.inbox
+        if not script.files and all(unread.is_rule for unread in inbox.unread):  # no edit can break a rule
+            inbox.take()
+            inbox.delivered = inbox.taken
+        if not (inbox.unread or self.run.conflicts):
+            verdict = await self._judge.judge(Ended(Progress(has_ended=True, summary=NOTHING_TO_DO)))
+            if isinstance(verdict, Reconciled):
+                if not verdict.collected.edits:
+                    self.run.summary = unchanged_summary(script)
+                return verdict
+            if isinstance(verdict, Objection):
+                if verdict.is_final:
+                    raise script_error(f"is refused: {verdict.reason}", "Keep it away from these files")
+                message = paragraphs(message, verdict.message)
+        return await self._run_agent(description, message)
+
     async def _continue_hand_edits(self, description: str, message: str) -> Reconciled | Asked:
         """Accept a draft that a person has edited. The agent runs only if something is left to do."""
         verdict = await self._judge_draft()
@@ -265,6 +300,9 @@ class EditRound:
                 objection = f"{objection}\n\n{reconciled.notice}".strip()
         writer = self.tools.writer
         redact = self.tools.redact
+        script = self._state.script
+        if script and self.run.has_started:
+            script = msgspec.structs.replace(script, needs_agent=True)
         return StoredResult(
             proposal=writer.record(self.task, redact_payload(proposed, redact)),
             is_draft=True,
@@ -273,6 +311,7 @@ class EditRound:
             left_out=(*left_out, *self._state.unseen.ignored),
             named_files=self._state.unseen.named,
             is_unjudged=self._is_unjudged,
+            script=script,
         )
 
     async def _store_draft(self) -> None:

@@ -21,6 +21,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     standing_rules,
 )
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
+from codeconvoy.workers.coding.wording.script_message import script_message
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 
@@ -42,6 +43,10 @@ class RoundOpening:
         if not calls_model:  # a script would take another goal in its message for its own
             run.write_to_home(OTHER_GOALS_FILE, other_goals_note(run.briefing))
         description = first_message(self._task, self._state.work, run.briefing, quotes_others=calls_model)
+        if script := self._state.script:
+            quota = self._task.terms.quota
+            is_groundwork = bool(self._task.script and quota and quota.is_groundwork)
+            description = paragraphs(description, script_message(script, is_groundwork=is_groundwork))
         example = self._state.work.example
         if example is None:
             return description

@@ -1,6 +1,7 @@
 """The state that the steps of a round of edits share."""
 
 from codeconvoy.schemas.messages import MAX_QUESTIONS
+from codeconvoy.schemas.proposals import ScriptRun
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.coding.rounds.others_work import OthersWork
@@ -22,6 +23,7 @@ class RoundState:
         self.others = others
         self.weakening = WeakeningNotes(run)
         self.unseen = UnseenFiles(run.checkout)
+        self.script: ScriptRun | None = None
         self.objection = ""
         """The message about the last fault that was found in the edits."""
         self.earlier_message = ""

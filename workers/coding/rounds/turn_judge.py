@@ -105,6 +105,8 @@ class TurnJudge:
         """Add the notice of ignored and uncommitted files to an objection, or give it a turn of its own."""
         if not (objection or collected.edits):  # it has only answered, or found nothing to do
             return None
+        if self._state.script and not self._run.has_started:  # a tool's caches are no reason to pay an agent
+            return objection
         notice = await asyncio.to_thread(self._state.unseen.take_notice, collected)
         if not notice or self._run.program.starts_over:
             return objection

@@ -60,6 +60,8 @@ class AgentRun:
     """The address of the model proxy; empty if the agent uses a subscription instead."""
     variables: Mapping[str, str] = field(default_factory=dict)
     """Extra environment variables for the agent."""
+    web_variables: Mapping[str, str] = field(default_factory=dict)
+    """Those of the variables that lead programs to the registries or the internet."""
     conflicts: Mapping[str, str] = field(default_factory=dict)
     """Files of the checkout that have conflicts at the start, with the reason."""
     instructions: str = ""

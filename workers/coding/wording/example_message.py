@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from codeconvoy.schemas.campaign_records import Example
 from codeconvoy.workers.agents.prompt_parts import fenced
 from codeconvoy.workers.coding.wording.messages import listed
+from codeconvoy.workers.coding.wording.script_message import script_example
 
 MAX_DIFF_CHARS = 16_000
 _GROUNDWORK = (
@@ -28,8 +29,9 @@ def example_message(example: Example, diffs: Sequence[tuple[str, str]]) -> str:
             room -= len(diff)
         else:
             left_out[path] = None
+    introduction = _GROUNDWORK if example.is_groundwork else _PILOT
     parts = (
-        _GROUNDWORK if example.is_groundwork else _PILOT,
+        script_example(example.script) if example.script else introduction,
         fenced("The diff:", "".join(shown)) if shown else "",
         f"Changes of these files are too long to show here: {listed(tuple(left_out))}" if left_out else "",
     )

@@ -130,7 +130,7 @@ def test_the_retry_of_a_campaign_does_not_repeat_the_script(place, runs, script)
     idle = {**CAMPAIGN, "goal": "Migrate\nRUN rm told; echo NOTHING TO DO", "max_rounds": 1}
     job_id = place.fleet.submit(place.job(script=script, **idle))
     place.fleet.convoy("watch", job_id)
-    rule = f"Do it\nRUN echo new > old.txt; {FIX}"
+    rule = "Do it\nRUN echo new | tee old.txt > calc.py"
     place.fleet.convoy("retry", job_id, "--rule", rule).good()
     assert runs.count("script") == 1
 
@@ -140,8 +140,19 @@ def test_a_group_runs_the_script_in_each_folder_with_problems(fleet, runs, tmp_p
     repository(repo, {"a/x.py": b"a - b\n", "b/x.py": b"a - b\n", "c/x.py": b"a + b\n"})
     options = ("--name", "sums", "--agent", "paid", "--check", CHECK, "--until", "git grep -n 'a - b'")
     targets = (str(repo / folder) for folder in "abc")
-    done = fleet.convoy("run", "--each", *targets, *options, "--script", FIX, "-o", "json", "Add").good()
+    done = fleet.convoy("run", "--each", *targets, *options, "--script", FIX, "-o", "json", "Add up").good()
     assert [row["state"] for row in json.loads(done.out)["targets"]] == ["ready", "ready", "clean"]
     assert runs == ["script", "script"]
     branch = git(repo, "branch", "--list", "convoy/sums-a-*").strip()
     assert git(repo, "diff", "--name-only", "HEAD", branch).split() == ["a/x.py"]
+
+
+def test_a_conflict_in_an_update_goes_to_the_agent(place, runs):
+    resolve = {"role": "paid", "goal": "Migrate\nRUN printf 'one\\nmine\\ntwo\\n' > notes.txt"}
+    job_id = place.fleet.submit(place.job(resolve, script=APPEND, workspace=""))
+    place.fleet.convoy("watch", job_id).good()
+    (place.directory / "repo/notes.txt").write_text("one\nmine\n")
+    git(place.directory / "repo", "commit", "-m", "Add a note", "notes.txt")
+    updated = json.loads(place.fleet.convoy("update", job_id, "-o", "json").good().out.splitlines()[-1])
+    assert runs == ["script", "agent"]
+    assert APPEND in place.files(updated["branch"])["told"].decode()

@@ -63,7 +63,7 @@ async def run_script(command: str, run: AgentRun, log: CommandLog, redact: Redac
     log.note(f"[exit status {status}]")
     output = last_lines(redact(without_colours(printed)).strip(), MAX_REASON_CHARS)
     collected = await run.checkout.collect()
-    paths = [edit.path for edit in collected.edits]
+    paths = sorted(edit.path for edit in collected.edits)
     ending = f"(exit status {status}): {last_lines(output, MAX_QUOTE_CHARS) or 'no output'}"
     if status in _CANNOT_START:
         raise script_error(f"can't run {ending}", _MISSING_REMEDY)

@@ -679,6 +679,10 @@ components:
         is_groundwork:
           type: boolean
           default: false
+        script:
+          description: The script that has made the changes, if any.
+          type: string
+          default: ''
       required:
       - workspace
       - tasks
@@ -1245,6 +1249,10 @@ components:
           - $ref: '#/components/schemas/GivenSettings'
           - type: 'null'
           default: null
+        script:
+          description: A shell command that makes the change. It runs once, and an agent only does what it leaves.
+          type: string
+          default: ''
       required:
       - repository
       additionalProperties: false
@@ -1560,6 +1568,10 @@ components:
           default: ''
         is_carrying:
           description: The agent has stopped while it adapted its earlier work to the user's branch.
+          type: boolean
+          default: false
+        has_script:
+          description: The task begins with the job's script, whose edits have not landed.
           type: boolean
           default: false
       required:

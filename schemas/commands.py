@@ -107,7 +107,7 @@ def action_of(command: TaskCommand) -> CommandAction:
             return VoteCast(task_id=command.task_id, approved=approved, person=by, comment=command.text)
         case CancelCommand():
             if command.task_id is msgspec.UNSET:
-                return CancelRequested(requested_by=by, reason=command.text)
+                return CancelRequested(requested_by=by, reason=command.text, drops_target=True)
             return StopRequested(task_id=command.task_id, by=by, reason=command.text)
         case RetryCommand():
             return ResumeRequested(task_id=command.task_id, by=by)

@@ -12,6 +12,7 @@ import msgspec
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.events import Strategy, Tried, Usage
+from codeconvoy.schemas.group_records import StartCause, StatedCommand, TargetRequest, WantedVersion
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.pull_records import PullReport, Upkeep
@@ -75,6 +76,10 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.follows_ref`. False in records from before that rule."""
     watches_ref: bool = False
     """See `Switches.watches_ref`. False in records from before that rule."""
+    cause: StartCause | None = None
+    """The reason why the job's group has started it; None if it has not."""
+    version: int = 0
+    """The `WantedVersion.number` with which its group has planned it."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):
@@ -82,6 +87,8 @@ class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="
 
     requested_by: str
     reason: str = ""
+    drops_target: bool = False
+    """If the job is in a group, it publishes nothing, and the group leaves its target out."""
 
 
 class VoteCast(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.VoteCast"):
@@ -393,6 +400,10 @@ class JobAdmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     usd: float = 0.0
     """The group's budget at this time."""
     rules: tuple[str, ...] = ()
+    version: int | None = None
+    """The `WantedVersion.number` of its target at this time; None in old logs."""
+    spec: JobSpec | None = None
+    """The job with the options that are wanted by now; None: as it was submitted."""
 
 
 class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GroupChanged"):
@@ -405,6 +416,24 @@ class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The targets that have got no job, with the reasons; None: unchanged. `at` does not apply to them."""
     pull_request: PullRequestLink | None = None
     """The pull request that `convoy publish` has opened. Only old logs have it: see `PullLinked`."""
+    command: StatedCommand | None = None
+    told: tuple[str, ...] = ()
+    """Further rules, which finished work has to follow, too. `at` does not apply to them."""
+
+
+class TargetChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TargetChanged"):
+    """A wish for the target of a group's job, or the fleet's answer. A default changes nothing."""
+
+    request: TargetRequest = TargetRequest.NONE
+    wanted: WantedVersion = WantedVersion()
+    wanted_spec: JobSpec | None = None
+    """The job with which the target would begin now."""
+    is_applied: bool = False
+    """The user's branch has all the work of the job's workspace."""
+    problem: str = ""
+    """The reason why the fleet can't plan the target's next job. It tries again after the next wish."""
+    settled: str = ""
+    """The revision of the job for which the fleet has found nothing to do in its group."""
 
 
 class RefMoved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RefMoved"):
@@ -472,6 +501,7 @@ FactPayload = (
     | RefMoved
     | CostsForgotten
     | PullFact
+    | TargetChanged
 )
 
 

@@ -194,6 +194,8 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The job's `retry.replaces_check`."""
     only_if_merged: bool = False
     """Do nothing, unless the workspace's pull request was merged without some work."""
+    replaces_closed: bool = False
+    """If the workspace's pull request is closed, carry its work into a new workspace."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):

@@ -78,12 +78,13 @@ async def cancel_task(fleet: Fleet, wanted: str, reason: str = "", *, waits: boo
     return Stopped(after, after.is_stopped)
 
 
-async def cancel(fleet: Fleet, job_id: str, requested_by: str, reason: str) -> None:
+async def cancel(
+    fleet: Fleet, job_id: str, requested_by: str, reason: str, *, drops_target: bool = False
+) -> None:
     """Ask for a job to end now.
 
     Raises:
         Unavailable: the broker can't be reached.
     """
-    await write_fact(
-        fleet, job_id, CancelRequested(requested_by=requested_by, reason=reason), uuid.uuid4().hex
-    )
+    request = CancelRequested(requested_by=requested_by, reason=reason, drops_target=drops_target)
+    await write_fact(fleet, job_id, request, uuid.uuid4().hex)

@@ -2,11 +2,12 @@
 
 from redis import RedisError
 
-from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write
+from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import TargetChanged
 from codeconvoy.schemas.proposals import ChangesApplied, ProposalRecord
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -20,12 +21,28 @@ async def record_applied(fleet: Fleet, job: JobState) -> BranchInbox | None:
     """
     inbox = await read_inbox_of(fleet, job)
     ledgers = [ledger for ledger in inbox.workspaces.values() if ledger.needs_record] if inbox else []
+    if inbox is not None:
+        await _record_in_groups(fleet, inbox)
     if not ledgers:
         return inbox
     await write(fleet, [_outgoing(fleet, ledger) for ledger in ledgers])
     for ledger in ledgers:
         await fleet.workspaces().catch_up(ledger.view.name)
     return inbox
+
+
+async def _record_in_groups(fleet: Fleet, inbox: BranchInbox) -> None:
+    """Mark the targets whose work is applied. A group knows only what is on the logs of its jobs."""
+    for job in (view.job for view in inbox.views):
+        if (
+            job.spec
+            and job.spec.group
+            and job.ended
+            and not (job.spec.pull_request or job.membership.is_applied)
+        ):
+            ledger = inbox.workspaces.get(job.spec.workspace)
+            if ledger is not None and ledger.applied_paths and not ledger.pending:
+                await write_fact(fleet, job.job_id, TargetChanged(is_applied=True), "applied")
 
 
 def _outgoing(fleet: Fleet, ledger: ResultLedger) -> Outgoing:

@@ -108,11 +108,13 @@ def _select(spec: JobSpec, choose: Callable[[Sequence[str]], Selection]) -> Sele
         raise BadInput(field_of(spec, error.field), error.reason, error.remedy) from error
 
 
-def _submission_key(spec: JobSpec, given: str) -> str:
+def submission_key(spec: JobSpec, given: str) -> str:
     """Return the key of a submission. All submissions with the same key start one job."""
     if spec.retry.job:
         # If two users retry a job at the same moment, its work is still paid for once.
         return f"retry-{spec.retry.job}"
+    if spec.retry.resumes_target and not spec.retry.follow_up:
+        return f"afresh-{spec.workspace}"
     return spec.retry.follow_up or given or uuid.uuid4().hex
 
 
@@ -129,7 +131,7 @@ async def submit(
         Unavailable: the broker can't be reached, or no orchestrator has read the submission.
         TooLarge: the job does not fit a record.
     """
-    key = _submission_key(spec, key)
+    key = submission_key(spec, key)
     job_id = ids.job_id(key.encode(), 0, 0)
     seconds = START_SECONDS if is_starting else ANSWER_SECONDS
     accepted = await request(fleet, key, lambda: write_submission(fleet, spec, key), seconds, reader)

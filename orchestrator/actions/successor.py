@@ -17,27 +17,36 @@ from codeconvoy.workers.result.identity import redirect_successor
 from codeconvoy.workers.runtime.projection.job_search import jobs_around
 
 
-async def plan_successor(fleet: Fleet, job: JobState, spec: JobSpec, usd: float | None = None) -> JobSpec:
+async def plan_successor(
+    fleet: Fleet, job: JobState, spec: JobSpec, usd: float | None = None, *, follows_user: bool = True
+) -> JobSpec:
     """Give a job that continues an earlier one its branch's present name and settings, and any new budget.
 
     Raises:
         BadInput: the branch's convoy.toml is invalid.
     """
     spec = await redirect_successor(fleet.workspaces(), job, spec)
-    spec = await _with_settings(fleet, job, spec)
-    spec = replace(spec, retry=replace(spec.retry, other_checks=await _other_checks(fleet, job, spec)))
+    spec = await _with_settings(fleet, job, spec, follows_user=follows_user)
+    spec = replace(
+        spec,
+        retry=replace(
+            spec.retry, other_checks=await _other_checks(fleet, job, spec, follows_user=follows_user)
+        ),
+    )
     if usd is None:
         return spec
     return replace(spec, budget=replace(spec.budget, usd=usd))
 
 
-async def _with_settings(fleet: Fleet, job: JobState, spec: JobSpec) -> JobSpec:
+async def _with_settings(fleet: Fleet, job: JobState, spec: JobSpec, *, follows_user: bool) -> JobSpec:
     if spec.pull_request is None:
         return await with_current_settings(job, spec, fleet.cache)
-    return await with_merged_settings(fleet.workspaces(), job, spec, fleet.cache)
+    return await with_merged_settings(fleet.workspaces(), job, spec, fleet.cache, follows_user=follows_user)
 
 
-async def _other_checks(fleet: Fleet, job: JobState, spec: JobSpec) -> tuple[DirectoryCheck, ...]:
+async def _other_checks(
+    fleet: Fleet, job: JobState, spec: JobSpec, *, follows_user: bool
+) -> tuple[DirectoryCheck, ...]:
     """Return the present checks of the other directories in which jobs of the same workspace began."""
     if job.spec is None or job.imported is None:
         return ()
@@ -48,7 +57,7 @@ async def _other_checks(fleet: Fleet, job: JobState, spec: JobSpec) -> tuple[Dir
     for origin, earlier in latest_by_directory((*origins_of(name, jobs), *beside)).values():
         if earlier.directory != spec.directory:
             settings = {key: getattr(earlier, key) for key in (*CHECK_SETTINGS, "directory", "given")}
-            other = await _with_settings(fleet, origin, replace(spec, **settings))
+            other = await _with_settings(fleet, origin, replace(spec, **settings), follows_user=follows_user)
             checks[other.directory] = directory_check(other.check, other)
     checks.pop(spec.directory, None)  # it had another name before
     return tuple(checks.values())

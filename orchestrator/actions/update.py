@@ -39,7 +39,9 @@ from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 
-async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Continuation:
+async def update(
+    fleet: Fleet, job: JobState, usd: float | None = None, *, follows_user: bool = True
+) -> Continuation:
     """Plan the update of the result that holds a job's work.
 
     There is no successor if the result is up to date, or if an update of it is running.
@@ -48,6 +50,7 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
         fleet: the connected fleet.
         job: any job of that result.
         usd: the budget for authors whose changes no longer fit; None: that of the result's last job.
+        follows_user: whether a fetch uses the git settings of this process's user.
 
     Raises:
         BadInput: the job has no result, its result was deleted, or its repository or its ref is gone.
@@ -75,7 +78,7 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     if advice := await asyncio.to_thread(deleted_branch_advice, view, latest.job_id):
         raise BadInput("ref", f"the result follows {view.base.ref}, which was deleted", advice)
     planned = plan_update(view, on_result, jobs)
-    spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd)
+    spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd, follows_user=follows_user)
     # `convoy apply` checks exactly the commits that have not passed, so it can refuse no others.
     commit = view.published.commit if view.published else ""
     has_passed = not spec.check or commit in passed_commits(view, on_result, spec)

@@ -38,8 +38,8 @@ from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, find_root
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job.campaign_finder import repairs_check
-from codeconvoy.schemas.job.scheduling.group import target_of
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, PullRequestSpec
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.forge.hosts import Address

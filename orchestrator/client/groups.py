@@ -1,38 +1,37 @@
-"""Starts and steers the jobs of a group. The fleet enforces its limits, so a caller may leave at any time."""
+"""Records what a user wants of a group. The fleet carries that out, so a caller may leave at any time."""
 
 import uuid
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.cancel import cancel
-from codeconvoy.orchestrator.actions.continuation import Continuation
-from codeconvoy.orchestrator.actions.retry import retry
+from codeconvoy.orchestrator.actions.groups.next_job import read_wanted
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.actions.submit import Preview, submit
-from codeconvoy.orchestrator.actions.update import update
 from codeconvoy.orchestrator.actions.vote import approve_pilot
-from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
+from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.group_checks import check_group
-from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.views.pull_status import ended_urls, read_group_pulls
-from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import RuleCommand
-from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.scheduling.group import (
-    REASON_CHARS,
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.life import plan_group
+from codeconvoy.schemas.group.record import (
     GroupMember,
     GroupTarget,
     JobGroup,
     target_of,
 )
-from codeconvoy.schemas.job_facts import GroupChanged, JobStatus, PullLinked
+from codeconvoy.schemas.group.wishes import request_all, restate
+from codeconvoy.schemas.group_records import StatedCommand, TargetRequest
+from codeconvoy.schemas.job_facts import GroupChanged, JobStatus, PullLinked, TargetChanged
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
-from codeconvoy.schemas.pull_records import PullStage
-from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.record import REASON_CHARS, PullRecord
+from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 
 
 class GroupSteering:
@@ -75,32 +74,64 @@ class GroupSteering:
             await write_fact(self.fleet, holder.job_id, PullLinked(link=pull.link), uuid.uuid4().hex)
         return bool(resting)
 
-    async def join(self, jobs: Mapping[str, Preview], limits: Mapping[str, Any]) -> list[JobSpec]:
-        """Apply the limits that a command names, and return those of its jobs that the group lacks."""
-        specs = [job.submitted for job in jobs.values()]
-        if (group := await self.find()) is None:
-            return specs
-        await self._check_same_change(group, specs[0])
-        changed = await self.change(**limits)
-        for spec in specs:
-            if spec.pull_request is not None and not _is_lacking(group, spec):
-                self._report_missing_pull(group.targets[target_of(spec)])
-        return [replace(spec, group=changed) for spec in specs if _is_lacking(group, spec)]
+    async def wanted_specs(self, group: JobGroup) -> dict[str, JobSpec]:
+        return {name: await read_wanted(self._jobs, target) for name, target in group.targets.items()}
 
-    def _report_missing_pull(self, target: GroupTarget) -> None:
-        job = target.current
-        has_changes = any(member.has_changes for member in target.jobs)
-        is_clean = job.status is JobStatus.SUCCEEDED and not has_changes
-        if not (job.wants_pull or target.pull or is_clean):
-            remedy = f"To open a pull request for finished work: convoy publish {job.job_id[:SHORT_ID]} --pr"
-            self.problems[job.target] = f"it was started without --pr. {remedy}"
+    async def state(
+        self, jobs: Mapping[str, Preview], limits: Mapping[str, Any], options: Mapping[str, str]
+    ) -> None:
+        """Record a command, and submit the jobs of new targets. Repeating it completes an interrupted one."""
+        new = [job.submitted for job in jobs.values()]
+        if await self.find() is not None:
+            group, pulls = await self.read_with_pulls()
+            await self._write(await self._wishes_for(group, pulls, jobs))
+            changed = await self.change(**limits)  # last, since a higher limit admits jobs
+            new = [replace(spec, group=changed) for spec in new if target_of(spec) not in group.targets]
+        while new and await self.find() is None:  # only a job's log can hold the command
+            await self.submit([new.pop(0)])
+        if (found := await self.find()) is None:
+            return
+        before = found.command or StatedCommand()
+        if before.options != options:
+            await self._note(found, command=StatedCommand(number=before.number + 1, options=dict(options)))
+        await self.submit(new)
 
-    async def _check_same_change(self, group: JobGroup, wanted: JobSpec) -> None:
-        kept = next((target for target in group.targets.values() if not _is_false_start(target)), None)
-        spec = await self._jobs.spec(kept.current.job_id) if kept else None
-        if spec and (spec.goal, spec.until or spec.retry.finder) != (wanted.goal, wanted.until):
-            remedy = f'Choose another name, or add a rule: convoy tell {self._name} "RULE"'
-            raise BadInput("--name", f"group {self._name!r} has another goal or another --until", remedy)
+    async def _wishes_for(
+        self, group: JobGroup, pulls: Mapping[str, PullRecord], jobs: Mapping[str, Preview]
+    ) -> dict[str, TargetChanged]:
+        steps = plan_group(group, pulls)
+        wishes = {}
+        for name, target in group.targets.items():
+            wish = TargetChanged()
+            if job := jobs.get(name):
+                pull = job.spec.pull_request
+                check_ci_allowed(pull.ci if pull else None, allows_ci=self.fleet.settings.allow_ci)
+                wish = restate(
+                    target, steps[name], await read_wanted(self._jobs, target), job.spec, job.commit
+                )
+            # Even an empty wish has the fleet follow a job of an earlier version.
+            if wish != TargetChanged() or group.command is None:
+                wishes[target.latest.job_id] = wish
+        return wishes
+
+    async def request(self, request: TargetRequest) -> None:
+        """Make a request for all targets that are not dropped."""
+        if request is TargetRequest.RETRY:  # the user may have raised one
+            await forget_usage_limits(self.fleet.redis, self.fleet.redis_prefix)
+        await self._write(request_all(await self.read(), request))
+
+    async def _write(self, wishes: Mapping[str, TargetChanged]) -> None:
+        facts = self.fleet.facts(SOURCE)
+        now = self.fleet.now()
+        if records := [
+            facts.outgoing(job_id, uuid.uuid4().hex, wish, now) for job_id, wish in wishes.items()
+        ]:
+            await write(self.fleet, records)
+
+    async def _note(self, group: JobGroup, **fields: Any) -> None:
+        holder = group.members[0]
+        fact = GroupChanged(group=holder.group, at=0, **fields)
+        await write_fact(self.fleet, holder.job_id, fact, uuid.uuid4().hex)
 
     async def submit(self, specs: Iterable[JobSpec]) -> None:
         for spec in specs:
@@ -130,18 +161,16 @@ class GroupSteering:
             unusable = {}
 
     async def add_rule(self, text: str) -> None:
-        """Give a rule to the jobs at work, and to all that are admitted later."""
-        rules = (await self.read()).spec.rules
-        await self.change(rules=tuple(dict.fromkeys((*rules, text))))
-        # A waiting job is included, since its admission may be on its way with the earlier rules.
+        """Give a rule to all unfinished targets. Agents at work get it now, which saves a follow-up."""
+        group = await self.read()
+        check_group(replace(group.spec, rules=tuple(dict.fromkeys((*group.spec.rules, text)))))
+        await self._note(group, told=(text,))
         for member in (await self.read()).members:
-            if member.status is JobStatus.RUNNING:
-                try:
+            if member.is_working and member.status is JobStatus.RUNNING:
+                with suppress(BadInput):  # it is ending, so the fleet starts a follow-up
                     await send_command(
                         self.fleet, RuleCommand(job_id=member.job_id, text=text, by=user_name())
                     )
-                except BadInput as error:
-                    self.problems[member.target] = f"it has not got the rule: {error}"
 
     async def approve(self) -> None:
         group = await self.read()
@@ -153,33 +182,31 @@ class GroupSteering:
 
     async def cancel(self, reason: str) -> None:
         """Cancel the open jobs: the waiting ones first, or they would take the places of the others."""
+        await self.request(TargetRequest.STOP)
         for member in sorted((await self.read()).members, key=lambda member: member.is_working):
             if not member.status.ended:
                 await cancel(self.fleet, member.job_id, user_name(), reason)
 
-    async def plan_retries(self) -> list[JobSpec]:
-        unfinished = await self._resting(lambda job: job.status is not JobStatus.SUCCEEDED)
-        return await self._successors(unfinished, lambda job_id: retry(self.fleet, job_id))
+    async def open_specs(self, restated: Container[str] = ()) -> list[JobSpec]:
+        """Return the jobs whose workers may be needed: the fleet may continue a target, or begin it again.
 
-    async def plan_updates(self) -> list[JobSpec]:
-        async def plan(job_id: str) -> Continuation:
-            return await update(self.fleet, await find_job(self._jobs, job_id))
-
-        return await self._successors(await self._resting(lambda job: bool(job.branch)), plan)
-
-    async def open_specs(self) -> list[JobSpec]:
-        """Return the jobs whose workers may be needed: the open ones, and those that the fleet may fix."""
+        For the `restated` targets, the caller has the job that is wanted from now on.
+        """
         group, pulls = await self.read_with_pulls()
-        kept = (pull for pull in pulls.values() if pull.upkeep and not pull.report.stage.has_ended)
-        fixable = {job.job_id for pull in kept for job in pull.jobs}
-        return await self._specs_of(
-            job for job in group.members if job.job_id in fixable or not job.status.ended
-        )
+        specs = []
+        for name, step in plan_group(group, pulls).items():
+            target = group.targets[name]
+            if not (target.is_dropped or name in restated) and (target.has_finder or not step.is_done):
+                specs.append(await read_wanted(self._jobs, target))
+            if not (target.is_dropped or step.is_done):
+                specs += await self._specs_of(job for job in target.jobs if _may_need_workers(target, job))
+        return [replace(spec, group=group.spec) for spec in specs]
 
     async def specs_with_pull(self) -> list[JobSpec]:
         """Return the latest job of each pull request that is not merged or closed."""
         group, pulls = await self.read_with_pulls()
-        latest = {member.pull.url: member for member in group.members if member.pull}
+        kept = (member for member in group.members if not group.targets[member.target].is_dropped)
+        latest = {member.pull.url: member for member in kept if member.pull}
         open_urls = pulls.keys() - ended_urls(pulls)
         return await self._specs_of(member for url, member in latest.items() if url in open_urls)
 
@@ -187,45 +214,11 @@ class GroupSteering:
         specs = [await self._jobs.spec(member.job_id) for member in members]
         return [spec for spec in specs if spec]
 
-    async def _resting(self, is_wanted: Callable[[GroupMember], bool]) -> list[GroupMember]:
-        """Return the wanted jobs of the idle targets. A pull request must be known to be open."""
-        group, pulls = await self.read_with_pulls()
-        jobs = []
-        for name, target in group.targets.items():
-            if not (target.current.status.ended and is_wanted(target.current)):
-                continue
-            if target.pull is None:
-                jobs.append(target.current)
-            elif (pull := pulls.get(target.pull.url)) is None or pull.report.stage is PullStage.UNKNOWN:
-                self.problems[name] = "it was left out, since its pull request may be closed. Try again later"
-            elif not pull.report.stage.has_ended:
-                jobs.append(target.current)
-        return jobs
-
-    async def _successors(
-        self, jobs: Sequence[GroupMember], plan: Callable[[str], Awaitable[Continuation]]
-    ) -> list[JobSpec]:
-        successors = []
-        for job in jobs:
-            try:
-                if successor := (await plan(job.job_id)).successor:
-                    successors.append(successor)
-            except (BadInput, Unavailable) as error:
-                self.problems[job.target] = str(error)
-        return successors
-
 
 def _key_of(spec: JobSpec) -> str:
     return f"group-{spec.workspace}"
 
 
-def _is_false_start(target: GroupTarget) -> bool:
-    return target.current.status is JobStatus.FAILED and not target.has_work
-
-
-def _is_lacking(group: JobGroup, spec: JobSpec) -> bool:
-    """Return whether a target is new, or has other settings than those with which it could not start."""
-    if (target := group.targets.get(target_of(spec))) is None:
-        return True
-    job_id = ids.job_id(_key_of(spec).encode(), 0, 0)
-    return _is_false_start(target) and all(job.job_id != job_id for job in target.jobs)
+def _may_need_workers(target: GroupTarget, job: GroupMember) -> bool:
+    is_replaced = job.is_waiting and not job.is_continuation and job.version < target.wanted.number
+    return job.has_work or not (job.status.ended or is_replaced)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry_target
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps, record_of, running_fixes
 from codeconvoy.orchestrator.actions.retry import retry, retry_task
@@ -89,7 +90,10 @@ class Steering:
             if Worktree.of_task(self.settings.data, unfinished.task).exists:
                 await self._hand_back(await self._latest_author(latest, unfinished))
         await self._note_edits_left(latest)
-        continuation = await self._after_end(partial(retry, self.fleet, job.job_id, budget))
+        if job.membership.group:
+            continuation = await self._after_end(partial(retry_target, self.fleet, job, budget))
+        else:
+            continuation = await self._after_end(partial(retry, self.fleet, job.job_id, budget))
         return await add_rules(self.fleet, continuation, rules)
 
     async def update(self, wanted: str | None, here: Path, budget: float | None = None) -> Continuation:
@@ -192,10 +196,13 @@ class Steering:
     async def cancel_with_upkeep(
         self, wanted: str | None, reason: str, *, waits: bool
     ) -> tuple[JobState | Stopped, bool]:
-        """Do what `cancel` does. Also return whether that has ended the upkeep of a pull request."""
+        """Do what `cancel` does. Also return whether that has ended an upkeep, or dropped a target."""
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if state is not None:
             return await cancel_task(self.fleet, state.task.task_id, reason, waits=waits), False
+        if job.membership.group:
+            self.on_note(await drop_target(self.fleet, job, reason))
+            return job, True
         if not (job.ended or job.is_cancel_requested):
             await cancel(self.fleet, job.job_id, user_name(), reason)
         known = await record_of(self.fleet, job)

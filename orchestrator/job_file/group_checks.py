@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.scheduling.group import NAME
+from codeconvoy.schemas.group.record import NAME
 from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.messages import new_rule

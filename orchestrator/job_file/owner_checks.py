@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.scheduling.group import LABEL
+from codeconvoy.schemas.group.record import LABEL
 from codeconvoy.schemas.job_spec import JobSpec
 
 MAX_LABELS = 10

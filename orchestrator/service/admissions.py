@@ -1,24 +1,32 @@
-"""Admits the waiting jobs of groups. It runs in the git workers.
-
-A decision is made under a lock, and from an index that has reached the end of the log. So it includes all
-earlier ones, whichever worker has made them. Nothing is remembered: an admission that is lost is made again.
-"""
+"""Advances the groups that may have something to do. It runs in the git workers."""
 
 import asyncio
 import logging
-from collections.abc import Iterator
-from contextlib import contextmanager
+import uuid
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass
 from functools import cached_property
 
+from msgspec.structs import replace
+from redis.asyncio.lock import Lock
 from redis.exceptions import RedisError
+from typing_extensions import override
 
+from codeconvoy.orchestrator.actions.groups.advancing import AddressedFact, GroupFleet, advance_group
+from codeconvoy.orchestrator.actions.groups.next_job import NextJob, read_spec, read_wanted
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.pull_status import ended_urls, read_group_pulls
+from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
+from codeconvoy.orchestrator.service.submissions import submitted_job
+from codeconvoy.orchestrator.views.pull_status import read_group_pulls
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import ConvoyError
-from codeconvoy.schemas.job.scheduling.group import JobGroup, Limit, plan_turns
-from codeconvoy.schemas.job_facts import JobAdmitted
-from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
+from codeconvoy.schemas.errors import BadInput, ConvoyError, TooLarge, Unencodable
+from codeconvoy.schemas.group.record import GroupTarget, JobGroup
+from codeconvoy.schemas.group_records import StartCause
+from codeconvoy.schemas.job_facts import JobSubmitted, Submission
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.workers.runtime.bus.protocol import Producer
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
@@ -31,7 +39,7 @@ logger = logging.getLogger(__name__)
 
 
 class Admissions:
-    """One git worker's part in the limits of groups."""
+    """One git worker's part in the life of groups."""
 
     def __init__(self, fleet: Fleet) -> None:
         self._fleet = fleet
@@ -57,41 +65,85 @@ class Admissions:
             await asyncio.sleep(BUSY_SECONDS if is_busy else IDLE_SECONDS)
 
     async def update(self) -> bool:
-        """Admit the jobs that have room. Return whether others may get room at any moment."""
+        """Take the steps that are due. Return whether others may be due at any moment."""
         is_busy = False
         for owner, name in await self._jobs.waiting_groups():
-            if (group := await self._jobs.group(owner, name)) is None:
-                continue
-            limits = set((await self._plan(group)).values())
-            if None in limits:
-                with _surviving_outages(logging.WARNING):
-                    await self._admit(owner, name)
-            is_busy = is_busy or None in limits or any(member.is_working for member in group.members)
+            group = _LoggedGroup(self._fleet, self._jobs, self._producer, self._ends, owner, name)
+            with _surviving_outages(logging.WARNING):
+                is_busy = await advance_group(group) or is_busy
         return is_busy
 
-    async def _plan(self, group: JobGroup) -> dict[str, Limit | None]:
-        return plan_turns(group, ended_urls(await read_group_pulls(self._jobs, group)))
 
-    async def _admit(self, owner: str, name: str) -> None:
-        key = f"{{{self._fleet.redis_prefix}:admission}}:{name}:{owner}"
-        lock = self._fleet.redis.lock(key, timeout=LOCK_SECONDS, thread_local=False)
-        if not await lock.acquire(blocking=False):
-            return
+@dataclass(frozen=True)
+class _LoggedGroup(GroupFleet):
+    """A group on the logs of a fleet."""
+
+    fleet: Fleet
+    jobs: Jobs
+    producer: Producer
+    ends: LogEnds
+    owner: str
+    name: str
+
+    @cached_property
+    def _lock(self) -> Lock:
+        key = f"{{{self.fleet.redis_prefix}:admission}}:{self.name}:{self.owner}"
+        return self.fleet.redis.lock(key, timeout=LOCK_SECONDS, thread_local=False)
+
+    @override
+    async def read(self, *, is_current: bool) -> tuple[JobGroup, Mapping[str, PullRecord]] | None:
+        ends = await self.ends.of_all() if is_current else ()
+        if (group := await self.jobs.group(self.owner, self.name, ends)) is None:
+            return None
+        return group, await read_group_pulls(self.jobs, group)
+
+    @override
+    @asynccontextmanager
+    async def locked(self) -> AsyncIterator[bool]:
+        has_lock = await self._lock.acquire(blocking=False)
         try:
-            if group := await self._jobs.group(owner, name, await self._ends.of_all()):
-                admitted = JobAdmitted(usd=group.spec.usd, rules=group.spec.rules)
-                turns = await self._plan(group)
-                await lock.reacquire()  # raises if the lock has expired, or was lost with Redis
-                await self._producer.write(
-                    [self._outgoing(job_id, admitted) for job_id, limit in turns.items() if limit is None]
-                )
+            yield has_lock
         finally:
-            await lock.release()
+            if has_lock:
+                await self._lock.release()
 
-    def _outgoing(self, job_id: str, admitted: JobAdmitted) -> Outgoing:
-        fleet = self._fleet
-        fact_id = ids.derived("admitted", job_id)
-        return fleet.facts(SOURCE).outgoing(job_id, fact_id, admitted, fleet.now())
+    @override
+    async def spec(self, job_id: str) -> JobSpec:
+        return await read_spec(self.jobs, job_id)
+
+    @override
+    async def wanted(self, target: GroupTarget) -> JobSpec:
+        return await read_wanted(self.jobs, target)
+
+    @override
+    async def write(self, facts: Sequence[AddressedFact]) -> None:
+        await self._lock.reacquire()  # raises if the lock has expired, or was lost with Redis
+        await self._append(facts, self.fleet.now())
+
+    @override
+    async def start(self, group: JobGroup, target: GroupTarget, cause: StartCause) -> bool:
+        await self._lock.reacquire()
+        settings = self.fleet.settings
+        next_job = NextJob(self.fleet, group, target, settings.identity.follows_user)
+        if (spec := await next_job.plan(cause)) is None:
+            return False
+        check_ci_allowed(spec.pull_request.ci if spec.pull_request else None, allows_ci=settings.allow_ci)
+        key = next_job.key_of(spec).encode()
+        job_id = ids.job_id(key, 0, 0)
+        now = max(self.fleet.now(), target.latest.submitted_at + 1)  # this clock may be behind
+        submitted = submitted_job(job_id, spec, Submission(key=key), now).payload
+        assert isinstance(submitted, JobSubmitted), "it is a job's first fact"
+        try:
+            await self._append([(job_id, replace(submitted, cause=cause, version=target.wanted.number))], now)
+        except (TooLarge, Unencodable) as error:
+            raise BadInput("job", f"it does not fit into a record: {error}", "Shorten the goal") from error
+        return True
+
+    async def _append(self, facts: Sequence[AddressedFact], now: int) -> None:
+        writer = self.fleet.facts(SOURCE)
+        await self.producer.write(
+            [writer.outgoing(job_id, uuid.uuid4().hex, fact, now) for job_id, fact in facts]
+        )
 
 
 @contextmanager
@@ -99,4 +151,4 @@ def _surviving_outages(level: int) -> Iterator[None]:
     try:
         yield
     except (ConvoyError, RedisError, OSError) as error:
-        logger.log(level, "admitting the jobs of groups later: %s", error)
+        logger.log(level, "advancing groups later: %s", error)

@@ -21,7 +21,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.commands import action_of
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
-from codeconvoy.schemas.job.scheduling.group import LABEL
+from codeconvoy.schemas.group.record import LABEL
 from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role

@@ -1,6 +1,7 @@
 """The table of a group, for the terminal, JSON and the board."""
 
 import os
+import shlex
 from collections import Counter
 from collections.abc import Collection, Mapping
 
@@ -9,27 +10,18 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, short_line
-from codeconvoy.orchestrator.views.pull_status import PullStatus, ended_urls, status_of
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, short_line
+from codeconvoy.orchestrator.views.pull_status import PullStatus, status_of
 from codeconvoy.orchestrator.views.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.job.scheduling.group import GroupTarget, JobGroup, Limit, plan_turns
+from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn, plan_group
+from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 UNUSABLE = "unusable"
-_FINISHED = ("clean", "ready", "open", "merged", "closed", "published")
-_PULL_STATES = {PullStage.UNKNOWN: "published", PullStage.MERGED: "merged", PullStage.CLOSED: "closed"}
-_AWAITED = {
-    None: "a git worker",
-    Limit.TARGETS: "its turn",
-    Limit.PILOT: "the pilot's approval",
-    Limit.PULL_REQUESTS: "fewer open pull requests",
-    Limit.BUDGET: "room in the budget",
-}
 
 
 class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -45,6 +37,9 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
     branch: str = ""
     pull_request: str = ""
     pull_status: PullStatus | None = None
+    branch_problems: int | None = None
+    turn: WhoseTurn = WhoseTurn.USER
+    failure: str = ""
 
 
 class GroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,27 +54,32 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
     next: str
     warning: str
     targets: list[TargetRow]
-
-    @property
-    def is_finished(self) -> bool:
-        """Whether all is done that was asked for. With a pilot, the other targets are meant to wait."""
-        if any(row.pull_status and row.pull_status.lacks_ci for row in self.targets):
-            return False
-        held = f"for {_AWAITED[Limit.PILOT]}"
-        return all(row.state in _FINISHED or row.reason == held for row in self.targets)
+    is_finished: bool = False
+    """All is done that was asked for. With a pilot, the other targets are meant to wait."""
+    merged: int = 0
+    problems: int | None = None
 
     @property
     def summary(self) -> str:
         counts = ", ".join(f"{n} {state}" for state, n in Counter(row.state for row in self.targets).items())
         budget = f" of {dollars(self.budget_usd)}" if self.budget_usd else ""
-        return f"{counts}; {dollars(self.spent_usd)}{budget} spent"
+        left = "" if self.problems is None else f"; {counted(self.problems, 'problem')} left on the bases"
+        return f"{counts}{left}; {dollars(self.spent_usd)}{budget} spent"
+
+    @property
+    def shared_failures(self) -> dict[str, list[TargetRow]]:
+        """The rows that have failed like another one, by their `failure`."""
+        alike: dict[str, list[TargetRow]] = {}
+        for row in self.targets:
+            alike.setdefault(row.failure, []).append(row)
+        return {failure: rows for failure, rows in alike.items() if failure and len(rows) > 1}
 
 
 def view_group(
     group: JobGroup, pulls: Mapping[str, PullRecord], unusable: Mapping[str, str] | None = None
 ) -> GroupView:
     """Return a group's table. `unusable` has the reasons why a command could start no job for a target."""
-    turns = plan_turns(group, ended_urls(pulls))
+    steps = plan_group(group, pulls)
     statuses = {url: status_of(record) for url, record in pulls.items()}
     unusable = {**group.unusable, **(unusable or {})}
     names = short_names({*group.targets, *unusable})
@@ -89,21 +89,28 @@ def view_group(
     }
     for name, target in group.targets.items():
         pull_url = target.pull.url if target.pull else ""
-        state, reason = _state_of(target, turns, statuses.get(pull_url))
+        step = steps[name]
+        reason = step.reason
+        if step.state == "closed":
+            reason = f"for a new pull request: {_retry_command(group, names[name])}"
         rows[name] = TargetRow(
             target=name,
             name=names[name],
-            state=state,
+            state=step.state,
+            turn=step.turn,
+            failure="" if name in unusable else step.failure,
             reason=unusable.get(name, reason),
             job_id=target.current.job_id,
-            problems=next((job.problems for job in reversed(target.jobs) if job.problems is not None), None),
+            problems=target.branch_problems if step.is_done else target.base_problems,
+            branch_problems=target.branch_problems,
             spent_usd=target.usd,
             branch=next((job.branch for job in reversed(target.jobs) if job.branch), ""),
             pull_request=pull_url,
             pull_status=statuses.get(pull_url),
         )
-    is_working = None in turns.values() or any(member.is_working for member in group.members)
-    next_command = "" if is_working else _next_command(group.spec.name, turns.values(), rows.values())
+    is_working = any(step.is_busy for step in steps.values())
+    next_command = "" if is_working else _next_command(group, steps, names)
+    counts = [row.problems for row in rows.values() if row.problems is not None and row.state != "dropped"]
     unread = (pull for pull in statuses.values() if pull.stage is PullStage.UNKNOWN and pull.reported_at)
     return GroupView(
         group=group.spec.name,
@@ -114,6 +121,9 @@ def view_group(
         next=next_command,
         warning=next((f"the state of {pull.url} can't be read: {pull.detail}" for pull in unread), ""),
         targets=[rows[name] for name in sorted(rows)],
+        is_finished=rows.keys() == steps.keys() and all(step.is_success for step in steps.values()),
+        merged=len([step for step in steps.values() if step.state == "merged"]),
+        problems=sum(counts) if counts else None,
     )
 
 
@@ -156,28 +166,18 @@ def short_names(targets: Collection[str]) -> dict[str, str]:
     return names
 
 
-def _state_of(
-    target: GroupTarget, turns: Mapping[str, Limit | None], pull: PullStatus | None
-) -> tuple[str, str]:
-    job = target.current
-    if job.is_waiting:
-        return "waiting", f"for {_AWAITED[turns[job.job_id]]}"
-    if job.is_working:
-        return "working", ""
-    stage = pull.stage if pull else PullStage.UNKNOWN
-    if target.pull and (job.status is JobStatus.SUCCEEDED or stage.has_ended):
-        return _PULL_STATES.get(stage, "open"), ""
-    if job.status is not JobStatus.SUCCEEDED:
-        return str(job.status), job.reason
-    return ("ready" if any(member.has_changes for member in target.jobs) else "clean"), ""
-
-
-def _next_command(name: str, limits: Collection[Limit | None], rows: Collection[TargetRow]) -> str:
+def _next_command(group: JobGroup, steps: Mapping[str, TargetStep], names: Mapping[str, str]) -> str:
+    name = group.spec.name
+    limits = {step.limit for step in steps.values()}
     if Limit.PILOT in limits:
         return f"convoy approve {name}"
     if Limit.BUDGET in limits:
         return f"convoy retry {name} --budget DOLLARS"
-    has_failed = any(row.state not in (*_FINISHED, "waiting", UNUSABLE) for row in rows)
-    if has_failed:
+    if any(step.needs_retry for step in steps.values()):
         return f"convoy retry {name}"
-    return ""
+    closed = (target for target, step in steps.items() if step.state == "closed")
+    return next((_retry_command(group, names[target]) for target in closed), "")
+
+
+def _retry_command(group: JobGroup, row: str) -> str:
+    return shlex.join(("convoy", "retry", f"{group.spec.name}:{row}"))

@@ -7,7 +7,7 @@ import msgspec
 
 from codeconvoy.orchestrator.fleet.wording import ago
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.job.scheduling.group import JobGroup
+from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome

@@ -97,6 +97,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "schemas.job.review_held": ("schemas.job.reviews.before_landing",),
     "schemas.job.review_landed": ("schemas.job.reviews.after_landing",),
     "schemas.job.rules": ("schemas.job.user_rules",),
+    "schemas.job.scheduling.group": ("schemas.group.record", "schemas.group.life"),
     "schemas.job.stages": ("schemas.job.reviews.stages",),
     "schemas.job.stopping": ("schemas.job.steering.stopping",),
     "schemas.job.submission_replies": ("schemas.job.life_cycle.submission_replies",),

@@ -25,7 +25,7 @@ from codeconvoy.schemas.job.life_cycle.following import follow_ref, on_ref_moved
 from codeconvoy.schemas.job.life_cycle.restore import on_restored
 from codeconvoy.schemas.job.life_cycle.submission_replies import on_submission, reply
 from codeconvoy.schemas.job.rounds import on_answered
-from codeconvoy.schemas.job.scheduling.membership import on_group_changed
+from codeconvoy.schemas.job.scheduling.membership import on_group_changed, on_target_changed
 from codeconvoy.schemas.job.scheduling.needs import follow_needs
 from codeconvoy.schemas.job.scheduling.parallel import count_goal_cost, limit_agents
 from codeconvoy.schemas.job.state import JobState
@@ -70,6 +70,7 @@ from codeconvoy.schemas.job_facts import (
     Queued,
     RefMoved,
     RoundAnswered,
+    TargetChanged,
     TaskDelayed,
     TaskDispatched,
     TaskDropped,
@@ -92,7 +93,9 @@ PASSES: tuple[Callable[[Step], None], ...] = (
     end_if_over,  # last: it needs the final number of open tasks and units
 )
 """The passes that follow each fact about a running job, with the reasons for their order."""
-_WithoutPasses = TaskDropped | GroupChanged | JobAdmitted | RefMoved | CostsForgotten | PullFact
+_WithoutPasses = (
+    TaskDropped | GroupChanged | TargetChanged | JobAdmitted | RefMoved | CostsForgotten | PullFact
+)
 
 
 def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
@@ -136,6 +139,8 @@ def _on_fact_without_passes(step: Step, payload: _WithoutPasses) -> None:
             on_dropped(step, payload)
         case GroupChanged():
             on_group_changed(step, payload)
+        case TargetChanged():
+            on_target_changed(step, payload)
         case RefMoved():
             on_ref_moved(step, payload)
         case JobAdmitted():

@@ -9,8 +9,8 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.group_records import StartCause
 from codeconvoy.schemas.job.branch.publication import has_failed_to_publish
-from codeconvoy.schemas.job.scheduling.group import REASON_CHARS
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus
@@ -19,6 +19,7 @@ from codeconvoy.schemas.pull_records import DEFAULT_UPKEEP_USD, PullReport, Pull
 from codeconvoy.schemas.pull_request.ci_verdict import CHECK_KEY
 from codeconvoy.schemas.results import PullRequestLink
 
+REASON_CHARS = 500
 _STOPPED = (JobStatus.CANCELLED, JobStatus.BUDGET_EXHAUSTED, JobStatus.TIMED_OUT)
 
 
@@ -117,12 +118,14 @@ def pull_job_of(job: JobState) -> PullJob | None:
 def _upkeep_of(job: JobState, spec: JobSpec) -> Upkeep | None:
     """Return the upkeep that a job asks for.
 
-    A follow-up renews no limit, and revives none that has ended. It gets one only for a new pull request.
+    A follow-up renews no limit, and revives none that has ended. It gets one only for a new pull request,
+    or if a user has changed or retried its group.
     """
     link = job.published.pull_request if job.published else None
     is_first = link is not None and link.jobs == (job.job_id,)
+    is_renewed = spec.retry.resumes_target or job.membership.cause not in (None, StartCause.UPDATE)
     wanted = spec.pull_request
-    if wanted is None or wanted.ci is None or (spec.retry.follow_up and not is_first):
+    if wanted is None or wanted.ci is None or (spec.retry.follow_up and not (is_first or is_renewed)):
         return None
     own_usd = job.ledger.total.usd if job.ended else 0.0
     return Upkeep(

@@ -1126,6 +1126,9 @@ class Group(Shape, source=GroupView):
     next = "The command that continues the group, if there is one."
     warning = "Why the state of a pull request could not be read."
     targets = "A row for each target."
+    is_finished = "Whether the fleet has done all that was asked for. People may still have to merge."
+    merged = "The number of merged targets."
+    problems = "The problems on the bases that were counted, without dropped targets; null if none was."
 
 
 class GroupTarget(Shape, source=TargetRow):
@@ -1136,7 +1139,10 @@ class GroupTarget(Shape, source=TargetRow):
     state = "One of the [states of a target](../guides/groups.md#the-table)."
     reason = "What it waits for, or why it has not succeeded."
     job_id = "Its current job; empty if it has none."
-    problems = "The number that the finder lists; null if that has not run."
+    problems = "The number that the finder has last listed on its base; null if that has not run."
+    branch_problems = "The same number with its changes."
+    turn = "The party that has to act next."
+    failure = "Equal for targets that have failed in the same way; empty if it has not failed."
     spent_usd = "The cost of its jobs."
     branch = "The branch with its changes, if any."
     pull_request = "The URL of its pull request, if any."

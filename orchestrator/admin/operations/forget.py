@@ -22,8 +22,8 @@ from codeconvoy.orchestrator.hosting.processes.access import access_by_process
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas.errors import BadInput, PartitionLost
+from codeconvoy.schemas.group.record import member_of
 from codeconvoy.schemas.job.cost import account_of, costs_by_job
-from codeconvoy.schemas.job.scheduling.group import member_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import CostsForgotten
 from codeconvoy.schemas.topics import Topics, check_role, file_key, partition_of

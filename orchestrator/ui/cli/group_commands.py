@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import ExitStack
 from functools import cache
 from itertools import count
 from typing import TypeVar
@@ -26,10 +25,10 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, result_cell
 from codeconvoy.orchestrator.views.group import GroupView, awaits_ci, view_group, with_delays
-from codeconvoy.orchestrator.views.pull_status import ended_urls
 from codeconvoy.schemas.errors import BadInput, ConvoyError
-from codeconvoy.schemas.job.scheduling.group import Limit, plan_turns, target_of
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.group.life import Limit, plan_group
+from codeconvoy.schemas.group.record import target_of
+from codeconvoy.schemas.group_records import TargetRequest
 
 POLL_SECONDS = 0.5
 POLLS_PER_EXPLANATION = 20
@@ -57,8 +56,12 @@ class GroupCommands:
             raise BadInput("--budget", "a rule starts no job", "Leave it out")
         with stored_fleet(writes=True):
             self.steer(lambda group: group.add_rule(text))
-            print_note(f"All running and later agents of group {self._name} get the rule")
-            self._end(self.steer(self._view))
+            print_note(f"All unfinished targets of group {self._name} get the rule")
+            if not (view := self.steer(self._view)).is_working:
+                self._end(view)
+                return
+            with self._control.attend_group(self.steer(GroupSteering.open_specs)) as kind:
+                self.detach(kind)
 
     def approve(self, comment: str) -> None:
         if comment:
@@ -84,15 +87,10 @@ class GroupCommands:
             self._end(self.steer(action))
 
     def retry(self, budget: float | None, rules: Sequence[str]) -> None:
-        async def plan(group: GroupSteering) -> list[JobSpec]:
-            for text in rules:
-                await group.add_rule(text)
-            return await group.plan_retries()
-
-        self._continue(plan, budget)
+        self._continue(TargetRequest.RETRY, budget, rules)
 
     def update(self, budget: float | None) -> None:
-        self._continue(GroupSteering.plan_updates, budget)
+        self._continue(TargetRequest.UPDATE, budget)
 
     def fix(self, fix_all: Callable[[Sequence[str]], Mapping[str, ConvoyError | None]]) -> None:
         """Call `fix_all` with the workspaces of the pull requests that are not known to have ended."""
@@ -103,21 +101,28 @@ class GroupCommands:
         self.steer(self._await_reports)
         self._end(self.steer(self._view))
 
-    def _continue(
-        self, plan: Callable[[GroupSteering], Awaitable[list[JobSpec]]], budget: float | None
-    ) -> None:
+    def _refresh(self) -> None:
+        """Have the fleet look at the open pull requests, and wait for that."""
+        if self.steer(GroupSteering.request_reports):
+            self.steer(self._await_reports)
+
+    def _continue(self, request: TargetRequest, budget: float | None, rules: Sequence[str] = ()) -> None:
+        async def ask(group: GroupSteering) -> None:
+            for text in rules:
+                await group.add_rule(text)
+            if budget is not None:
+                await group.change(usd=budget)
+            await group.request(request)
+
         if budget == 0:
             raise BadInput("--budget", "a group's budget can't be removed", "Give its new total")
-        with stored_fleet(writes=True), ExitStack() as workers:
-            if self.steer(GroupSteering.request_reports):
-                workers.enter_context(self._control.attend_group(self.steer(GroupSteering.open_specs)))
-                self.steer(self._await_reports)
-            specs = self.steer(plan)
-            with self._control.attend_group([*specs, *self.steer(GroupSteering.open_specs)]) as kind:
-                if budget is not None:
-                    self.steer(lambda group: group.change(usd=budget))
-                self.steer(lambda group: group.submit(specs))
-                self.watch(kind)
+        with (
+            stored_fleet(writes=True),
+            self._control.attend_group(self.steer(GroupSteering.open_specs)) as kind,
+        ):
+            self._refresh()
+            self.steer(ask)
+            self.watch(kind)
 
     def steer(self, work: Callable[[GroupSteering], Awaitable[T]]) -> T:
         async def run(fleet: Fleet) -> T:
@@ -130,9 +135,10 @@ class GroupCommands:
 
     def detach(self, kind: FleetKind) -> None:
         if kind is not FleetKind.STANDING:
-            for member in self.steer(GroupSteering.read).members:
-                if not member.status.ended:
-                    self._control.keep_fleet(member.job_id)
+            group, pulls = self.steer(GroupSteering.read_with_pulls)
+            for name, step in plan_group(group, pulls).items():
+                if step.is_busy or step.limit:
+                    self._control.keep_fleet(group.targets[name].current.job_id)
         self._end(self.steer(self._view))
 
     def watch(self, kind: FleetKind) -> None:
@@ -173,7 +179,7 @@ class GroupCommands:
     async def _follow_with_pulls(self, steering: GroupSteering) -> GroupView:
         """Follow the jobs and CI, and return a table that has a report on each pull request."""
         group, pulls = await self._control.read_through_outage(steering.read_with_pulls)
-        if Limit.PULL_REQUESTS in plan_turns(group, ended_urls(pulls)).values():
+        if any(step.limit is Limit.PULL_REQUESTS for step in plan_group(group, pulls).values()):
             await steering.request_reports()  # some may have been merged while the fleet was stopped
         while True:
             await self._follow(steering, waits_for_ci=True)

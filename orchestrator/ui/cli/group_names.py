@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.common import Output, stored_fleet, terminal_control, with_fleet
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.scheduling.group import NAME, JobGroup
+from codeconvoy.schemas.group.record import NAME, JobGroup
 from codeconvoy.workers.runtime.projection.job_search import jobs_matching
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 

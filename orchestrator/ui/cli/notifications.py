@@ -23,9 +23,11 @@ from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.person_requests import request_of_pilot, request_of_task
+from codeconvoy.orchestrator.views.pull_status import read_group_pulls
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.job.scheduling.group import needs_command
+from codeconvoy.schemas.group.life import TargetStep, needs_command, plan_group
+from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job_updates import RequestKind
 from codeconvoy.workers.backoff import sleep_unless
@@ -174,6 +176,8 @@ async def follow_detached(
         if is_last:
             break
         await sleep_unless(stop, JOB_POLL_SECONDS)
+    if job is not None and job.ended and job.membership.group:
+        await _stay_for_target(fleet, job, stop)
     if job is not None and job.ended and job.spec and job.spec.pull_request:
         await _stay_for_ci(fleet, job, stop)
     await notifier.finish()
@@ -199,9 +203,27 @@ async def _stay_for_ci(fleet: Fleet, job: JobState, stop: asyncio.Event) -> None
 
 async def _is_held_back(fleet: Fleet, job: JobState) -> bool:
     """Return whether a job's group waits for a command. That may take days, and starts a fleet itself."""
+    steps = await _read_steps(fleet, job)
+    return bool(steps) and needs_command(steps)
+
+
+async def _stay_for_target(fleet: Fleet, job: JobState, stop: asyncio.Event) -> None:
+    """Return when the job's group starts no further job for its target without a person."""
+    while job.spec and not stop.is_set():
+        with suppress(Unavailable, RedisError):  # the fleet reports its outages itself
+            steps = await _read_steps(fleet, job)
+            step = steps.get(target_of(job.spec))
+            if step is None or not (step.is_busy or step.limit):
+                return
+            if not any(other.is_busy for other in steps.values()):
+                return
+        await sleep_unless(stop, JOB_POLL_SECONDS * POLLS_PER_GROUP_READ)
+
+
+async def _read_steps(fleet: Fleet, job: JobState) -> Mapping[str, TargetStep]:
     spec = job.membership.group
     group = await fleet.jobs().group(job.owner, spec.name) if spec else None
-    return group is not None and needs_command(group)
+    return plan_group(group, await read_group_pulls(fleet.jobs(), group)) if group else {}
 
 
 async def follow_all(fleet: Fleet, since: int, stop: asyncio.Event) -> None:

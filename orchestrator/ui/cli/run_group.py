@@ -4,14 +4,17 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import asdict, replace
 from functools import cache, partial
 from typing import Any
 
+import msgspec
 import typer
 
 from codeconvoy.orchestrator.actions.project.job_of_goals import check_goal_texts
 from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.client.group_repeat import RepeatedCommand, read_repeat
 from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTrial, list_targets, try_target
 from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.fleet.client_records import current_owner
@@ -19,12 +22,20 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, server_lines
 from codeconvoy.orchestrator.job_file.group_checks import group_problems
-from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stdout, terminal_control
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    print_json,
+    print_note,
+    stdout,
+    stored_fleet,
+    terminal_control,
+)
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned, count_cell
 from codeconvoy.orchestrator.views.group import UNUSABLE, short_names
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import ALLOW_CI_CHANGES, options_of
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.named_checks import shell_line
 
@@ -49,31 +60,63 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
     print_note(f"Reading {counted(len(targets), 'target')}…")
     own_budget = 0.0 if options.budget == 0 else None
     for_each = replace(options, owner=owner, budget=own_budget, pilot=None).for_client()
-    jobs, problems = TargetPlanner(control, group, goal, for_each, options.is_dry_run).plan(targets)
-    if options.is_dry_run:
-        _show_trials(jobs, problems, group, options.output)
-        return
     commands = GroupCommands(owner, group.name, options.output)
-    commands.problems |= problems
+    stated: Mapping[str, str] = options_of(goal, for_each)
+    with ExitStack() as stack:
+        repeat = None
+        if control.may_have_jobs:
+            stack.enter_context(stored_fleet())
+            repeat = commands.steer(partial(read_repeat, options=stated))
+        if repeat is not None:
+            stated = repeat.options
+            for_each["allow_ci_changes"] = ALLOW_CI_CHANGES in stated
+            group = msgspec.structs.replace(repeat.group.spec, **limits)
+        jobs, problems = _plan(
+            TargetPlanner(control, group, goal, for_each, options.is_dry_run), targets, repeat
+        )
+        if options.is_dry_run:
+            _show_trials(jobs, problems, group, options.output)
+            return
+        if not jobs:
+            raise _none_usable(problems)
+        commands.problems |= problems
+        specs = [job.spec for job in jobs.values()]
+        earlier = commands.steer(lambda steering: steering.open_specs(restated=jobs)) if repeat else []
+        kind = stack.enter_context(control.attend_group([*specs, *earlier]))
 
-    async def begin(steering: GroupSteering) -> None:
-        specs = await steering.join(jobs, limits)
-        for spec in specs:
-            async for line in server_lines(steering.fleet, spec, is_own_fleet=kind is not FleetKind.STANDING):
-                control.on_note(line)
-        await steering.submit(specs)
-        if await steering.find() is None:
-            raise _none_usable(steering.problems)
-        await steering.record_unusable(problems | steering.problems)
+        async def begin(steering: GroupSteering) -> None:
+            for spec in specs:
+                async for line in server_lines(
+                    steering.fleet, spec, is_own_fleet=kind is not FleetKind.STANDING
+                ):
+                    control.on_note(line)
+            await steering.state(jobs, limits, stated)
+            if await steering.find() is None:
+                raise _none_usable(steering.problems)
+            await steering.record_unusable(problems | steering.problems)
+            if repeat is not None:  # some may have been merged while the fleet was stopped
+                await steering.request_reports()
 
-    if not jobs:
-        raise _none_usable(problems)
-    with control.attend_group([job.spec for job in jobs.values()]) as kind:
         commands.steer(begin)
         if options.is_detached:
             commands.detach(kind)
         else:
             commands.watch(kind)
+
+
+def _plan(
+    planner: TargetPlanner, targets: Sequence[str], repeat: RepeatedCommand | None
+) -> tuple[dict[str, Preview], dict[str, str]]:
+    """Plan the listed targets, and the group's others if the command has changed."""
+    jobs, problems = planner.plan(targets)
+    if repeat is None or not jobs:
+        return jobs, problems
+    listed = {*jobs, *problems}
+    other_jobs, other_problems = planner.plan(repeat.unlisted(listed))
+    problems = repeat.check_problems(problems | other_problems)
+    for note in repeat.notes(listed):
+        print_note(note)
+    return jobs | other_jobs, problems
 
 
 def _none_usable(problems: Mapping[str, str]) -> BadInput:

@@ -4,6 +4,7 @@ A person may push to the branch between the two. Then both are repeated, a bound
 """
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.branch.red_ref import control_of, may_excuse
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
@@ -49,6 +50,8 @@ def start_publication(step: Step) -> bool:
     checks = len(_tasks(step, "check"))
     publications = len(_tasks(step, "publish"))
     if step.job.imported is None or step.spec.plan_only or publications >= max(1, checks):
+        return False
+    if step.job.membership.request is TargetRequest.DROP:
         return False
     work = PublishWork(checked=_last_passed(step), pull_request=step.spec.pull_request)
     step.send_to_service(_task_id(step, "publish", publications), work)

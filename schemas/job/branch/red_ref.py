@@ -8,7 +8,7 @@ from codeconvoy.schemas.results import Checked, Effect
 
 def control_of(job: JobState) -> str:
     """Return the commit with which kept work is compared if it fails; empty in old logs."""
-    if job.imported is not None and job.imported.is_control:
+    if job.imported is not None and job.imported.is_control and not job.membership.has_new_check:
         return job.imported.commit
     return ""
 

@@ -9,6 +9,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.group_records import StartCause
 from codeconvoy.schemas.job.branch.gate import gate_settings, wants_gate
 from codeconvoy.schemas.job.campaign.tasks import begin_campaign
 from codeconvoy.schemas.job.campaign_finder import repairs_check
@@ -54,7 +55,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
     if spec.group is None:
         _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
     else:
-        join_group(step, chooses_workspace=fact.chooses_workspace)
+        join_group(step, fact)
 
 
 def _may_watch_ref(spec: JobSpec) -> bool:
@@ -68,9 +69,26 @@ def _may_watch_ref(spec: JobSpec) -> bool:
 
 def on_admitted(step: Step, fact: JobAdmitted) -> None:
     if step.job.waits_for_group:
+        if fact.spec is not None:
+            _replace_spec(step, fact.spec)
         admit(step, fact)
         chooses = step.job.membership.chooses_workspace
         _import(step, globs_of(step.spec), named_paths(step.spec.tasks), chooses_workspace=chooses)
+
+
+def _replace_spec(step: Step, spec: JobSpec) -> None:
+    """Give a job that has not begun other options, with the switches that depend on them."""
+    switches = step.job.switches.updated(
+        has_preflight=spec.preflight,
+        has_fresh_check=spec.fresh_check,
+        paces_goals=spec.budget.usd > 0,
+        guides_campaign=bool(spec.until or spec.retry.finder),
+        watches_ref=step.job.switches.watches_ref and _may_watch_ref(spec),
+    )
+    membership = step.job.membership
+    if membership.cause is StartCause.APPLY and spec.check != step.spec.check:
+        step.change(membership=membership.updated(has_new_check=True))
+    step.change(spec=spec, switches=switches, gate=GateUse(is_wanted=wants_gate(spec)))
 
 
 def globs_of(spec: JobSpec) -> tuple[str, ...]:
@@ -147,6 +165,7 @@ def _import_work(
         replaces_check=spec.retry.replaces_check,
         may_adopt=spec.has_default_owner,
         earlier_workspace=spec.retry.workspace,
+        replaces_closed=spec.retry.resumes_target and step.job.imported is None,
     )
 
 

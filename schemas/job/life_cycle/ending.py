@@ -20,6 +20,7 @@ from collections.abc import Callable, Sequence
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.branch.carrying import carried_tasks, describe_lacking, own_units
 from codeconvoy.schemas.job.branch.publication import (
     last_check,
@@ -30,13 +31,14 @@ from codeconvoy.schemas.job.branch.publication import (
 from codeconvoy.schemas.job.campaign.end import campaign_outcome, expected_outcome, start_last_count
 from codeconvoy.schemas.job.reviews.stages import judge_again, judgements
 from codeconvoy.schemas.job.reviews.written_tests import kept_tests
+from codeconvoy.schemas.job.scheduling.membership import on_target_changed
 from codeconvoy.schemas.job.state import JobState, Stage, TaskEvent, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.state_parts.delay_causes import most_frequent
 from codeconvoy.schemas.job.state_parts.features import NEVER
 from codeconvoy.schemas.job.step import MAX_END_CHARS, Propose, Say, Step
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_facts import CancelRequested, CloseAnswered, JobFinished, JobStatus
+from codeconvoy.schemas.job_facts import CancelRequested, CloseAnswered, JobFinished, JobStatus, TargetChanged
 from codeconvoy.schemas.proposals import Close
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork
@@ -69,6 +71,8 @@ def give_up(step: Step, status: JobStatus, reason: str) -> None:
 
 def on_cancel_requested(step: Step, request: CancelRequested) -> None:
     step.change(is_cancel_requested=True)
+    if request.drops_target:
+        on_target_changed(step, TargetChanged(request=TargetRequest.DROP))
     reason = f"cancelled by {request.requested_by}"
     full_reason = f"{reason}: {request.reason}" if request.reason else reason
     give_up(step, JobStatus.CANCELLED, full_reason)
@@ -224,6 +228,9 @@ def _finish(step: Step) -> None:
     published = job.published
     status = job.ends_as
     reason = job.reason
+    if step.job.membership.request is TargetRequest.DROP and status is JobStatus.SUCCEEDED:
+        status = JobStatus.CANCELLED
+        reason = f"{reason}; its target was dropped".removeprefix("; ")
     if failure := publication_failure(step):
         status = JobStatus.FAILED
         reason = f"{reason}; {failure}".removeprefix("; ")[: 2 * MAX_END_CHARS]

@@ -1,27 +1,36 @@
-"""A job of a group waits, without a task or a deadline, until it is admitted. `group` decides when."""
+"""A job of a group waits, without a task or a deadline, until it is admitted.
+
+Its log also keeps wishes for the group and its target. `schemas.group.life` decides what follows from them.
+"""
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.state_parts.features import NEVER, Membership
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.user_rules import check_rules
-from codeconvoy.schemas.job_facts import GroupChanged, JobAdmitted, JobStatus
+from codeconvoy.schemas.job_facts import GroupChanged, JobAdmitted, JobStatus, JobSubmitted, TargetChanged
 from codeconvoy.schemas.messages import new_rule
 
 
-def join_group(step: Step, *, chooses_workspace: bool) -> None:
+def join_group(step: Step, fact: JobSubmitted) -> None:
     is_continuation = step.spec.retry.job or step.spec.retry.follow_up
-    stated_at = 0 if is_continuation else step.timestamp
+    stated_at = 0 if is_continuation or fact.cause else step.timestamp
     membership = Membership(
         group=step.spec.group,
         stated_at=stated_at,
         is_waiting=True,
-        chooses_workspace=chooses_workspace,
+        chooses_workspace=fact.chooses_workspace,
+        cause=fact.cause,
+        planned_version=fact.version,
+        version=0 if is_continuation else fact.version,
     )
     step.change(membership=membership, deadline=NEVER)
 
 
 def admit(step: Step, fact: JobAdmitted) -> None:
     step.change(membership=step.job.membership.updated(is_waiting=False, usd=fact.usd))
+    if fact.version is not None:
+        _note_change(step, version=fact.version)
     step.restart_deadline()
     added = [new_rule(text) for text in dict.fromkeys(fact.rules) if text not in step.job.rule_texts]
     try:
@@ -41,3 +50,33 @@ def on_group_changed(step: Step, fact: GroupChanged) -> None:
         step.change(membership=step.job.membership.updated(unusable=fact.unusable))
     if membership.group and fact.pull_request is not None:
         step.change(membership=step.job.membership.updated(pull_request=fact.pull_request))
+    if membership.group and fact.command is not None:
+        _note_change(step, command=fact.command)
+    if membership.group and fact.told:
+        _note_change(step, told=tuple(dict.fromkeys((*membership.told, *fact.told))))
+
+
+def on_target_changed(step: Step, fact: TargetChanged) -> None:
+    membership = step.job.membership
+    if membership.group is None:
+        return
+    if fact.settled:
+        step.change(membership=membership.updated(settled=fact.settled))
+        return
+    if fact.wanted_spec is not None and fact.wanted.number > membership.wanted.number:
+        _note_change(step, wanted=fact.wanted, wanted_spec=fact.wanted_spec)
+    request = fact.request if _replaces(fact.request, membership.request) else membership.request
+    _note_change(
+        step, request=request, problem=fact.problem, is_applied=membership.is_applied or fact.is_applied
+    )
+
+
+def _replaces(request: TargetRequest, earlier: TargetRequest) -> bool:
+    if request is TargetRequest.SERVED:
+        return earlier is TargetRequest.UPDATE
+    return request is not TargetRequest.NONE and earlier is not TargetRequest.DROP
+
+
+def _note_change(step: Step, **fields: object) -> None:
+    membership = step.job.membership
+    step.change(membership=membership.updated(changes=membership.changes + 1, **fields))

@@ -11,8 +11,9 @@ import msgspec
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.group_records import StartCause, StatedCommand, TargetRequest, WantedVersion
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
-from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.pull_records import PullReport, Upkeep
 from codeconvoy.schemas.results import PullRequestLink
@@ -147,6 +148,23 @@ class Membership(Part, frozen=True, kw_only=True):
     """The group's targets that have got no job, with the reasons. One job holds them for the group."""
     pull_request: PullRequestLink | None = None
     """The pull request that was opened after the job's end."""
+    command: StatedCommand | None = None
+    told: tuple[str, ...] = ()
+    cause: StartCause | None = None
+    version: int = 0
+    """The `WantedVersion.number` whose options the job has."""
+    planned_version: int = 0
+    """The one with which its group has planned it."""
+    request: TargetRequest = TargetRequest.NONE
+    wanted: WantedVersion = WantedVersion()
+    wanted_spec: JobSpec | None = None
+    is_applied: bool = False
+    problem: str = ""
+    changes: int = 0
+    """Counts the facts after which the fleet has to look at the group. Old logs have none."""
+    settled: str = ""
+    has_new_check: bool = False
+    """Finished work has to pass a changed check, even if its base does not."""
 
 
 class PullNotes(Part, frozen=True, kw_only=True):

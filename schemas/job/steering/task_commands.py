@@ -6,6 +6,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.campaign.tasks import approve_pilot
 from codeconvoy.schemas.job.life_cycle.ending import on_cancel_requested
 from codeconvoy.schemas.job.reviews.before_landing import advance_held
@@ -29,6 +30,7 @@ from codeconvoy.schemas.job_facts import (
     ResumeRequested,
     RuleAdded,
     StopRequested,
+    TargetChanged,
     UpkeepEnded,
     VoteCast,
 )
@@ -92,6 +94,10 @@ def _apply_to_job(step: Step, action: RuleAdded | GoalAdded | PilotApproved | Ca
         case PilotApproved() if step.job.campaign.pilot is not Pilot.APPROVED:
             _check_running(step.job, "Continue it with `convoy retry`")
             approve_pilot(step)
+        case CancelRequested(drops_target=True) if step.job.ended and step.spec.group:
+            step.commands.append(Say(TargetChanged(request=TargetRequest.DROP)))
+            if step.spec.pull_request and step.spec.pull_request.ci:
+                _apply_to_job(step, replace(action, drops_target=False))
         case CancelRequested() if step.job.ended and step.spec.pull_request and step.spec.pull_request.ci:
             step.commands.append(Say(UpkeepEnded(upkeeps=(step.spec.retry.upkeep or step.job.job_id,))))
         case CancelRequested() if not step.job.is_cancel_requested:

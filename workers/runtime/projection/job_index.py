@@ -8,7 +8,7 @@
     ~c:ID JOB               it continues this job or task
     ~m:ACCOUNT JOB          it shares the ceiling of this earlier job
     ~g:NAME OWNER JOB       it is in this group; holds its `GroupMember`
-    ~q:NAME OWNER JOB       it waits for its turn in this group
+    ~q:NAME OWNER JOB       it waits for its turn in this group, or the fleet has yet to look at its change
     ~p:WORKSPACE JOB        it has worked for the workspace's pull request; holds its `PullJob`
     ~o:WORKSPACE JOB        it has not heard of the end of that pull request
 
@@ -21,7 +21,7 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from codeconvoy.schemas import decoding, ids
-from codeconvoy.schemas.job.scheduling.group import GroupMember, member_of
+from codeconvoy.schemas.group.record import GroupMember, member_of
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.pull_request.record import PullJob, pull_job_of
 from codeconvoy.workers.runtime.store.partition_state import INDEX
@@ -174,7 +174,7 @@ def _of_member(job: JobState) -> dict[str, bytes]:
     if (member := member_of(job)) is None:
         return {}
     entries = {by_group(job.owner, member.group.name) + job.job_id: msgspec.msgpack.encode(member)}
-    if member.is_waiting:
+    if member.is_waiting or member.unsettled:
         entries[WAITING + _END.join((member.group.name, job.owner, job.job_id))] = b""
     return entries
 

@@ -8,8 +8,8 @@ from heapq import nlargest
 from typing_extensions import override
 
 from codeconvoy.schemas.budget import Ledger
+from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.cost import account_ledger
-from codeconvoy.schemas.job.scheduling.group import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage

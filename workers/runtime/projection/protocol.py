@@ -15,7 +15,7 @@ from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import Stamp
-from codeconvoy.schemas.job.scheduling.group import JobGroup
+from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
@@ -275,7 +275,7 @@ class Jobs(Protocol):
         ...
 
     async def waiting_groups(self) -> set[tuple[str, str]]:
-        """Return the owner and the name of each group in which a job waits for its turn."""
+        """Return the owner and the name of each group in which a job waits for its turn, or has changed."""
         ...
 
     async def spec(self, job_id: str) -> JobSpec | None:

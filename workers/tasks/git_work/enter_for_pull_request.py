@@ -8,6 +8,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.forge.base_branch import fetch_base
@@ -122,7 +123,9 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
     await access.workspaces.catch_up(task.workspace)
     if (known := await access.workspaces.view(task.workspace)) is not None and known.changes:
         if over := await remote.why_over(known):
-            if work.follows_ref and await has_missed_merge(remote, known):
+            pull = await remote.find(known) if work.replaces_closed else None
+            is_replaced = pull is not None and pull.state is PullRequestState.CLOSED
+            if work.follows_ref and (is_replaced or await has_missed_merge(remote, known)):
                 entered = await _enter_after_merge(remote, task, work, asked, known)
                 start = f"{over}, so the rest goes to {entered.view.base.branch}"
                 return Entered(entered.view, start, remote.base_tip, is_after_merge=True)

@@ -2,12 +2,16 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.views.group import GroupView, TargetRow
 from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.group.life import WhoseTurn
 
 
 def group_lines(view: GroupView, now: int) -> Iterator[str]:
+    shared = view.shared_failures
     rows = (
         (
             row.name,
@@ -15,11 +19,15 @@ def group_lines(view: GroupView, now: int) -> Iterator[str]:
             row.state,
             count_cell(row.problems),
             dollars(row.spent_usd),
-            result_cell(row, now),
+            "-" if row.turn is WhoseTurn.NOBODY else row.turn,
+            result_cell(replace(row, reason="see below") if row.failure in shared else row, now),
         )
         for row in view.targets
     )
-    yield from aligned([("target", "job", "state", "left", "cost", "result"), *rows])
+    yield from aligned([("target", "job", "state", "left", "cost", "turn", "result"), *rows])
+    for first, *others in shared.values():
+        names = ", ".join(row.name for row in others)
+        yield from aligned([(f"{first.name}, and likewise {names}: {first.reason}",)])
     yield f"{view.group}: {view.summary}"
     if view.warning:
         yield plain(f"Warning: {view.warning}")

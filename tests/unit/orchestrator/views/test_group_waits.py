@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
 from codeconvoy.orchestrator.views.group import view_group, with_delays
-from codeconvoy.schemas.job.scheduling.group import JobGroup, member_of, needs_command
+from codeconvoy.schemas.group.record import JobGroup, member_of, needs_command
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.results import Checked

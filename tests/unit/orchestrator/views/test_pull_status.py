@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.views.group import awaits_ci, view_group
 from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.job_report import report_of
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.schemas.job.scheduling.group import GroupMember, JobGroup, MemberPull
+from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus, PullLinked, PullReported
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec

@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.schemas.budget import NANO, Amounts, Ledger
-from codeconvoy.schemas.job.scheduling.group import (
+from codeconvoy.schemas.group.record import (
     GroupMember,
     JobGroup,
     Limit,

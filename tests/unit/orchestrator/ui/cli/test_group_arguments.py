@@ -9,7 +9,7 @@ import pytest
 from codeconvoy.orchestrator.ui.cli import group_names
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.scheduling.group import GroupMember, JobGroup
+from codeconvoy.schemas.group.record import GroupMember, JobGroup
 from codeconvoy.schemas.job_spec import GroupSpec, TaskSpec
 from tests.support.worlds.job_world import JobWorld, spec
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.client import groups
 from codeconvoy.orchestrator.views.group import view_group
-from codeconvoy.schemas.job.scheduling.group import JobGroup, member_of
+from codeconvoy.schemas.group.record import JobGroup, member_of
 from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
 from codeconvoy.schemas.results import PullRequestLink

@@ -1,0 +1,107 @@
+"""Takes the next step of each target of a group. All IO is behind `GroupFleet`.
+
+A decision is made under a lock, and from an index that has reached the end of the log. So it includes all
+earlier ones, whichever worker has made them. Nothing is remembered: a step that is lost is taken again, and
+a job's id follows from the job before it.
+
+The index lists a group while a job waits, or has changed since the fleet last found nothing to do.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import ALLOW_CI_CHANGES, as_wanted
+from codeconvoy.schemas.group.life import AdmitJob, CancelJob, StartJob, TargetStep, plan_group
+from codeconvoy.schemas.group.record import GroupTarget, JobGroup
+from codeconvoy.schemas.group_records import StartCause, TargetRequest
+from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobAdmitted, TargetChanged
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.pull_request.record import REASON_CHARS, PullRecord
+
+STARTS_PER_TURN = 8
+"""Planning a job may fetch its base, and admissions wait meanwhile."""
+AddressedFact = tuple[str, FactPayload]
+"""A job's id, and a fact for its log."""
+
+
+class GroupFleet(Protocol):
+    """The IO for one group."""
+
+    async def read(self, *, is_current: bool) -> tuple[JobGroup, Mapping[str, PullRecord]] | None:
+        """Return the group and its pull requests; if `is_current`, with all that is on the log by now."""
+        ...
+
+    def locked(self) -> AbstractAsyncContextManager[bool]:
+        """Hold the group's lock. Yield False if another worker has it."""
+        ...
+
+    async def spec(self, job_id: str) -> JobSpec: ...
+
+    async def wanted(self, target: GroupTarget) -> JobSpec:
+        """Return the job that the latest command wants for a target."""
+        ...
+
+    async def write(self, facts: Sequence[AddressedFact]) -> None:
+        """Write facts, or raise if the lock was lost."""
+        ...
+
+    async def start(self, group: JobGroup, target: GroupTarget, cause: StartCause) -> bool:
+        """Submit a target's next job. Return False if it needs none; raise `BadInput` if it can have none."""
+        ...
+
+
+async def advance_group(fleet: GroupFleet) -> bool:
+    """Take the steps that are due. Return whether others may be due at any moment."""
+    if (seen := await fleet.read(is_current=False)) is None:
+        return False
+    steps = plan_group(*seen)
+    if any(step.action for step in steps.values()) or _settlements(seen[0], steps):
+        async with fleet.locked() as has_lock:
+            if has_lock and (seen := await fleet.read(is_current=True)):
+                await _take_steps(fleet, seen[0], plan_group(*seen))
+    return any(step.is_busy for step in steps.values())
+
+
+async def _take_steps(fleet: GroupFleet, group: JobGroup, steps: Mapping[str, TargetStep]) -> None:
+    facts = _settlements(group, steps)
+    starts = []
+    for name, step in steps.items():
+        target = group.targets[name]
+        match step.action:
+            case AdmitJob(job_id):
+                facts.append((job_id, await _admission(fleet, group, target, job_id)))
+            case CancelJob(job_id):
+                request = CancelRequested(requested_by="its group", drops_target=target.is_dropped)
+                facts.append((job_id, request))
+            case StartJob(cause):
+                starts.append((target, cause))
+    if facts:
+        await fleet.write(facts)
+    for target, cause in starts[:STARTS_PER_TURN]:
+        try:
+            if not await fleet.start(group, target, cause):
+                await fleet.write([(target.latest.job_id, TargetChanged(request=TargetRequest.SERVED))])
+        except BadInput as error:
+            await fleet.write([(target.latest.job_id, TargetChanged(problem=str(error)[:REASON_CHARS]))])
+
+
+def _settlements(group: JobGroup, steps: Mapping[str, TargetStep]) -> list[AddressedFact]:
+    if any(step.is_busy for step in steps.values()):
+        return []
+    return [(job.job_id, TargetChanged(settled=job.unsettled)) for job in group.members if job.unsettled]
+
+
+async def _admission(fleet: GroupFleet, group: JobGroup, target: GroupTarget, job_id: str) -> JobAdmitted:
+    job = next(job for job in target.jobs if job.job_id == job_id)
+    spec = None
+    if job.version < target.wanted.number:
+        spec = as_wanted(await fleet.spec(job_id), await fleet.wanted(target))
+    if job.is_continuation and group.command and ALLOW_CI_CHANGES in group.command.options:
+        spec = spec or await fleet.spec(job_id)
+        if spec.pull_request is not None:
+            spec = replace(spec, pull_request=replace(spec.pull_request, allow_ci_changes=True))
+    return JobAdmitted(usd=group.spec.usd, rules=group.spec.rules, version=target.wanted.number, spec=spec)

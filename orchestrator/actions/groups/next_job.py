@@ -1,0 +1,124 @@
+"""Plans a target's next job from its earlier ones. Its admission then gives it the wanted options."""
+
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.actions.submit import submission_key
+from codeconvoy.orchestrator.actions.successor import plan_successor
+from codeconvoy.orchestrator.actions.tell import plan_follow_up
+from codeconvoy.orchestrator.actions.update import plan_update, update
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.lookup import find_job, latest_retry
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import as_wanted, goal_of
+from codeconvoy.schemas.group.record import GroupTarget, JobGroup
+from codeconvoy.schemas.group_records import StartCause
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_spec import JobSpec, Retry
+from codeconvoy.workers.result.goals import latest_tasks
+from codeconvoy.workers.result.identity import read_followed
+from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+
+NEW_GOAL = "The goal has changed. Adapt your part of the work to it, if that is needed. It is now:"
+NEW_RULE = "A rule was added after you had finished. Change your work if it does not follow all rules."
+_STEM_CHARS = 80
+
+
+async def read_spec(jobs: Jobs, job_id: str) -> JobSpec:
+    if (spec := await jobs.spec(job_id)) is None:
+        raise BadInput("job", f"{job_id} was erased", "Repeat the group's command")
+    return spec
+
+
+async def read_wanted(jobs: Jobs, target: GroupTarget) -> JobSpec:
+    """Return the job that the latest command wants for a target."""
+    holder = await jobs.job(target.holder.job_id) if target.wanted.number else None
+    if holder is not None and holder.membership.wanted_spec is not None:
+        return holder.membership.wanted_spec
+    return await read_spec(jobs, target.attempt[0].job_id)
+
+
+@dataclass(frozen=True)
+class NextJob:
+    """The job after the latest one of a target whose jobs have all ended."""
+
+    fleet: Fleet
+    group: JobGroup
+    target: GroupTarget
+    follows_user: bool = True
+
+    @property
+    def key(self) -> str:
+        return ids.derived("next in group", self.target.latest.job_id)
+
+    def key_of(self, spec: JobSpec) -> str:
+        """Return the key of a planned job. A user who retries the target at that moment gets the same."""
+        return submission_key(replace(spec, retry=replace(spec.retry, resumes_target=True)), "")
+
+    async def plan(self, cause: StartCause) -> JobSpec | None:
+        """Return the job; None if an update finds nothing to do. Raise `BadInput` if there can be none."""
+        jobs = self.fleet.jobs()
+        job = await find_job(jobs, self.target.current.job_id)
+        match cause:
+            case StartCause.AFRESH | StartCause.AFTER_MERGE:
+                return await self._afresh()
+            case StartCause.UPDATE:
+                spec = (await update(self.fleet, job, follows_user=self.follows_user)).successor
+            case StartCause.RETRY:
+                job = latest_retry(job, await family_of(jobs, job))
+                spec = await plan_retry(self.fleet, job, follows_user=self.follows_user)
+            case StartCause.INSTRUCT:
+                spec = await self._completed(job, await self._instruction(job))
+            case StartCause.APPLY:
+                spec = await self._completed(job, await self._update(job))
+        if spec is None:
+            return None
+        follow_up = self.key if spec.retry.follow_up else ""
+        return replace(spec, retry=replace(spec.retry, follow_up=follow_up, resumes_target=False))
+
+    async def _afresh(self) -> JobSpec:
+        first = await find_job(self.fleet.jobs(), self.target.attempt[0].job_id)
+        assert first.spec is not None, "a group's job was submitted"
+        spec = replace(first.spec, retry=Retry())
+        if first.membership.version < self.target.wanted.number:
+            spec = as_wanted(spec, await read_wanted(self.fleet.jobs(), self.target))
+        else:
+            spec = await self._completed(first, spec)
+        workspace = f"{self.target.jobs[0].workspace[:_STEM_CHARS]}-{self.key[:6]}"
+        return replace(spec, workspace=workspace, branch="", retry=Retry(), group=self.group.spec)
+
+    async def _instruction(self, job: JobState) -> JobSpec:
+        workspace = self.target.workspace
+        jobs = await jobs_around(self.fleet.jobs(), job, workspaces=[workspace])
+        latest = latest_tasks(jobs)
+        changes = await self.fleet.workspaces().changes(workspace)
+        tasks = (latest[change.task_id][1].task for change in changes if change.task_id in latest)
+        authors = [task.task_id for task in tasks if kind_of(task.work).takes_messages]
+        if not authors:
+            raise BadInput("target", "no author of its work takes messages", "Drop it, or change it by hand")
+        texts = [NEW_RULE] if self.target.lacking_rules(self.group.told) else []
+        if self.target.lacks_goal:
+            texts += [NEW_GOAL, goal_of(await read_wanted(self.fleet.jobs(), self.target))]
+        spec = plan_follow_up(jobs, dict.fromkeys(authors, "\n\n".join(texts)), self.group.owner)
+        # The authors' last job may have been a fix, with its feedback and the rest of its budget.
+        first = await read_spec(self.fleet.jobs(), self.target.attempt[0].job_id)
+        view = await read_followed(self.fleet.workspaces(), workspace)
+        link = view.published.pull_request if view and view.published else None
+        pull_request = link.settings if link and link.commit else first.pull_request
+        return replace(spec, workspace=workspace, budget=first.budget, pull_request=pull_request)
+
+    async def _update(self, job: JobState) -> JobSpec:
+        workspace = self.target.workspace
+        if (view := await read_followed(self.fleet.workspaces(), workspace)) is None:
+            raise BadInput("target", f"its workspace {workspace!a} is gone", "See `convoy doctor`")
+        jobs = await jobs_around(self.fleet.jobs(), job, workspaces=[workspace])
+        on_result = [one for one in jobs if one.spec and one.imported and one.spec.workspace == workspace]
+        return plan_update(view, on_result or [job], jobs)
+
+    async def _completed(self, job: JobState, spec: JobSpec) -> JobSpec:
+        return await plan_successor(self.fleet, job, spec, follows_user=self.follows_user)

@@ -1,0 +1,68 @@
+"""Drops the target of a job, and takes it back."""
+
+import uuid
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.groups.next_job import NextJob
+from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
+from codeconvoy.orchestrator.actions.retry import retry
+from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.pull_status import ended_urls, read_group_pulls
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.life import plan_resumption
+from codeconvoy.schemas.group.record import GroupTarget, JobGroup, target_of
+from codeconvoy.schemas.group_records import TargetRequest
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import TargetChanged
+from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
+
+
+async def drop_target(fleet: Fleet, job: JobState, reason: str) -> str:
+    """Leave the target of a group's job out from now on. Return a note for the user."""
+    group, target = await _find_target(fleet, job)
+    await write_fact(fleet, target.latest.job_id, TargetChanged(request=TargetRequest.DROP), uuid.uuid4().hex)
+    for member in target.jobs:
+        if not member.status.ended:
+            await cancel(fleet, member.job_id, user_name(), reason, drops_target=True)
+    note = f"Group {group.spec.name} has dropped {target.latest.target}"
+    if target.pull and target.pull.url not in ended_urls(await read_group_pulls(fleet.jobs(), group)):
+        await cancel_upkeeps(fleet, [target.pull.workspace], reason)
+        note += f", but {target.pull.url} is still open"
+    return f"{note}. To take it back: convoy retry {job.job_id[:SHORT_ID]}"
+
+
+async def retry_target(fleet: Fleet, job: JobState, usd: float | None) -> Continuation:
+    """Continue the target of a group's job, also if it was dropped or its pull request was closed."""
+    group, target = await _find_target(fleet, job)
+    is_one_of_several = group.command is None and not target.is_dropped and target.has_several_submissions
+    if is_one_of_several:  # a producer's jobs on one repository may have different goals
+        return await retry(fleet, job.job_id, usd)
+    if not target.current.status.ended:
+        return await retry(fleet, target.current.job_id, usd)
+    job = await find_job(fleet.jobs(), target.current.job_id)
+    cause = plan_resumption(target, await read_group_pulls(fleet.jobs(), group))
+    if cause is None or (spec := await NextJob(fleet, group, target).plan(cause)) is None:
+        return Continuation(job)
+    await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one
+    budget = spec.budget if usd is None else replace(spec.budget, usd=usd)
+    successor = replace(spec, budget=budget, retry=replace(spec.retry, resumes_target=True))
+    return Continuation(job, successor=successor)
+
+
+async def _find_target(fleet: Fleet, job: JobState) -> tuple[JobGroup, GroupTarget]:
+    assert job.spec is not None, "a group's job was submitted"
+    assert job.spec.group is not None, "the job is in a group"
+    reader = fleet.bus.reader()
+    try:
+        ends = await fleet.job_log_ends(reader).of_all()
+    finally:
+        await reader.close()
+    if (group := await fleet.jobs().group(job.owner, job.spec.group.name, ends)) is None:
+        raise BadInput("job", f"{job.job_id} was erased", "`convoy jobs` lists the others")
+    return group, group.targets[target_of(job.spec)]

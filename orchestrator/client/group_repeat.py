@@ -1,0 +1,93 @@
+"""What a repeated `convoy run --each` has to know of its group before it changes anything."""
+
+import os
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+
+from codeconvoy.orchestrator.client.groups import GroupSteering
+from codeconvoy.orchestrator.views.group import short_names
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.group.command import (
+    ALLOW_CI_CHANGES,
+    check_difference,
+    describe_difference,
+    infer_options,
+)
+from codeconvoy.schemas.group.life import TargetStep, plan_group
+from codeconvoy.schemas.group.record import JobGroup
+from codeconvoy.schemas.job_spec import JobSpec
+
+_NAMED = 10
+
+
+@dataclass(frozen=True)
+class RepeatedCommand:
+    """A command for a group that exists."""
+
+    group: JobGroup
+    steps: Mapping[str, TargetStep]
+    wanted: Mapping[str, JobSpec]
+    """The jobs that were wanted so far, by target."""
+    options: Mapping[str, str]
+    difference: list[str]
+
+    def unlisted(self, listed: Collection[str]) -> list[str]:
+        """Return the paths and URLs of the other targets, if they have to be planned again."""
+        if self.group.command and not self.difference:
+            return []
+        specs = (spec for name, spec in self.wanted.items() if name not in listed)
+        return [os.path.join(spec.repository, spec.directory).rstrip("/") for spec in specs]
+
+    def check_problems(self, problems: Mapping[str, str]) -> dict[str, str]:
+        """Return the problems that count. Raise `BadInput` if a target would miss the difference."""
+        kept = {name: reason for name, reason in problems.items() if name not in self._dropped}
+        for name, reason in kept.items():
+            if self.difference and name in self.steps and not self.steps[name].is_done:
+                remedy = f"Nothing was changed. Repair it, or drop it: convoy cancel {self._address(name)}"
+                raise BadInput("--each", f"{name} can't follow the changed command: {reason}", remedy)
+        return kept
+
+    def notes(self, listed: Collection[str]) -> Iterator[str]:
+        if self.difference:
+            yield "\n  ".join(("The command has changed, for all unfinished targets:", *self.difference))
+        left_out = {*listed, *self._dropped}
+        if kept := [name for name, step in self.steps.items() if not (name in left_out or step.is_done)]:
+            remedy = f"To drop one: convoy cancel {self._address(kept[0])}"
+            yield f"Note: not listed, but still in the group: {self._listed(kept)}. {remedy}"
+        if dropped := [name for name in self._dropped if name in listed]:
+            remedy = f"To take one back: convoy retry {self._address(dropped[0])}"
+            yield f"Note: listed, but dropped: {self._listed(dropped)}. {remedy}"
+
+    @property
+    def _dropped(self) -> list[str]:
+        return [name for name, target in self.group.targets.items() if target.is_dropped]
+
+    @property
+    def _rows(self) -> dict[str, str]:
+        return short_names({*self.group.targets, *self.group.unusable})
+
+    def _address(self, target: str) -> str:
+        return f"{self.group.spec.name}:{self._rows[target]}"
+
+    def _listed(self, targets: Collection[str]) -> str:
+        rows = self._rows
+        return first_names([rows[target] for target in targets], _NAMED)
+
+
+async def read_repeat(steering: GroupSteering, options: Mapping[str, str]) -> RepeatedCommand | None:
+    """Compare a command with its group's; None if the group is new. Raise `BadInput` if it can't apply."""
+    if await steering.find() is None:
+        return None
+    group, pulls = await steering.read_with_pulls()
+    wanted = await steering.wanted_specs(group)
+    before = (
+        group.command.options if group.command else infer_options(wanted[group.members[-1].target], options)
+    )
+    if ALLOW_CI_CHANGES in before and "--pr" in options:
+        options = {**options, ALLOW_CI_CHANGES: before[ALLOW_CI_CHANGES]}
+    if any(job.has_work or job.is_working for job in group.members):
+        check_difference(before, options)
+    return RepeatedCommand(
+        group, plan_group(group, pulls), wanted, options, describe_difference(before, options)
+    )

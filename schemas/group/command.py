@@ -1,0 +1,118 @@
+"""Compares a repeated command with the earlier one, and gives a target's jobs the wanted options."""
+
+import json
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import GivenSettings, JobSpec, PullRequestSpec
+
+GOAL = "GOAL"
+ALLOW_CI_CHANGES = "--allow-ci-changes"
+_FIXED = ("--until", "--plan", "--groundwork", "--no-gate", "--script")
+_DESTINATION = ("--pr-base", "--pr-remote", "--pr-fork")
+_PERMANENT = ("--pr", "--ci")
+_IDENTITY = ("repository", "workspace", "branch", "directory", "retry", "group", "owner", "has_default_owner")
+_WORK = ("ref", "tasks", "files", "exclude", "planner", "plans_goals", "until", "groundwork", "pilot", "gate")
+_CHECK = ("check", "check_report", "recheck")
+_PREPARE = ("prepare", "prepare_inputs")
+_PROJECT = ("fresh_check", "services", "hooks", "protect")
+
+
+def options_of(goal: str, options: Mapping[str, object]) -> dict[str, str]:
+    """Return the options that a command names, as in `StatedCommand`."""
+    named = {GOAL: json.dumps(goal, ensure_ascii=False)}
+    for name, value in options.items():
+        is_switched_off = value is False and name == "wait_for_answers"
+        is_emptied = value == "" and name in (*_CHECK, *_PREPARE)
+        if value or is_switched_off or is_emptied:
+            named[f"--{name.replace('_', '-')}"] = json.dumps(value, ensure_ascii=False)
+    return named
+
+
+def infer_options(spec: JobSpec, now: Mapping[str, str]) -> dict[str, str]:
+    """Return the options of a group that has recorded none. Those that a job does not show are as `now`."""
+    pull = spec.pull_request
+    shown = {
+        "until": spec.until or spec.retry.finder,
+        "pr": pull is not None,
+        "ci": bool(pull and pull.ci) and ("--ci" in now or "--ci-check" not in now),
+        "allow_ci_changes": bool(pull and pull.allow_ci_changes),
+        "check": spec.check if "--check" in now or "check" in _given(spec) else None,
+        "pr_base": pull.base if pull and "--pr-base" in now else None,
+    }
+    flags = options_of("", dict.fromkeys(shown, True))
+    return {flag: now[flag] for flag in now if flag not in flags} | options_of(goal_of(spec), shown)
+
+
+def describe_difference(before: Mapping[str, str], now: Mapping[str, str]) -> list[str]:
+    return [
+        f"{flag}: {before.get(flag, 'not given')} → {now.get(flag, 'not given')}"
+        for flag in {**before, **now}
+        if before.get(flag) != now.get(flag)
+    ]
+
+
+def check_difference(before: Mapping[str, str], now: Mapping[str, str]) -> None:
+    """Raise `BadInput` for an option that work which has begun can't follow."""
+    remedy = "Nothing was changed. Repeat it as it was, or choose another --name"
+    for flag in _PERMANENT:
+        if flag in before and flag not in now:
+            raise BadInput(flag, "it is missing, and the group's work has begun with it", remedy)
+    for flag in (*_FIXED, *(_DESTINATION if "--pr" in before else ())):
+        if before.get(flag) != now.get(flag):
+            raise BadInput(flag, f"it was {before.get(flag, 'not given')} when the work began", remedy)
+
+
+def goal_of(spec: JobSpec) -> str:
+    return spec.goal or "\n\n".join(task.goal for task in spec.tasks)
+
+
+def asks_for_same(before: JobSpec, now: JobSpec, *, has_changes: bool) -> bool:
+    """Compare two first jobs of a target. Work that `has_changes` follows convoy.toml by itself."""
+    ignored = (*_IDENTITY, "ref", "given", *(_from_project(before, now) if has_changes else ()))
+    return replace(_keeping(before, now, ignored), labels=before.labels | now.labels) == before
+
+
+def as_wanted(spec: JobSpec, wanted: JobSpec) -> JobSpec:
+    """Return a waiting job with the wanted options. One that continues earlier work keeps its tasks."""
+    retry = spec.retry
+    wanted = replace(wanted, labels=spec.labels | wanted.labels)
+    if not (retry.job or retry.follow_up):
+        return _keeping(spec, wanted, _IDENTITY)
+    own_work = _WORK if retry.tasks or retry.follow_up else ("ref", "pilot")
+    changed = _keeping(spec, wanted, (*_IDENTITY, *own_work, *_from_project(spec, wanted)))
+    return replace(
+        changed,
+        # It may have only the rest of a budget, or one that its user has just named.
+        budget=replace(spec.budget, task_usd=wanted.budget.task_usd),
+        pull_request=_wanted_pull(spec.pull_request, wanted.pull_request),
+        retry=replace(retry, replaces_check=True),
+    )
+
+
+def _wanted_pull(own: PullRequestSpec | None, wanted: PullRequestSpec | None) -> PullRequestSpec | None:
+    if own is None or wanted is None:
+        return own or wanted
+    return replace(
+        wanted,
+        base=own.base,
+        feedback=own.feedback,
+        ci=wanted.ci or own.ci,
+        allow_ci_changes=own.allow_ci_changes or wanted.allow_ci_changes,
+    )
+
+
+def _from_project(*specs: JobSpec) -> list[str]:
+    """Return the settings that all these jobs have from convoy.toml."""
+    given = {name for spec in specs for name in _given(spec)}
+    return [name for names in (_CHECK, _PREPARE, _PROJECT) if given.isdisjoint(names) for name in names]
+
+
+def _given(spec: JobSpec) -> tuple[str, ...]:
+    return (spec.given or GivenSettings()).names
+
+
+def _keeping(own: JobSpec, other: JobSpec, names: tuple[str, ...]) -> JobSpec:
+    return replace(other, **{name: getattr(own, name) for name in names})

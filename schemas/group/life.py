@@ -1,0 +1,332 @@
+"""Decides the state of each target of a group, whose turn it is, and what the fleet does about it.
+
+`plan_group` compares what users want with what the jobs and pull requests show. It remembers nothing, so a
+fleet that has missed any number of changes catches up with one look. Every screen prints its result.
+
+A job gets the wanted options and the rules when it is admitted. So no waiting job is ever outdated, whoever
+has planned it. A job at work ends as it began, and the next one brings its work up to date.
+"""
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import NamedTuple
+
+from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull
+from codeconvoy.schemas.group_records import StartCause, TargetRequest
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_updates import PullOutcome
+from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.record import PullRecord
+
+MARGIN = 2
+"""A further target starts only if the remaining budget covers this multiple of the expected cost.
+
+That cost includes the targets that are running.
+"""
+EQUAL_FAILURES = 2
+"""The number of targets whose equal failure pauses a group."""
+MAX_FURTHER_PULLS = 3
+"""The most pull requests in a row that a target gets, without a request, for what a merge has left."""
+_LOOKS = (TargetRequest.LOOK, TargetRequest.RETRY, TargetRequest.UPDATE)
+
+
+class Limit(StrEnum):
+    """The limit that keeps a job waiting."""
+
+    TARGETS = "targets"
+    PILOT = "pilot"
+    PULL_REQUESTS = "pull_requests"
+    BUDGET = "budget"
+    FAILURES = "failures"
+
+
+class WhoseTurn(StrEnum):
+    """The party that has to act next on a target."""
+
+    NOBODY = "nobody"
+    FLEET = "fleet"
+    CI = "ci"
+    REVIEWERS = "reviewers"
+    USER = "you"
+
+
+class AdmitJob(NamedTuple):
+    """Let a waiting job begin, with the wanted options and the rules."""
+
+    job_id: str
+
+
+class CancelJob(NamedTuple):
+    """Cancel a job that the fleet has started for a target that is now dropped or stopped."""
+
+    job_id: str
+
+
+class StartJob(NamedTuple):
+    """Submit the target's next job."""
+
+    cause: StartCause
+
+
+@dataclass(frozen=True, slots=True)
+class TargetStep:
+    """The state of a target, and the one thing to do before deciding again."""
+
+    state: str
+    turn: WhoseTurn
+    reason: str = ""
+    action: AdmitJob | CancelJob | StartJob | None = None
+    limit: Limit | None = None
+    is_success: bool = False
+    """The fleet has done all that was asked for so far."""
+    needs_retry: bool = False
+    """`convoy retry GROUP` continues it."""
+    failure: str = ""
+    """Equal for targets that have failed in the same way."""
+
+    @property
+    def is_busy(self) -> bool:
+        return self.action is not None or self.state == "working"
+
+    @property
+    def is_done(self) -> bool:
+        return self.state in ("clean", "merged", "applied")
+
+
+_WAITS = {
+    Limit.TARGETS: (WhoseTurn.FLEET, "for its turn"),
+    Limit.PILOT: (WhoseTurn.USER, "for the pilot's approval"),
+    Limit.PULL_REQUESTS: (WhoseTurn.REVIEWERS, "for fewer open pull requests"),
+    Limit.BUDGET: (WhoseTurn.USER, "for room in the budget"),
+    Limit.FAILURES: (WhoseTurn.USER, "for a retry, since other targets have failed in the same way"),
+}
+_PULL_TURNS = {
+    PullStage.UNKNOWN: WhoseTurn.FLEET,
+    PullStage.CI: WhoseTurn.CI,
+    PullStage.REVIEW: WhoseTurn.REVIEWERS,
+    PullStage.MERGE: WhoseTurn.REVIEWERS,
+}
+_WORKING = TargetStep("working", WhoseTurn.FLEET)
+_DUE = TargetStep("waiting", WhoseTurn.FLEET, "for a git worker")
+
+
+def plan_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> dict[str, TargetStep]:
+    """Return a step for each target. `pulls` has the records of the group's pull requests, by URL."""
+    steps = {name: _step_of(group, target, pulls) for name, target in group.targets.items()}
+    room = _Room(group, pulls, is_paused=_is_paused(group, steps))
+    waiting = (job for job in group.members if job.is_waiting)
+    for job in sorted(waiting, key=lambda job: job.target not in room.begun):
+        step = steps[job.target]
+        if step.action or step.limit:
+            continue
+        if (limit := room.limit_for(job)) is None:
+            room.take(job)
+            steps[job.target] = replace(step, action=AdmitJob(job.job_id))
+        elif step is _DUE:
+            turn, reason = _WAITS[limit]
+            steps[job.target] = TargetStep(
+                "waiting", turn, reason, limit=limit, is_success=limit is Limit.PILOT
+            )
+    return steps
+
+
+def plan_resumption(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> StartCause | None:
+    """Return the job for a user who retries this very target, also a dropped or closed one."""
+    outcome = _outcome_of(target, pulls)
+    if outcome.is_done:
+        return StartCause.AFRESH if target.has_finder or target.is_dropped else None
+    if not target.current.has_succeeded:
+        return _continuation_of(target)
+    if outcome.state == "closed" or target.is_dropped or target.is_stopped or target.latest.problem:
+        return StartCause.APPLY
+    return None
+
+
+def needs_command(steps: Mapping[str, TargetStep]) -> bool:
+    """Return whether no job works or starts until a user gives a command."""
+    return not any(step.is_busy or step.limit is Limit.PULL_REQUESTS for step in steps.values())
+
+
+def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetStep:
+    if open_jobs := [job for job in target.jobs if not job.status.ended]:
+        for job in open_jobs:
+            is_unwanted = target.is_dropped or (target.is_stopped and job.cause is not None)
+            if is_unwanted and not job.is_cancel_requested:
+                return replace(_WORKING, action=CancelJob(job.job_id))
+        return _WORKING if any(job.is_working for job in open_jobs) else _DUE
+    if target.is_dropped:
+        reason = "its pull request is still open" if _may_be_open(target.pull, pulls) else ""
+        return TargetStep("dropped", WhoseTurn.NOBODY, reason, is_success=True)
+    outcome = _outcome_of(target, pulls)
+    if (cause := _cause_of_next_job(group, target, outcome, pulls)) is None:
+        return outcome
+    if target.latest.problem:
+        return TargetStep("failed", WhoseTurn.USER, target.latest.problem, needs_retry=True)
+    if target.is_stopped:
+        return TargetStep(outcome.state, WhoseTurn.USER, "the group is cancelled", needs_retry=True)
+    if cause is StartCause.AFTER_MERGE and target.further_pulls >= MAX_FURTHER_PULLS:
+        reason = "its base had new problems after each merge, and was not counted again"
+        return TargetStep(outcome.state, WhoseTurn.USER, reason, needs_retry=True)
+    return replace(_DUE, action=StartJob(cause))
+
+
+def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetStep:
+    """Return what has become of a target whose jobs have all ended."""
+    job = target.current
+    stage = _stage_of(target.present_pull, pulls)
+    if stage is PullStage.MERGED and not target.has_unpushed_work:
+        return _done("merged")
+    if stage is PullStage.CLOSED:
+        return TargetStep("closed", WhoseTurn.USER)
+    if not job.has_succeeded:
+        return TargetStep(str(job.status), WhoseTurn.USER, job.reason, needs_retry=True, failure=job.failure)
+    if target.present_pull:
+        return _open_pull(pulls.get(target.present_pull.url))
+    if not target.has_changes:
+        return _unchanged(target, pulls)
+    if target.is_applied:
+        return _done("applied")
+    if target.latest.wants_pull:
+        return TargetStep("ready", WhoseTurn.USER, f"it has no pull request: {target.latest.note}")
+    return TargetStep("ready", WhoseTurn.USER, is_success=True)
+
+
+def _unchanged(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetStep:
+    if not target.has_finder:
+        reason = f"its agent has changed nothing: {target.current.note or 'it gave no reason'}"
+        return TargetStep("clean", WhoseTurn.USER, reason, is_success=True)
+    if _stage_of(target.pull, pulls) is PullStage.MERGED:
+        return _done("merged")
+    return _done("applied" if any(job.is_applied for job in target.jobs) else "clean")
+
+
+def _done(state: str) -> TargetStep:
+    return TargetStep(state, WhoseTurn.NOBODY, is_success=True)
+
+
+def _open_pull(record: PullRecord | None) -> TargetStep:
+    if record is None:
+        return TargetStep("published", WhoseTurn.FLEET, is_success=True)
+    stage = record.report.stage
+    state = "published" if stage is PullStage.UNKNOWN else "open"
+    is_kept = record.upkeep is not None and stage in (PullStage.FIX, PullStage.CONFLICT)
+    turn = WhoseTurn.FLEET if is_kept else _PULL_TURNS.get(stage, WhoseTurn.USER)
+    is_success = record.ci is None or PullOutcome.of(record.report) is PullOutcome.GREEN
+    return TargetStep(state, turn, is_success=is_success)
+
+
+def _cause_of_next_job(
+    group: JobGroup, target: GroupTarget, outcome: TargetStep, pulls: Mapping[str, PullRecord]
+) -> StartCause | None:
+    request = target.latest.request
+    if outcome.state == "closed":
+        return None
+    if outcome.is_done:
+        return _cause_of_new_start(group, target)
+    if not target.current.has_succeeded:
+        is_corrected = target.is_outdated and target.current.status is not JobStatus.CANCELLED
+        if request is TargetRequest.RETRY or is_corrected:
+            return _continuation_of(target)
+    elif target.lacks_goal or target.lacking_rules(group.told):
+        return StartCause.INSTRUCT
+    elif target.is_outdated or (request is TargetRequest.RETRY and _lacks_publication(target, pulls)):
+        return StartCause.APPLY
+    return StartCause.UPDATE if request is TargetRequest.UPDATE and target.has_changes else None
+
+
+def _cause_of_new_start(group: JobGroup, target: GroupTarget) -> StartCause | None:
+    """Return why a target that seems done begins at its base again. With a finder, a clean base is free."""
+    is_unchanged = not (target.has_changes or target.present_pull)
+    if is_unchanged and target.latest.is_resumption and any(job.has_changes for job in target.attempt):
+        return StartCause.AFRESH  # the work of a closed pull request could not be carried
+    if not target.has_finder:
+        return StartCause.AFRESH if is_unchanged and target.lacks_goal else None
+    if target.latest.request in _LOOKS:
+        return StartCause.AFRESH
+    # Neither a producer nor the user of an earlier version has asked for further pull requests.
+    return StartCause.AFTER_MERGE if target.present_pull and group.command else None
+
+
+def _continuation_of(target: GroupTarget) -> StartCause:
+    is_paid = any(job.has_work for job in target.attempt)
+    is_worth_keeping = target.has_changes or (is_paid and not target.lacks_goal)
+    return StartCause.AFRESH if target.is_outdated and not is_worth_keeping else StartCause.RETRY
+
+
+def _lacks_publication(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> bool:
+    """Return whether finished work lacks its pull request, or the upkeep that a cancellation has ended."""
+    if target.present_pull is None:
+        return target.latest.wants_pull
+    record = pulls.get(target.present_pull.url)
+    return record is not None and record.upkeep is None and any(job.own_upkeep for job in record.jobs)
+
+
+def _stage_of(pull: MemberPull | None, pulls: Mapping[str, PullRecord]) -> PullStage:
+    return pulls[pull.url].report.stage if pull and pull.url in pulls else PullStage.UNKNOWN
+
+
+def _may_be_open(pull: MemberPull | None, pulls: Mapping[str, PullRecord]) -> bool:
+    return pull is not None and not _stage_of(pull, pulls).has_ended
+
+
+def _is_paused(group: JobGroup, steps: Mapping[str, TargetStep]) -> bool:
+    """Only first tries count, or two hopeless targets would hold the others after every retry."""
+    failed = (group.targets[name].current for name, step in steps.items() if step.failure)
+    counts = Counter(job.failure for job in failed if job.has_work and not job.is_continuation)
+    return group.command is not None and max(counts.values(), default=0) >= EQUAL_FAILURES
+
+
+class _Room:
+    """The use of a group's limits. A job at work counts for the pilot and as an open pull request."""
+
+    def __init__(self, group: JobGroup, pulls: Mapping[str, PullRecord], *, is_paused: bool) -> None:
+        self._group = group
+        self._is_paused = is_paused
+        kept = {name: target for name, target in group.targets.items() if not target.is_dropped}
+        self.begun = {name for name, target in group.targets.items() if target.has_work}
+        self._with_pull = {name for name, target in kept.items() if _may_be_open(target.pull, pulls)}
+        self._working: list[GroupMember] = []
+        for job in group.members:
+            if job.is_working:
+                self.take(job)
+
+    def take(self, job: GroupMember) -> None:
+        self._working.append(job)
+        self.begun.add(job.target)
+        if self._wants_pull(job):
+            self._with_pull.add(job.target)
+
+    def limit_for(self, job: GroupMember) -> Limit | None:
+        group = self._group
+        is_new = job.target not in self.begun
+        adds_pull = self._wants_pull(job) and job.target not in self._with_pull
+        has_to_follow = job.is_by_fleet and any(other.target == job.target for other in self._working)
+        if is_new and 0 < group.pilot <= len(self.begun):
+            return Limit.PILOT
+        if len(self._working) >= group.spec.max_targets or has_to_follow:
+            return Limit.TARGETS
+        if is_new and not self._can_afford_another():
+            return Limit.BUDGET
+        if is_new and self._is_paused:
+            return Limit.FAILURES
+        if adds_pull and 0 < group.spec.max_pull_requests <= len(self._with_pull):
+            return Limit.PULL_REQUESTS
+        return None
+
+    def _wants_pull(self, job: GroupMember) -> bool:
+        return job.wants_pull or self._group.targets[job.target].wanted.wants_pull
+
+    def _can_afford_another(self) -> bool:
+        """Until the cost of a target is known, only one runs at a time."""
+        group = self._group
+        if not group.spec.usd:
+            return True
+        rest = group.spec.usd - group.ledger.total.usd
+        if not self._working:
+            return rest > (group.usd_per_target or 0)
+        if group.usd_per_target is None:
+            return False
+        expected = max(group.usd_per_target, *(job.ledger.spent.usd for job in self._working))
+        return rest > MARGIN * expected * (len(self._working) + 1)

@@ -1,0 +1,427 @@
+"""The record of a group: what users want, and what its jobs have done.
+
+A group has no log of its own. Its state follows from its jobs, so it is rebuilt with them.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import pairwise, takewhile
+from statistics import mean
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.budget import Ledger, combined
+from codeconvoy.schemas.group.failures import failure_of
+from codeconvoy.schemas.group_records import StartCause, StatedCommand, TargetRequest, WantedVersion
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
+from codeconvoy.schemas.pull_request.record import REASON_CHARS
+from codeconvoy.schemas.results import Worked
+
+LABEL = "group"
+NAME = re.compile(r"(?![0-9a-f]+\Z)[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
+"""Matches a group's name. It is never hexadecimal, since commands accept it in place of a job's id."""
+
+
+class MemberPull(msgspec.Struct, frozen=True):
+    """The pull request of a target."""
+
+    url: str
+    workspace: str = ""
+    """The key of its record."""
+
+
+class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The part of a job that its group needs. The index of jobs holds it, also after the job is archived."""
+
+    job_id: str
+    target: str
+    group: GroupSpec
+    owner: str = ""
+    submitted_at: int = 0
+    stated_at: int = 0
+    status: JobStatus = JobStatus.RUNNING
+    reason: str = ""
+    is_waiting: bool = False
+    is_approved: bool = False
+    is_follow_up: bool = False
+    has_changes: bool = False
+    problems: int | None = None
+    ledger: Ledger = Ledger()
+    branch: str = ""
+    wants_pull: bool = False
+    pull: MemberPull | None = None
+    unusable: Mapping[str, str] = {}
+
+    workspace: str = ""
+    commit: str = ""
+    """The commit of the base that it has read; empty if it has not."""
+    retry_of: str = ""
+    is_upkeep: bool = False
+    is_resumption: bool = False
+    is_cancel_requested: bool = False
+    has_finder: bool = False
+    first_count: int | None = None
+    """The problems before its own work."""
+    failure: str = ""
+    is_unpushed: bool = False
+    is_published_later: bool = False
+    """Only its push had failed, and `convoy publish` has made up for that."""
+    note: str = ""
+    """The reason why it has changed nothing, or has no pull request."""
+    followed_rules: tuple[str, ...] | None = None
+    """Digests of the rules that all authors of its changes have read; None if it has no such authors."""
+    given_rules: tuple[str, ...] = ()
+    """Digests of the rules with which it has begun."""
+    unsettled: str = ""
+    """Its revision, until the fleet has found nothing to do for that."""
+
+    # These are copies from `Membership`.
+    command: StatedCommand | None = None
+    told: tuple[str, ...] = ()
+    cause: StartCause | None = None
+    version: int = 0
+    planned_version: int = 0
+    request: TargetRequest = TargetRequest.NONE
+    wanted: WantedVersion = WantedVersion()
+    is_applied: bool = False
+    problem: str = ""
+
+    @property
+    def has_succeeded(self) -> bool:
+        return self.status is JobStatus.SUCCEEDED or self.is_published_later
+
+    @property
+    def has_work(self) -> bool:
+        """Whether it has spent money or made changes."""
+        return self.has_changes or self.ledger.total.usd > 0
+
+    @property
+    def is_continuation(self) -> bool:
+        return self.is_follow_up or bool(self.retry_of)
+
+    @property
+    def is_by_fleet(self) -> bool:
+        return self.is_upkeep or self.cause is not None
+
+    @property
+    def is_working(self) -> bool:
+        return not (self.is_waiting or self.status.ended)
+
+
+def target_of(spec: JobSpec) -> str:
+    return f"{spec.repository.rstrip('/').removesuffix('.git')}/{spec.directory}".rstrip("/")
+
+
+def member_of(job: JobState) -> GroupMember | None:
+    if job.spec is None or job.membership.group is None:
+        return None
+    link = job.published.pull_request if job.published else None
+    link = job.pull.link or job.membership.pull_request or link
+    problems_left = job.campaign.left if job.campaign.curve else None
+    branch = job.published.branch if job.published and job.published.commits else ""
+    pull = MemberPull(link.url, job.spec.workspace) if link and link.number else None
+    membership = job.membership
+    member = GroupMember(
+        job_id=job.job_id,
+        target=target_of(job.spec),
+        group=job.membership.group,
+        owner=job.owner,
+        submitted_at=job.submitted_at,
+        stated_at=job.membership.stated_at,
+        status=job.status,
+        reason=job.reason[:REASON_CHARS],
+        is_waiting=job.waits_for_group,
+        is_approved=job.membership.is_approved,
+        is_follow_up=bool(job.spec.retry.follow_up),
+        has_changes=job.tally.changes > 0,
+        problems=problems_left,
+        ledger=job.ledger,
+        branch=branch,
+        wants_pull=job.spec.pull_request is not None,
+        pull=pull,
+        unusable=job.membership.unusable,
+        workspace=job.spec.workspace,
+        commit=job.imported.commit if job.imported else "",
+        retry_of=job.spec.retry.job,
+        is_upkeep=bool(job.spec.retry.upkeep),
+        is_resumption=job.spec.retry.resumes_target,
+        is_cancel_requested=job.is_cancel_requested,
+        has_finder=bool(job.spec.until),
+        first_count=job.campaign.start if job.campaign.curve else None,
+        unsettled=_unsettled_revision(job),
+        command=membership.command,
+        told=membership.told,
+        cause=membership.cause,
+        version=membership.version,
+        planned_version=membership.planned_version,
+        request=membership.request,
+        wanted=membership.wanted,
+        is_applied=membership.is_applied,
+        problem=membership.problem,
+    )
+    if not job.ended:  # the rest reads all tasks, and this runs for each fact
+        return member
+    own_link = job.published.pull_request if job.published else None
+    is_unpushed = bool(link and link.problem)
+    is_pushed_since = bool(own_link and own_link.problem) and not is_unpushed
+    note = link.note if link and (member.has_changes or link.commit) else _last_answer(job)
+    return msgspec.structs.replace(
+        member,
+        failure=failure_of(job),
+        is_unpushed=is_unpushed,
+        is_published_later=is_pushed_since and link is not None and not link.is_draft,
+        note="" if pull else note[:REASON_CHARS],
+        followed_rules=_followed_rules(job),
+        given_rules=_given_rules(job),
+    )
+
+
+def rule_digest(text: str) -> str:
+    return ids.derived("rule", text)[:12]
+
+
+def _unsettled_revision(job: JobState) -> str:
+    revision = f"{job.membership.changes} {job.ended} {job.pull.is_over} {job.pull.linked_at}"
+    return revision if job.membership.changes and revision != job.membership.settled else ""
+
+
+def _last_answer(job: JobState) -> str:
+    results = (state.result for state in job.tasks.values())
+    answers = [result.summary for result in results if isinstance(result, Worked) and result.summary]
+    return "".join(answers[-1:])
+
+
+def _given_rules(job: JobState) -> tuple[str, ...]:
+    # A rule that comes while the job runs has a sender, and misses the authors that have finished.
+    late = {rule.text for rule in job.rules if rule.by}
+    return tuple(rule_digest(text) for text in job.rule_texts if text not in late)
+
+
+def _followed_rules(job: JobState) -> tuple[str, ...] | None:
+    read = [
+        {message.text for message in state.task.messages if message not in state.unread}
+        for state in job.tasks.values()
+        if state.changed and kind_of(state.task.work).takes_messages and not state.task.carried
+    ]
+    if not read:
+        return None
+    return tuple(rule_digest(text) for text in job.rule_texts if all(text in texts for texts in read))
+
+
+@dataclass(frozen=True)
+class GroupTarget:
+    """The jobs of a group on one repository or folder, the oldest first."""
+
+    jobs: list[GroupMember]
+
+    @property
+    def latest(self) -> GroupMember:
+        """The job whose log gets the wishes for the target."""
+        return self.jobs[-1]
+
+    @cached_property
+    def attempt(self) -> Sequence[GroupMember]:
+        """The jobs since the target last began at its base."""
+        start = 0
+        for index, (before, job) in enumerate(pairwise(self.jobs), 1):
+            if not job.is_continuation and job.workspace != before.workspace:
+                start = index
+        return self.jobs[start:]
+
+    @cached_property
+    def current(self) -> GroupMember:
+        """The job that gives the target its state. A follow-up that succeeds hides no unfinished work."""
+        latest = self.latest
+        if latest.is_follow_up and latest.has_succeeded:
+            retried = {job.retry_of for job in self.jobs}
+            for job in reversed(self.attempt):
+                is_owed = job.cause in (StartCause.INSTRUCT, StartCause.RETRY) and not job.has_succeeded
+                if not job.is_follow_up or (is_owed and job.job_id not in retried):
+                    latest = job
+                    break
+        return next((job for job in self.jobs if not job.status.ended), latest)
+
+    @cached_property
+    def workspace(self) -> str:
+        """The workspace that holds the work. That moves on if its pull request has ended without it."""
+        return next((job for job in reversed(self.attempt) if job.commit), self.latest).workspace
+
+    @cached_property
+    def _present(self) -> Sequence[GroupMember]:
+        return [job for job in self.attempt if job.workspace == self.workspace]
+
+    @property
+    def has_changes(self) -> bool:
+        return any(job.has_changes for job in self._present)
+
+    @property
+    def present_pull(self) -> MemberPull | None:
+        """The pull request of `workspace`."""
+        return next((job.pull for job in reversed(self._present) if job.pull), None)
+
+    @property
+    def has_unpushed_work(self) -> bool:
+        return self.latest.is_unpushed and self.latest.has_changes
+
+    @property
+    def is_applied(self) -> bool:
+        decisive = (job for job in reversed(self._present) if job.is_applied or job.has_changes)
+        return next(decisive, self.latest).is_applied
+
+    @property
+    def has_finder(self) -> bool:
+        return any(job.has_finder for job in self.attempt)
+
+    @property
+    def has_several_submissions(self) -> bool:
+        return len([job for job in self.jobs if not (job.is_continuation or job.cause)]) > 1
+
+    @property
+    def base_problems(self) -> int | None:
+        """The count on the base when the target last began there."""
+        return next((job.first_count for job in self.attempt if job.first_count is not None), None)
+
+    @property
+    def branch_problems(self) -> int | None:
+        return next((job.problems for job in reversed(self.attempt) if job.problems is not None), None)
+
+    @property
+    def further_pulls(self) -> int:
+        """The number of times in a row that the fleet has begun again after a merge."""
+        starts = (job for job in reversed(self.jobs) if not job.is_continuation)
+        return len([*takewhile(lambda job: job.cause is StartCause.AFTER_MERGE, starts)])
+
+    @cached_property
+    def _requests(self) -> Sequence[TargetRequest]:
+        """The requests since a person or a producer last submitted a job, the oldest first."""
+        start = max((index for index, job in enumerate(self.jobs) if not job.is_by_fleet), default=0)
+        return [job.request for job in self.jobs[start:] if job.request is not TargetRequest.NONE]
+
+    @property
+    def is_dropped(self) -> bool:
+        """Whether it is left out. A producer that cancels one of its jobs keeps its other open ones."""
+        return TargetRequest.DROP in self._requests and all(
+            job.status.ended or job.is_by_fleet or job.request is TargetRequest.DROP for job in self.jobs
+        )
+
+    @property
+    def is_stopped(self) -> bool:
+        return TargetRequest.STOP in self._requests[-1:]
+
+    @cached_property
+    def holder(self) -> GroupMember:
+        """The job whose state has the wanted spec."""
+        return max(self.jobs, key=lambda job: job.wanted.number)
+
+    @property
+    def wanted(self) -> WantedVersion:
+        return self.holder.wanted
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the wanted options are still to be applied. A fix or an update does not ask for CI."""
+        own = (
+            job for job in self.attempt if not job.is_follow_up or job.cause not in (None, StartCause.UPDATE)
+        )
+        return max((job.version for job in own), default=0) < self.wanted.number
+
+    @property
+    def lacks_goal(self) -> bool:
+        """Whether its authors have worked for an earlier goal, and have not got the present one."""
+        first = next((job for job in self.attempt if job.has_work), self.latest)
+        told = (job.planned_version for job in self.attempt if job.cause is StartCause.INSTRUCT)
+        return max((first.version, *told)) < self.wanted.goal_since
+
+    def lacking_rules(self, rules: Sequence[str]) -> list[str]:
+        """Return those rules that an author of its work has not got."""
+        lacking: set[str] = set()
+        for job in self.attempt:
+            if job.cause is StartCause.INSTRUCT:
+                lacking = {rule for rule in lacking if rule_digest(rule) not in job.given_rules}
+            elif job.followed_rules is not None:
+                lacking |= {rule for rule in rules if rule_digest(rule) not in job.followed_rules}
+        return [rule for rule in rules if rule in lacking]
+
+    @property
+    def usd(self) -> float:
+        return sum(job.ledger.total.usd for job in self.jobs)
+
+    @property
+    def has_work(self) -> bool:
+        return any(job.has_work for job in self.jobs)
+
+    @property
+    def pull(self) -> MemberPull | None:
+        return next((job.pull for job in reversed(self.jobs) if job.pull), None)
+
+
+@dataclass(frozen=True)
+class JobGroup:
+    """The jobs of one owner with one group name, the oldest first. There is at least one."""
+
+    members: Sequence[GroupMember]
+
+    @property
+    def owner(self) -> str:
+        return self.members[0].owner
+
+    @cached_property
+    def spec(self) -> GroupSpec:
+        """The limits that were stated last. Leaving out the budget or a rule does not lift it."""
+        stated = [member.group for member in sorted(self.members, key=lambda member: member.stated_at)]
+        usd = next((group.usd for group in reversed(stated) if group.usd), 0.0)
+        rules = dict.fromkeys((*(rule for group in stated for rule in group.rules), *self.told))
+        return msgspec.structs.replace(stated[-1], usd=usd, rules=tuple(rules))
+
+    @cached_property
+    def told(self) -> Sequence[str]:
+        """The rules that finished work has to follow, too."""
+        return [*dict.fromkeys(rule for member in self.members for rule in member.told)]
+
+    @cached_property
+    def command(self) -> StatedCommand | None:
+        """The latest command; None if a producer or an earlier version has made the group."""
+        stated = (member.command for member in self.members if member.command)
+        return max(stated, key=lambda command: command.number, default=None)
+
+    @cached_property
+    def targets(self) -> dict[str, GroupTarget]:
+        targets: dict[str, GroupTarget] = {}
+        for member in self.members:
+            targets.setdefault(member.target, GroupTarget([])).jobs.append(member)
+        return targets
+
+    @property
+    def unusable(self) -> dict[str, str]:
+        """The targets that have no job, with the reasons."""
+        listed = (item for member in self.members for item in member.unusable.items())
+        return {target: reason for target, reason in listed if target not in self.targets}
+
+    @cached_property
+    def ledger(self) -> Ledger:
+        return combined([member.ledger for member in self.members])
+
+    @property
+    def pulls(self) -> list[MemberPull]:
+        return [target.pull for target in self.targets.values() if target.pull]
+
+    @cached_property
+    def pilot(self) -> int:
+        """The number of targets that may have work before a person approves; 0: all."""
+        if any(member.is_approved for member in self.members):
+            return 0
+        return self.spec.pilot
+
+    @cached_property
+    def usd_per_target(self) -> float | None:
+        ended = (target for target in self.targets.values() if target.current.status.ended)
+        costs = [target.usd for target in ended if target.has_work]
+        if costs:
+            return mean(costs)
+        return None

@@ -1,0 +1,34 @@
+"""Turns a user's command into the facts for the latest job of each target."""
+
+from codeconvoy.schemas.group.command import asks_for_same, goal_of
+from codeconvoy.schemas.group.life import TargetStep
+from codeconvoy.schemas.group.record import GroupTarget, JobGroup
+from codeconvoy.schemas.group_records import TargetRequest, WantedVersion
+from codeconvoy.schemas.job_facts import TargetChanged
+from codeconvoy.schemas.job_spec import JobSpec
+
+
+def restate(
+    target: GroupTarget, step: TargetStep, before: JobSpec, now: JobSpec, commit: str
+) -> TargetChanged:
+    """Return the wish of a repeated command, which has found the target's base at `commit`."""
+    is_counted = not target.has_changes and (target.latest.commit, before.until) == (commit, now.until)
+    looks = step.is_done and bool(now.until) and not (is_counted or target.is_stopped)
+    request = TargetRequest.LOOK if looks else TargetRequest.NONE
+    if asks_for_same(before, now, has_changes=target.has_changes):
+        return TargetChanged(request=request)
+    number = target.wanted.number + 1
+    is_same_goal = (goal_of(before), before.until) == (goal_of(now), now.until)
+    goal_since = target.wanted.goal_since if is_same_goal else number
+    wanted = WantedVersion(number=number, goal_since=goal_since, wants_pull=now.pull_request is not None)
+    return TargetChanged(request=request, wanted=wanted, wanted_spec=now)
+
+
+def request_all(group: JobGroup, request: TargetRequest) -> dict[str, TargetChanged]:
+    """Return the facts of a request for a group, by job. A failure that is yet to come is not retried."""
+    return {
+        target.latest.job_id: TargetChanged(request=request)
+        for target in group.targets.values()
+        if not target.is_dropped
+        and (request is TargetRequest.STOP or target.is_stopped or target.current.status.ended)
+    }

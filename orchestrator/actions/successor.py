@@ -27,12 +27,8 @@ async def plan_successor(
     """
     spec = await redirect_successor(fleet.workspaces(), job, spec)
     spec = await _with_settings(fleet, job, spec, follows_user=follows_user)
-    spec = replace(
-        spec,
-        retry=replace(
-            spec.retry, other_checks=await _other_checks(fleet, job, spec, follows_user=follows_user)
-        ),
-    )
+    other_checks = await _other_checks(fleet, job, spec, follows_user=follows_user)
+    spec = replace(spec, retry=replace(spec.retry, other_checks=other_checks))
     if usd is None:
         return spec
     return replace(spec, budget=replace(spec.budget, usd=usd))

@@ -52,6 +52,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.processes": ("orchestrator.hosting.processes",),
     "orchestrator.project": ("orchestrator.actions.project",),
     "orchestrator.pull_requests": ("orchestrator.actions.pull_requests",),
+    "orchestrator.service.admissions": ("orchestrator.actions.groups.admissions",),
     "orchestrator.settings": ("orchestrator.fleet.settings",),
     "orchestrator.submit": _SUBMIT,
     "orchestrator.ui.board.address": ("orchestrator.ui.board.listening",),

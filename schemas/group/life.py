@@ -166,6 +166,10 @@ def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecor
         return TargetStep("failed", WhoseTurn.USER, target.latest.problem, needs_retry=True)
     if target.is_stopped:
         return TargetStep(outcome.state, WhoseTurn.USER, "the group is cancelled", needs_retry=True)
+    if _is_unreadable(target.present_pull, pulls):
+        return TargetStep(
+            outcome.state, WhoseTurn.FLEET, "it waits for the forge: its pull request may be closed"
+        )
     if cause is StartCause.AFTER_MERGE and target.further_pulls >= MAX_FURTHER_PULLS:
         reason = "its base had new problems after each merge, and was not counted again"
         return TargetStep(outcome.state, WhoseTurn.USER, reason, needs_retry=True)
@@ -265,6 +269,12 @@ def _lacks_publication(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> 
 
 def _stage_of(pull: MemberPull | None, pulls: Mapping[str, PullRecord]) -> PullStage:
     return pulls[pull.url].report.stage if pull and pull.url in pulls else PullStage.UNKNOWN
+
+
+def _is_unreadable(pull: MemberPull | None, pulls: Mapping[str, PullRecord]) -> bool:
+    """Return whether the fleet has failed to read a pull request. If it has not tried, the next job will."""
+    record = pulls.get(pull.url) if pull else None
+    return record is not None and record.is_reported and record.report.stage is PullStage.UNKNOWN
 
 
 def _may_be_open(pull: MemberPull | None, pulls: Mapping[str, PullRecord]) -> bool:

@@ -187,7 +187,8 @@ def rule_digest(text: str) -> str:
 
 
 def _unsettled_revision(job: JobState) -> str:
-    revision = f"{job.membership.changes} {job.ended} {job.pull.is_over} {job.pull.linked_at}"
+    stage = job.pull.report.stage if job.pull.report else None
+    revision = f"{job.membership.changes} {job.ended} {stage} {job.pull.linked_at}"
     return revision if job.membership.changes and revision != job.membership.settled else ""
 
 

@@ -161,7 +161,7 @@ def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world,
     pilot = table(*command, "--max-prs", "1")
     assert states(pilot) == ["open", "waiting", "unusable"], pilot
     assert pilot["next"] == "convoy approve folders"
-    assert "another goal" in world.fleet.convoy(*command[:-1], "Do another thing").err
+    assert "Nothing was changed" in world.fleet.convoy(*command, "--until", "git grep -n other").err
     assert "no group" in world.fleet.convoy("status", "folders", CONVOY_OWNER="another").err
     table("tell", "folders", "Sign it")
     assert table("approve", "folders")["targets"][1]["reason"] == "for fewer open pull requests"
@@ -173,6 +173,7 @@ def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world,
     assert git(clone, "diff", "--name-only", "main", first).split() == ["a/app.sh"]
     assert git(clone, "diff", "--name-only", "main", second).split() == ["b/app.sh"]
     assert "# signed" in git(clone, "show", f"{second}:b/app.sh")
+    assert "# signed" in git(clone, "show", f"{first}:a/app.sh")
 
     board = world.fleet.begin("board")
     with httpx2.Client(follow_redirects=True, trust_env=False, timeout=JOB_SECONDS) as browser:

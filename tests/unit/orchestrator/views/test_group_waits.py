@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
 from codeconvoy.orchestrator.views.group import view_group, with_delays
-from codeconvoy.schemas.group.record import JobGroup, member_of, needs_command
+from codeconvoy.schemas.group.life import needs_command, plan_group
+from codeconvoy.schemas.group.record import JobGroup, member_of
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.results import Checked
@@ -23,6 +24,7 @@ GROUP = GroupSpec(name="types", usd=10, pilot=1)
 
 def fleet_without_workers(job, group):
     jobs = AsyncMock(**{"job.return_value": job, "load.return_value": [job], "group.return_value": group})
+    jobs.pull_requests.return_value = {}
     return Mock(jobs=lambda: jobs, now=lambda: 0, redis=Mock(get=AsyncMock(return_value=None)))
 
 
@@ -30,8 +32,8 @@ def test_a_finished_pilot_is_a_success_and_keeps_no_fleet_running():
     job = JobWorld(spec(group=GROUP)).state
     waiting = member_of(job)
     pilot = replace(waiting, job_id="first", target="/first", is_waiting=False, has_changes=True)
-    assert not needs_command(JobGroup([waiting]))
-    assert not needs_command(JobGroup([pilot, waiting]))
+    assert not needs_command(plan_group(JobGroup([waiting]), {}))
+    assert not needs_command(plan_group(JobGroup([pilot, waiting]), {}))
     failed = JobGroup([replace(pilot, status=JobStatus.FAILED), waiting])
     assert not view_group(failed, {}).is_finished
     group = JobGroup([replace(pilot, status=JobStatus.SUCCEEDED), waiting])

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.actions.pull_requests import poller
-from codeconvoy.orchestrator.client import groups
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.service.pull_metrics import PullMetrics
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
@@ -24,6 +23,7 @@ from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.job_report import report_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull
+from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus, PullLinked, PullReported
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec
@@ -100,16 +100,13 @@ def test_a_group_is_watched_until_ci_is_green(monkeypatch):
     assert next(records, None) is None
 
 
-@pytest.mark.parametrize("plan", [groups.GroupSteering.plan_retries, groups.GroupSteering.plan_updates])
+@pytest.mark.parametrize("asked", [TargetRequest.RETRY, TargetRequest.UPDATE])
 @pytest.mark.parametrize("stage", ["review", "closed", "merged", "unknown"])
-def test_only_a_pull_request_that_is_known_to_be_open_gets_more_work(monkeypatch, plan, stage):
-    for name in ("retry", "update", "find_job"):
-        monkeypatch.setattr(groups, name, AsyncMock())
-    jobs = AsyncMock(**{"pull_requests.return_value": {"shop": reported(stage)}})
-    steering = groups.GroupSteering(Mock(jobs=lambda: jobs, topics=Mock(partitions=1)), "", "types")
-    steering.find = AsyncMock(return_value=JobGroup([replace(DONE, status=JobStatus.PARTIAL)]))
-    assert bool(asyncio.run(plan(steering))) is (stage == "review")
-    assert bool(steering.problems) is (stage == "unknown")
+def test_only_a_pull_request_that_is_known_to_be_open_gets_more_work(asked, stage):
+    group = JobGroup([replace(DONE, status=JobStatus.PARTIAL, has_changes=True, request=asked)])
+    view = view_group(group, {URL: reported(stage)})
+    assert view.is_working is (stage == "review")
+    assert ("may be closed" in view.targets[0].reason) is (stage == "unknown")
 
 
 @pytest.mark.parametrize(("has_lease", "expected"), [(True, [0, 2, 0]), (False, [0, 0, 0])])

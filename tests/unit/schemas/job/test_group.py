@@ -3,19 +3,19 @@
 import pytest
 
 from codeconvoy.schemas.budget import NANO, Amounts, Ledger
+from codeconvoy.schemas.group.life import AdmitJob, Limit, plan_group
 from codeconvoy.schemas.group.record import (
     GroupMember,
     JobGroup,
-    Limit,
     MemberPull,
     member_of,
-    plan_turns,
 )
 from codeconvoy.schemas.job.timing.waits import next_wait
 from codeconvoy.schemas.job_facts import GroupChanged, JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, Retry, TaskSpec
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.llm.provider import Origin
+from tests.support.samples.group_pulls import PULLS
 from tests.support.worlds.job_world import JobWorld, spec
 
 WAITS = {"is_waiting": True}
@@ -48,8 +48,10 @@ def test_a_job_starts_only_within_all_limits(limits, jobs, expected):
         GroupMember(job_id=str(number), group=group, wants_pull=True, **{"target": str(number), **fields})
         for number, fields in enumerate(jobs)
     ]
-    turns = plan_turns(JobGroup(members), {"merged"})
-    assert [turns[job_id] for job_id in sorted(turns)] == expected
+    steps = plan_group(JobGroup(members), PULLS)
+    for job, limit in zip((job for job in members if job.is_waiting), expected, strict=True):
+        assert steps[job.target].limit is limit
+        assert steps[job.target].action == (None if limit else AdmitJob(job.job_id))
 
 
 def waiting_job(usd=0, **fields):

@@ -3,14 +3,13 @@
 import asyncio
 from unittest.mock import AsyncMock, Mock
 
-import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.client import groups
 from codeconvoy.orchestrator.views.group import view_group
 from codeconvoy.schemas.group.record import JobGroup, member_of
 from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
-from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
+from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.results import PullRequestLink
 from tests.support.worlds.job_world import JobWorld, spec
 
@@ -28,22 +27,9 @@ def steering_of(world, link=None, **fields):
     return steering
 
 
-@pytest.mark.parametrize(
-    ("fields", "link", "is_named"),
-    [
-        (READY, None, True),
-        ({}, None, True),
-        (CLEAN, None, False),
-        ({"wants_pull": True}, None, False),
-        (READY, PullRequestLink(repository="r", number=1, url="u", settings=PullRequestSpec()), False),
-    ],
-    ids=["ready", "waiting", "clean", "asked before", "opened by hand"],
-)
-def test_adding_pr_names_the_targets_that_get_none(fields, link, is_named):
-    steering = steering_of(JobWorld(SPEC), link, **fields)
-    job = Mock(submitted=replace(SPEC, pull_request=PullRequestSpec()))
-    assert asyncio.run(steering.join({"target": job}, {})) == []
-    assert any("convoy publish" in reason for reason in steering.problems.values()) is is_named
+def test_an_old_log_shows_the_pull_request_that_was_opened_by_hand():
+    steering = steering_of(JobWorld(SPEC), PullRequestLink(number=1, url="u"), **READY)
+    assert view_group(asyncio.run(steering.read()), {}).targets[0].pull_request == "u"
 
 
 def test_a_target_without_a_job_stays_in_the_table_until_a_command_leaves_it_out(monkeypatch):

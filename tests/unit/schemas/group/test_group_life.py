@@ -1,0 +1,221 @@
+"""The next step of a group's targets, from the wishes and from what their jobs have done."""
+
+import asyncio
+from contextlib import nullcontext
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.groups.advancing import advance_group
+from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
+from codeconvoy.orchestrator.views.group import view_group
+from codeconvoy.schemas.commands import CancelCommand, action_of
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import as_wanted, check_difference, describe_difference, options_of
+from codeconvoy.schemas.group.failures import failure_of
+from codeconvoy.schemas.group.life import AdmitJob, CancelJob, Limit, StartJob, plan_group, plan_resumption
+from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull, member_of, rule_digest
+from codeconvoy.schemas.group.wishes import request_all, restate
+from codeconvoy.schemas.group_records import StartCause as Cause
+from codeconvoy.schemas.group_records import StatedCommand, WantedVersion
+from codeconvoy.schemas.group_records import TargetRequest as Request
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, TargetChanged
+from codeconvoy.schemas.job_spec import GivenSettings, GroupSpec, PullRequestSpec, Retry, TaskSpec
+from codeconvoy.schemas.tasks import EditWork, ImportWork, PublishWork
+from codeconvoy.workers.runtime.projection import job_index
+from tests.support.samples.group_pulls import PULLS
+from tests.support.worlds.job_world import JobWorld, spec
+
+GROUP = GroupSpec(name="types")
+SPEC = spec(files=(), tasks=(TaskSpec(role="agent", goal="Add types"),), group=GROUP)
+STRICTER = replace(
+    SPEC, check="strict", given=GivenSettings(names=("check",)), pull_request=PullRequestSpec()
+)
+WAITS = {"status": JobStatus.RUNNING, "is_waiting": True}
+CLEAN = {"has_finder": True, "first_count": 0, "problems": 0}
+READY = {**CLEAN, "first_count": 2, "has_changes": True, "followed_rules": ()}
+OPEN, MERGED, CLOSED = ({**READY, "pull": MemberPull(url)} for url in ("review", "merged", "closed"))
+FAILED = {**READY, "status": JobStatus.FAILED, "failure": "same", "reason": "sign it"}
+OPTION = {"wanted": WantedVersion(number=1)}
+GOAL = {"wanted": WantedVersion(number=1, goal_since=1)}
+RULE = {"told": ("Be brief",)}
+FOLLOWS = {"is_follow_up": True, "version": 1, "given_rules": (rule_digest("Be brief"),)}
+RETRY, DROP, STOP = ({"request": request} for request in (Request.RETRY, Request.DROP, Request.STOP))
+AGAIN = [{**MERGED, "cause": Cause.AFTER_MERGE, "workspace": name} for name in "xyz"]
+
+
+def group_of(*jobs):
+    usual = {"target": "/a", "group": GROUP, "status": JobStatus.SUCCEEDED, "command": StatedCommand()}
+    return JobGroup([GroupMember(job_id=str(number), **usual | job) for number, job in enumerate(jobs)])
+
+
+@pytest.mark.parametrize(
+    ("jobs", "cause"),
+    [
+        ([OPEN | OPTION], Cause.APPLY),
+        ([OPEN | OPTION, FOLLOWS | {"is_upkeep": True}], Cause.APPLY),
+        ([FAILED | OPTION], Cause.RETRY),
+        ([FAILED | OPTION | {"has_changes": False}], Cause.AFRESH),
+        ([OPEN | GOAL], Cause.INSTRUCT),
+        ([OPEN | GOAL, FOLLOWS | {"cause": Cause.INSTRUCT}], Cause.INSTRUCT),  # planned before the change
+        ([GOAL], Cause.AFRESH),
+        ([OPEN | RULE], Cause.INSTRUCT),
+        ([OPEN | RULE, FOLLOWS | {"is_upkeep": True}], Cause.INSTRUCT),  # a fix reaches only one author
+        ([MERGED], Cause.AFTER_MERGE),
+        ([MERGED, *AGAIN[:2]], Cause.AFTER_MERGE),
+        ([CLEAN | RETRY], Cause.AFRESH),
+        ([FAILED | RETRY], Cause.RETRY),
+        ([OPEN | {"request": Request.UPDATE}], Cause.UPDATE),
+    ],
+)
+def test_the_fleet_starts_the_job_that_a_target_lacks(jobs, cause):
+    assert plan_group(group_of(*jobs), PULLS)["/a"].action == StartJob(cause)
+
+
+@pytest.mark.parametrize(
+    ("jobs", "state", "turn", "is_success"),
+    [
+        ([OPEN | RETRY], "open", "reviewers", True),
+        ([OPEN | OPTION, FOLLOWS | {"cause": Cause.APPLY}], "open", "reviewers", True),
+        (
+            [READY | GOAL | RULE, FOLLOWS | {"cause": Cause.INSTRUCT, "planned_version": 1}],
+            "ready",
+            "you",
+            True,
+        ),
+        ([READY | {"group": replace(GROUP, rules=("From before the upgrade",))}], "ready", "you", True),
+        ([READY | {"wants_pull": True}], "ready", "you", False),
+        ([READY | RULE | {"is_applied": True}], "applied", "nobody", True),
+        ([MERGED | RULE, CLEAN | {"workspace": "next"}], "merged", "nobody", True),
+        ([MERGED | {"command": None}], "merged", "nobody", True),
+        ([MERGED, *AGAIN], "merged", "you", False),
+        ([CLOSED | RETRY | GOAL], "closed", "you", False),
+        ([FAILED | DROP | RULE | GOAL], "dropped", "nobody", True),
+        ([OPEN | STOP | RULE], "open", "you", False),
+        ([FAILED | RETRY, FAILED | {"retry_of": "0", "cause": Cause.RETRY}], "failed", "you", False),
+        ([{}], "clean", "you", True),
+    ],
+)
+def test_a_target_rests(jobs, state, turn, is_success):
+    step = plan_group(group_of(*jobs), PULLS)["/a"]
+    assert (step.action, step.state, step.turn, step.is_success) == (None, state, turn, is_success)
+
+
+def test_only_a_persons_job_takes_a_dropped_target_back():
+    assert request_all(group_of(OPEN | DROP), Request.RETRY) == {}
+    fixed = group_of(OPEN | DROP, WAITS | {"is_upkeep": True})
+    assert plan_group(fixed, PULLS)["/a"].action == CancelJob("1")
+    assert plan_group(group_of(OPEN | DROP, WAITS), PULLS)["/a"].action == AdmitJob("1")
+
+
+def test_a_closed_target_has_the_problems_of_its_base_and_a_way_on():
+    view = view_group(group_of(CLOSED), PULLS)
+    assert (view.problems, view.targets[0].branch_problems, view.next) == (2, 0, "convoy retry types:a")
+    assert plan_resumption(group_of(CLOSED).targets["/a"], PULLS) is Cause.APPLY
+
+
+@pytest.mark.parametrize(
+    ("second", "limit"),
+    [({}, Limit.FAILURES), ({"failure": "other"}, None), ({"has_changes": False}, None), (RETRY, None)],
+)
+def test_two_equal_paid_failures_pause_the_others(second, limit):
+    group = group_of(FAILED, FAILED | second | {"target": "/b"}, WAITS | {"target": "/c"})
+    assert plan_group(group, {})["/c"].limit is limit
+
+
+def test_equal_failures_share_a_line():
+    def failure(name, cause):
+        own = replace(SPEC, repository=f"/src/{name}", workspace=f"types-{name}")
+        reason = f"convoy/types-{name} of {name}, with {len(name)} commits: {cause}"
+        return failure_of(JobState(job_id=name, spec=own, status=JobStatus.FAILED, reason=reason))
+
+    assert failure("cart", "unsigned") == failure("search", "unsigned") != failure("cart", "too large")
+    lines = group_lines(view_group(group_of(FAILED, FAILED | {"target": "/b"}), {}), 0)
+    assert [line for line in lines if "sign it" in line] == ["a, and likewise b: sign it"]
+
+
+def test_a_difference_is_shown_or_refused_by_its_flag():
+    before = options_of("Add types", {"until": "mypy", "pr": True, "check": None})
+    assert describe_difference(before, before | options_of("Add types", {"check": ""})) == [
+        '--check: not given → ""'
+    ]
+    for flag, options in (("--until", {"until": "ty", "pr": True}), ("--pr", {"until": "mypy"})):
+        with pytest.raises(BadInput) as refusal:
+            check_difference(before, options_of("Add types", options))
+        assert refusal.value.field == flag
+
+
+def test_a_later_fix_gets_the_wanted_check_and_keeps_its_task():
+    fix = replace(SPEC, tasks=(TaskSpec(role="agent", goal="Fix"),), retry=Retry(follow_up="key"))
+    changed = as_wanted(fix, STRICTER)
+    assert (changed.check, changed.retry.replaces_check, changed.tasks) == ("strict", True, fix.tasks)
+
+
+class OneJob(JobWorld):
+    """The `GroupFleet` of a group of one job, whose next job can't be planned."""
+
+    @property
+    def group(self):
+        return JobGroup([member_of(self.state)])
+
+    @property
+    def step(self):
+        return next(iter(plan_group(self.group, {}).values()))
+
+    @property
+    def is_listed(self):
+        return any(name.startswith(job_index.WAITING) for name in job_index.dump(None, self.state))
+
+    def locked(self):
+        return nullcontext(enter_result=True)
+
+    async def read(self, *, is_current):
+        return self.group, {}
+
+    async def spec(self, job_id):
+        return self.state.spec
+
+    async def wanted(self, target):
+        return self.state.membership.wanted_spec
+
+    async def write(self, facts):
+        self.say(*(fact for _, fact in facts))
+
+    async def start(self, group, target, cause):
+        raise BadInput("convoy.toml", "it is invalid", "Correct it")
+
+
+def test_a_waiting_job_begins_with_the_latest_command():
+    world = OneJob(SPEC)
+    (target,) = world.group.targets.values()
+    assert restate(target, world.step, SPEC, SPEC, "") == TargetChanged()
+    world.say(restate(target, world.step, SPEC, STRICTER, ""))
+    asyncio.run(advance_group(world))
+    _, work = world.one(ImportWork)
+    assert (work.check, work.pull_request) == ("strict", PullRequestSpec())
+
+
+def test_a_group_leaves_the_index_when_nothing_can_be_done():
+    world = OneJob(SPEC)
+    world.cancel()
+    world.closes()
+    assert not world.is_listed
+    world.say(TargetChanged(request=Request.RETRY))
+    assert world.is_listed
+    assert [asyncio.run(advance_group(world)) for _ in range(2)] == [True, False]
+    assert "it is invalid" in world.step.reason
+    assert not world.is_listed
+
+
+def test_a_job_that_its_producer_cancels_publishes_nothing_and_stays_out():
+    world = OneJob(SPEC)
+    world.say(JobAdmitted())
+    world.imports()
+    task, _ = world.one(EditWork)
+    world.say(action_of(CancelCommand(job_id=world.state.job_id)))
+    world.answer(task)
+    world.closes()
+    world.say(TargetChanged(request=Request.RETRY))
+    assert not any(isinstance(state.task.work, PublishWork) for state in world.state.tasks.values())
+    assert (world.step.state, world.step.action) == ("dropped", None)

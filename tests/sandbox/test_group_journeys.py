@@ -1,0 +1,122 @@
+"""A group follows its user until each base has the change. The server's commits judge it."""
+
+import json
+
+import pytest
+
+from tests.support.processes.fleets import CORE
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.github_stub import github_stub
+from tests.support.worlds.hosted_fleet import HostedFleet
+
+EDIT = "grep -o 'NEW[A-Z]*' | xargs -r touch; git ls-files | xargs sed -i s/legacy/modern/"
+"""An agent that also creates each file NEW… that its messages name."""
+ROLES = f'[roles.mover]\nkind = "edit"\nprovider = "agent"\noptions.argv = {json.dumps(["sh", "-c", EDIT])}\n'
+RUN = ("run", "--name", "modern", "--agent", "mover", "--each")
+UNTIL = ("--until", "git grep -n legacy")
+GOAL = "Use the modern name"
+FILES = {"app": b"legacy\n", "convoy.toml": b'check = "true"\n'}
+
+
+@pytest.fixture
+def stub(tmp_path):
+    with github_stub(tmp_path) as server:
+        yield server
+
+
+@pytest.fixture
+def server(stub, tmp_path):
+    bare = repository(stub.root / "acme/a", FILES, bare=True)
+    git(tmp_path, "clone", "--quiet", str(bare), "a")
+    git(tmp_path / "a", "remote", "set-url", "origin", f"{stub.url}/acme/a.git")
+    return bare
+
+
+@pytest.fixture
+def fleet(stub, redis_server, tmp_path):
+    environment = {**stub.environment, "no_proxy": "127.0.0.1"}
+    with HostedFleet(redis_server, tmp_path, roles=ROLES, environment=environment) as hosted:
+        hosted.share(*CORE, "mover")
+        yield hosted
+
+
+def row(fleet, *command, status=0):
+    done = fleet.convoy(*command, "-o", "json")
+    assert done.status == status, done.out + done.err
+    return done.json()["targets"][0]
+
+
+def files(repo, branch):
+    return set(git(repo, "ls-tree", "--name-only", branch).split()) - set(FILES)
+
+
+def test_finished_work_follows_a_changed_command_unless_it_is_dropped(stub, server, fleet):
+    first = row(fleet, *RUN, "a", *UNTIL, GOAL)
+    command = (*RUN, "a", *UNTIL, "--pr")
+    assert row(fleet, *command, GOAL)["state"] == "open"
+    stricter = (*command, "--check", "ls NEWCHECK")
+    row(fleet, *stricter, GOAL)
+    assert files(server, first["branch"]) == {"NEWCHECK"}
+
+    assert "still open" in fleet.convoy("cancel", first["job_id"]).good().err
+    row(fleet, "tell", "modern", "Add NEWRULE")
+    assert row(fleet, *stricter, "Add NEWGOAL, too")["state"] == "dropped"
+    assert files(server, first["branch"]) == {"NEWCHECK"}
+    fleet.convoy("retry", first["job_id"]).good()
+    row(fleet, "retry", "modern")
+    assert files(server, first["branch"]) == {"NEWCHECK", "NEWRULE", "NEWGOAL"}
+    assert len(stub.pulls) == 1
+
+
+def test_a_target_is_done_only_when_its_base_is_clean(stub, server, fleet, tmp_path):
+    def merge():
+        git(server, "fetch", ".", f"{stub.pulls[-1]['head']['ref']}:main")
+        stub.pulls[-1].update(state="closed", merged=True, merged_at="2026-01-01T00:00:00Z")
+
+    command = (*RUN, "a", *UNTIL, "--pr", GOAL)
+    row(fleet, *command)
+    stub.pulls[0].update(state="closed")
+    closed = row(fleet, "retry", "modern", status=1)
+    assert (closed["state"], closed["problems"], len(stub.pulls)) == ("closed", 1, 1)
+    assert "1 goal carried" in fleet.convoy("retry", closed["job_id"]).good().out
+
+    merge()
+    git(tmp_path / "a", "pull", "--quiet", str(server), "main")
+    commit(tmp_path / "a", {"later": b"legacy\n"})
+    git(tmp_path / "a", "push", "--quiet", str(server), "main")
+    assert row(fleet, *command)["state"] == "open"
+    merge()
+    merged = row(fleet, "update", "modern")
+    assert (merged["state"], merged["problems"], len(stub.pulls)) == ("merged", 0, 3)
+    assert git(server, "show", "main:app", "main:later").split() == ["modern", "modern"]
+
+
+def test_a_changed_goal_reaches_an_unlisted_target_which_is_done_when_it_is_applied(fleet, tmp_path):
+    first, second = (repository(tmp_path / name, FILES) for name in "ab")
+    row(fleet, *RUN, "a", "b", "--pilot", "1", GOAL)
+    notes = fleet.convoy(*RUN, "b", "Add NEWGOAL, too").good().err
+    assert f'GOAL: "{GOAL}" → "Add NEWGOAL, too"' in notes
+    assert "convoy cancel modern:a" in notes
+    pilot, later = fleet.convoy("approve", "modern", "-o", "json").good().json()["targets"]
+    assert files(first, pilot["branch"]) == files(second, later["branch"]) == {"NEWGOAL"}
+    fleet.directory = first
+    fleet.convoy("apply", pilot["job_id"]).good()
+    assert row(fleet, "status", "modern")["state"] == "applied"
+
+
+def test_held_pushes_pause_the_group_until_one_command_allows_them(stub, fleet, tmp_path):
+    for name in "abcd":
+        bare = repository(stub.root / "acme" / name, {".github/workflows/ci.yml": b"legacy\n"}, bare=True)
+        git(tmp_path, "clone", "--quiet", str(bare), name)
+        git(tmp_path / name, "remote", "set-url", "origin", f"{stub.url}/acme/{bare.name}")
+    command = (*RUN, *"abcd", *UNTIL, "--check", "true", "--max-targets", "1", "--pr", GOAL)
+    assert "a, and likewise b: " in fleet.convoy(*command).out
+    rows = fleet.convoy(*command, "-o", "json").json()["targets"]
+    assert [one["state"] for one in rows] == ["failed", "failed", "waiting", "waiting"]
+    assert len(fleet.ask(lambda connected: connected.jobs().summaries())) == 4
+    fleet.convoy("cancel", rows[3]["job_id"]).good()
+    fleet.convoy(*command, "--allow-ci-changes").good()
+    fleet.convoy("retry", "modern", "--budget", "400").good()
+    assert [(pull["head"]["repo"]["full_name"], pull["draft"]) for pull in stub.pulls] == [
+        (f"acme/{name}", False) for name in "abc"
+    ]

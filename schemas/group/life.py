@@ -115,7 +115,7 @@ _DUE = TargetStep("waiting", WhoseTurn.FLEET, "for a git worker")
 def plan_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> dict[str, TargetStep]:
     """Return a step for each target. `pulls` has the records of the group's pull requests, by URL."""
     steps = {name: _step_of(group, target, pulls) for name, target in group.targets.items()}
-    room = _Room(group, pulls, is_paused=_is_paused(group, steps))
+    room = _Room(group, pulls, steps)
     waiting = (job for job in group.members if job.is_waiting)
     for job in sorted(waiting, key=lambda job: job.target not in room.begun):
         step = steps[job.target]
@@ -291,11 +291,14 @@ def _is_paused(group: JobGroup, steps: Mapping[str, TargetStep]) -> bool:
 class _Room:
     """The use of a group's limits. A job at work counts for the pilot and as an open pull request."""
 
-    def __init__(self, group: JobGroup, pulls: Mapping[str, PullRecord], *, is_paused: bool) -> None:
+    def __init__(
+        self, group: JobGroup, pulls: Mapping[str, PullRecord], steps: Mapping[str, TargetStep]
+    ) -> None:
         self._group = group
-        self._is_paused = is_paused
+        self._is_paused = _is_paused(group, steps)
         kept = {name: target for name, target in group.targets.items() if not target.is_dropped}
         self.begun = {name for name, target in group.targets.items() if target.has_work}
+        self._due = len([name for name in self.begun if isinstance(steps[name].action, StartJob)])
         self._with_pull = {name for name, target in kept.items() if _may_be_open(target.pull, pulls)}
         self._working: list[GroupMember] = []
         for job in group.members:
@@ -313,9 +316,10 @@ class _Room:
         is_new = job.target not in self.begun
         adds_pull = self._wants_pull(job) and job.target not in self._with_pull
         has_to_follow = job.is_by_fleet and any(other.target == job.target for other in self._working)
+        reserved = self._due if is_new else 0  # work that has begun comes first
         if is_new and 0 < group.pilot <= len(self.begun):
             return Limit.PILOT
-        if len(self._working) >= group.spec.max_targets or has_to_follow:
+        if len(self._working) + reserved >= group.spec.max_targets or has_to_follow:
             return Limit.TARGETS
         if is_new and not self._can_afford_another():
             return Limit.BUDGET

@@ -2,24 +2,21 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.errors import BadInput, CheckedOut
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.results import PullRequestLink
-from codeconvoy.workers.git.forge.connect import open_forge
-from codeconvoy.workers.git.forge.hosts import find_host
 from codeconvoy.workers.git.forge.markdown import marker
-from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, RepositoryName
+from codeconvoy.workers.git.forge.protocol import PullRequest
+from codeconvoy.workers.git.forge.servers import PullRequestServers, open_servers
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import check_outgoing
 from codeconvoy.workers.git.publish import branch_tip, move_branch
-from codeconvoy.workers.git.remote_access import read_transport
-from codeconvoy.workers.git.remotes import PullRequestTarget, branch_on_server, find_target, without_login
-from codeconvoy.workers.git.source import Local, Source
-from codeconvoy.workers.git.transfer import GitServer
+from codeconvoy.workers.git.remotes import branch_on_server
+from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
@@ -39,29 +36,16 @@ class GroupStart:
     tip: str
 
 
-@dataclass(frozen=True, slots=True)
-class PullRequestRemote:
+@dataclass(frozen=True)
+class PullRequestRemote(PullRequestServers):
     """The remotes of one task, with their branches as they were when it began."""
 
     access: WorkspaceAccess
-    source: Source
-    wanted: PullRequestSpec
-    target: PullRequestTarget
-    server: GitServer
-    """The repository that gets the branch."""
     branches: Mapping[str, str]
     """The tips of that repository's branches."""
     base_tip: str
-    forge: Forge | None
-    """None if the host is not a known forge. The branch is then only pushed."""
-    head: RepositoryName | None
     group_start: GroupStart | None = None
     """None unless the job belongs to a group."""
-
-    @property
-    def is_local(self) -> bool:
-        """Whether the job's repository is a clone. Otherwise publishing pushes the branch itself."""
-        return isinstance(self.source.location, Local)
 
     @property
     def base_source(self) -> Source:
@@ -77,25 +61,6 @@ class PullRequestRemote:
         if is_behind:
             return self.base_source
         return self.source
-
-    async def check_rights(self, branch: str) -> None:
-        """Check that the job could push a branch, and open a pull request for it.
-
-        Raises:
-            BadInput: it could not.
-            Unavailable: a server can't be reached.
-        """
-        if branch == self.target.base:
-            raise BadInput("branch", f"{branch!a} is the base of the pull request", "Choose another branch")
-        if self.wanted.ci is not None and self.forge is None:
-            reason = f"{self.repository} is not on a forge with a token, so its CI can't be read"
-            remedy = "Give the git worker the forge's token (docs/guides/pull-requests.md), or leave out --ci"
-            raise BadInput("pull_request.ci", reason, remedy)
-        if self.is_local:
-            await asyncio.to_thread(self.server.check_push, self.source, branch)
-        if self.forge is not None and self.head is not None:
-            await self.forge.check_head(self.head)
-            await self.forge.check_access(self.target.base)
 
     async def check_branch(self, view: WorkspaceView, tip: str) -> None:
         """Check that a commit may be the tip of a workspace's pull request.
@@ -130,13 +95,6 @@ class PullRequestRemote:
                 reason = f"the work builds on commit {commit[:12]}, which the remote's {base} does not have"
                 remedy = f"Push that commit to {base}, or start this target again with another --name"
                 raise BadInput("pull_request", reason, remedy)
-
-    @property
-    def repository(self) -> str:
-        """The URL of the repository that gets the pull request, as the log may hold it."""
-        if self.forge:
-            return self.forge.url
-        return without_login(self.target.base_url)
 
     async def pushed(self, view: WorkspaceView) -> str | None:
         """Return the tip of the workspace's branch on the server, fetched; None if it is not there."""
@@ -254,32 +212,21 @@ async def open_remote(
         BadInput: a remote or the base branch does not exist, or there is no access to it.
         Unavailable: a server can't be reached.
     """
-    target = find_target(source, ref, wanted)
-    transport = await asyncio.to_thread(read_transport, source, follows_user=access.identity.follows_user)
-    host_name = transport.host_name if isinstance(source.location, Local) else None
-    if host := await asyncio.to_thread(find_host, target.base_url, environment, host_name):
-        host = await asyncio.to_thread(host.with_alias, target.head_url, host_name)
-    head = host.name_of(target.head_url) if host else None
-    if host is not None and head is None:
-        raise BadInput(
-            "pull_request.fork", f"it is not a repository on {host.url}", "Name a fork on that forge"
-        )
-    upstream, server = (
-        host.git_server(url, transport) if host else GitServer(url, transport)
-        for url in (target.base_url, target.head_url)
-    )
-    bases = await asyncio.to_thread(upstream.branches, source)
-    base_tip = await asyncio.to_thread(upstream.fetch_base, source, target.base, bases)
-    branches = bases if server == upstream else await asyncio.to_thread(server.branches, source)
-    start = None
-    if is_for_group:
-        named = branch_on_server(source.repo, ref)
-        start = GroupStart(target.base, base_tip)
-        if named != target.base and named in bases:
-            await asyncio.to_thread(upstream.fetch, source, named, bases[named])
-            start = GroupStart(named, bases[named])
-    async with AsyncExitStack() as stack:
-        forge = await stack.enter_async_context(open_forge(host, target.base_url)) if host else None
+    follows_user = access.identity.follows_user
+    async with open_servers(source, ref, wanted, environment, follows_user=follows_user) as servers:
+        upstream = servers.upstream
+        server = servers.server
+        base = servers.target.base
+        bases = await asyncio.to_thread(upstream.branches, source)
+        base_tip = await asyncio.to_thread(upstream.fetch_base, source, base, bases)
+        branches = bases if server == upstream else await asyncio.to_thread(server.branches, source)
+        start = None
+        if is_for_group:
+            named = branch_on_server(source.repo, ref)
+            start = GroupStart(base, base_tip)
+            if named != base and named in bases:
+                await asyncio.to_thread(upstream.fetch, source, named, bases[named])
+                start = GroupStart(named, bases[named])
         yield PullRequestRemote(
-            access, source, wanted, target, server, branches, base_tip, forge, head, start
+            **vars(servers), access=access, branches=branches, base_tip=base_tip, group_start=start
         )

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.row_names import resolve_row
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus, PullLinked
 from codeconvoy.schemas.job_spec import CiSpec
@@ -100,6 +101,7 @@ class FixRequest:
 
 async def workspace_of_pull(fleet: Fleet, wanted: str | None) -> str:
     """Return the workspace of a pull request, by its number, its URL, or the id of one of its jobs."""
+    wanted = wanted and await resolve_row(fleet.jobs(), wanted)
     if wanted is None or not _JOB_ID.fullmatch(wanted):
         return await find_workspace(fleet, wanted)
     job = await find_job(fleet.jobs(), wanted)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.owners import own_jobs
+from codeconvoy.orchestrator.views.row_names import resolve_row
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.reviews.voting import awaits_vote
@@ -61,6 +62,7 @@ async def find_task(
         BadInput: there is none, or there are several.
     """
     if prefix is not None:
+        prefix = await resolve_row(projection, prefix)
         known = await jobs_matching(projection, prefix)
         job, state = task_in(known, _only_goal(known, prefix) or prefix)
         is_goal_id = prefix != state.task.task_id and not state.task.continues
@@ -106,7 +108,8 @@ async def default_recipient(projection: Jobs, text: str, *, is_answer: bool) -> 
         BadInput: no single task asks, or the text is an id, whose message was forgotten.
     """
     names = (state.name for job in await jobs_matching(projection, text) for state in job.tasks.values())
-    if _START_OF_ID.fullmatch(text) or text in names:
+    is_row = " " not in text and await resolve_row(projection, text) != text
+    if _START_OF_ID.fullmatch(text) or text in names or is_row:
         raise BadInput(
             "TEXT", f"it is missing, or {text!r} looks like an id", "Give an id, and then the text"
         )
@@ -261,6 +264,7 @@ async def find_job_or_task(
         BadInput: there is none, or there are several.
     """
     if wanted is not None and wanted.strip():
+        wanted = await resolve_row(projection, wanted)
         jobs = await jobs_matching(projection, wanted)
         tasks = [state for job in jobs for state in job.tasks.values()]
         is_job = any(job.job_id.startswith(wanted) for job in jobs)
@@ -309,7 +313,7 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
 async def find_job(projection: Jobs, wanted: str | None) -> JobState:
     """Return the only job whose id begins with `wanted`; for None, the first of `default_jobs`.
 
-    The id of a goal or a task means the latest job that has worked on it.
+    The id of a goal or a task means the latest job that has worked on it, and `GROUP:ROW` a target's.
     One that was submitted a moment ago may not have reached the projection: a whole id is waited for.
 
     Raises:
@@ -319,6 +323,7 @@ async def find_job(projection: Jobs, wanted: str | None) -> JobState:
         return (await default_jobs(projection))[0]
     if not wanted.strip():
         raise BadInput("job", "it is empty", JOB_ID_REMEDY)
+    wanted = await resolve_row(projection, wanted)
     clock = asyncio.get_running_loop().time
     deadline = clock() + (SETTLE_SECONDS if len(wanted) == ID_LENGTH else 0)
     while True:

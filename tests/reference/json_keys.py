@@ -781,6 +781,37 @@ class Publication(Shape):
     published: str = "A sentence on where the result is, or why it is not published."
 
 
+class TargetPublication(Shape):
+    """The outcome of publishing one target of a group."""
+
+    target: str = "Its path or URL."
+    name: str = "The name of its row."
+    published: str = "A sentence on where the result is, or why it is skipped or not published."
+
+
+class GroupPublication(Shape):
+    """The outcome of publishing a group."""
+
+    group: str = "The group's name."
+    targets: list[TargetPublication] = "An entry for each target."
+
+
+class TargetDiff(Shape):
+    """The changes of one target of a group."""
+
+    target: str = "Its path or URL."
+    name: str = "The name of its row."
+    changes: Diff | None = "Null if it has no job, or if there is an error."
+    error: str = "Why its changes can't be read."
+
+
+class GroupDiff(Shape):
+    """The changes of a group."""
+
+    group: str = "The group's name."
+    targets: list[TargetDiff] = "An entry for each target."
+
+
 class PullRequestFix(Shape):
     """The outcome of working on the feedback of a pull request."""
 
@@ -1190,10 +1221,12 @@ OUTPUTS = (
     (("task rescue",), "", Rescue),
     (("output",), "a line for each round", CommandOutput),
     (("diff",), "", Diff),
+    (("diff",), "for a group", GroupDiff),
     (("apply",), "", Applied),
     (("open",), "", Worktree),
     (("undo",), "", Undo),
     (("publish",), "", Publication),
+    (("publish",), "for a group", GroupPublication),
     (("pr fix",), "as its last line", PullRequestFix),
     (("conflicts list",), "", list[Conflict]),
     (("conflicts show",), "", ConflictDetails),

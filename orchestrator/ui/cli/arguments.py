@@ -27,14 +27,15 @@ given_job = not_empty("job", JOB_ID_REMEDY)
 JobId = Annotated[
     str | None,
     typer.Argument(
-        help="The job's id, or its first characters. Default: the current branch's.", callback=given_job
+        help="The job's id, its first characters, or GROUP:ROW. Default: the current branch's.",
+        callback=given_job,
     ),
 ]
 JobOrTaskId = Annotated[
     str | None,
     typer.Argument(
         metavar="[JOB|TASK]",
-        help="The id of a job or a task, or its first characters. Default: the current branch's.",
+        help="The id of a job or a task, its first characters, or GROUP:ROW. Default: the current branch's.",
         callback=given_job,
     ),
 ]

@@ -5,7 +5,6 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
-from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.common import Output, stored_fleet, terminal_control, with_fleet
 from codeconvoy.schemas.errors import BadInput
@@ -26,25 +25,28 @@ def named_group(
     Raises:
         BadInput: the argument `may_be_task`, and a task has that name, too.
     """
-    named_owner, slash, name = (argument or "").rpartition("/")
+    name = (argument or "").rpartition("/")[2]
     if not NAME.fullmatch(name) or not terminal_control().may_have_jobs:
         yield None
         return
-    owner = named_owner if slash else current_owner()
-
-    async def exists(fleet: Fleet) -> bool:
-        group = await fleet.jobs().group(owner, name)
-        if group and may_be_task and not slash:
-            await _refuse_task_name(fleet.jobs(), group)
-        return group is not None
-
     with stored_fleet():  # otherwise a local fleet would stop after the search, and start again
-        if with_fleet(exists):
+        if group := with_fleet(lambda fleet: find_group(fleet.jobs(), argument, may_be_task=may_be_task)):
             from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands  # slow to import
 
-            yield GroupCommands(owner, name, output)
+            yield GroupCommands(group.owner, name, output)
         else:
             yield None
+
+
+async def find_group(jobs: Jobs, argument: str | None, *, may_be_task: bool = False) -> JobGroup | None:
+    """Do the search of `named_group` on a fleet that is connected already."""
+    owner, slash, name = (argument or "").rpartition("/")
+    if not NAME.fullmatch(name):
+        return None
+    group = await jobs.group(owner if slash else current_owner(), name)
+    if group and may_be_task and not slash:
+        await _refuse_task_name(jobs, group)
+    return group
 
 
 async def _refuse_task_name(jobs: Jobs, group: JobGroup) -> None:

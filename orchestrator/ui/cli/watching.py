@@ -294,7 +294,7 @@ def watch_job(
             reason = f"none is working on job {state.job_id}"
             raise Unavailable("fleet", reason, f"Continue it: convoy retry {state.job_id}")
         # One that was submitted a moment ago may not have reached the projection.
-        whole = job if job is not None and len(job) == ID_LENGTH else ""
+        whole = job if job is not None and len(job) == ID_LENGTH and ":" not in job else ""
         job_id = whole or (await find_job(projection, job)).job_id
         with interruptible(job_id):
             ended = await show_to_end(fleet, job_id, output, is_verbose=is_verbose)

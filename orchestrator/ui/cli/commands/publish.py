@@ -5,15 +5,17 @@ from typing import cast
 
 import typer
 
-from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, known_pull_request, publish_work_of
-from codeconvoy.orchestrator.client.options import JobOptions, pull_request_of
+from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED
+from codeconvoy.orchestrator.client.group_results import publish_named, publish_targets
+from codeconvoy.orchestrator.client.options import JobOptions
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import JobId
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.group_names import find_group
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.ui.cli.pr_options import PullRequestOptions
-from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.schemas.job.scheduling.group import JobGroup
 
 
 @with_option_groups
@@ -22,24 +24,38 @@ def publish_job(
 ) -> None:
     """Publish a job's work again, after a refused push or a deleted branch.
 
-    If the job has a pull request, or with `--pr`, that is opened or updated, too.
+    If the job has a pull request, or with `--pr`, that is opened or updated, too. With a group's name, each
+    target is published unless it is clean, dropped, merged or closed.
 
-    The exit code is 0 if the branch is up to date, else 1.
+    The exit code is 0 if each branch is up to date, else 1.
 
     ```sh
     convoy publish 5f0c
+    convoy publish httpx --allow-ci-changes
     ```
     """
+    given = cast(JobOptions, asdict(options))
 
-    async def work(fleet: Fleet) -> str:
-        state = await find_job(fleet.jobs(), job)
-        known = await known_pull_request(fleet, state)
-        return await publish_work_of(fleet, state, pull_request_of(known, cast(JobOptions, asdict(options))))
+    async def work(fleet: Fleet) -> list[str]:
+        if group := await find_group(fleet.jobs(), job):
+            return await _publish_group(fleet, group, given, output)
+        published = await publish_named(fleet, job, given)
+        if output is Output.JSON:
+            print_json({"published": published})
+        else:
+            stdout().print(plain(published), soft_wrap=True)
+        return [published]
 
-    published = with_fleet(work, writes=True)
-    if output is Output.JSON:
-        print_json({"published": published})
-    else:
-        stdout().print(plain(published), soft_wrap=True)
-    if published.startswith(NOT_PUBLISHED):
+    if any(published.startswith(NOT_PUBLISHED) for published in with_fleet(work, writes=True)):
         raise typer.Exit(1)
+
+
+async def _publish_group(fleet: Fleet, group: JobGroup, options: JobOptions, output: Output) -> list[str]:
+    targets = []
+    async for row, published in publish_targets(fleet, group, options):
+        targets.append({"target": row.target, "name": row.name, "published": published})
+        if output is Output.TEXT:
+            stdout().print(plain(f"{row.name}: {published}"), soft_wrap=True)
+    if output is Output.JSON:
+        print_json({"group": group.spec.name, "targets": targets})
+    return [target["published"] for target in targets]

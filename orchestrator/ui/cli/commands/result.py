@@ -4,7 +4,7 @@ import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -18,7 +18,8 @@ from codeconvoy.orchestrator.actions.apply_plan import describe_commits
 from codeconvoy.orchestrator.actions.apply_result import apply_together, prepare_wanted
 from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.actions.record_applied import after_apply
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.applied import offer_update, report_applied, terminal_options
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId
 from codeconvoy.orchestrator.ui.cli.common import (
@@ -34,8 +35,12 @@ from codeconvoy.orchestrator.ui.cli.common import (
     text_json,
     with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.group_names import find_group
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.views.job_result import JobDiff
+
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.client.group_results import TargetDiff
 
 
 def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> None:
@@ -44,16 +49,57 @@ def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> No
     The diff includes the job's retries and follow-ups, and ends with the edits of its running agents. If
     `convoy apply` would also merge other work, that work is listed first.
 
+    With a group's name, it shows each target under a heading. The exit code is 1 if one can't be read.
+
     ```sh
     convoy diff
     convoy diff 5f0c | git apply --stat
+    convoy diff httpx:shop-a
     ```
     """
     is_for_reader = output is Output.TEXT and sys.stdout.isatty()
-    diff = read_fleet(lambda fleet: read_diff(fleet, job, Path.cwd(), with_binary=not is_for_reader))
-    if output is Output.JSON:
+
+    async def read(fleet: Fleet) -> "JobDiff | list[TargetDiff]":
+        if (group := await find_group(fleet.jobs(), job, may_be_task=True)) is None:
+            return await read_diff(fleet, job, Path.cwd(), with_binary=not is_for_reader)
+        from codeconvoy.orchestrator.client.group_results import read_target_diffs  # slow to import
+
+        return await read_target_diffs(fleet, group, Path.cwd(), with_binary=not is_for_reader)
+
+    diff = read_fleet(read)
+    if isinstance(diff, list):
+        _show_group(job or "", diff, output, is_for_reader=is_for_reader)
+    elif output is Output.JSON:
         print_json(_diff_json(diff))
-        return
+    else:
+        _print_diff(diff, is_for_reader=is_for_reader)
+
+
+def _show_group(group: str, targets: "Sequence[TargetDiff]", output: Output, *, is_for_reader: bool) -> None:
+    if output is Output.JSON:
+        listed = [
+            {
+                "target": target.row.target,
+                "name": target.row.name,
+                "changes": _diff_json(target.diff) if target.diff else None,
+                "error": target.error,
+            }
+            for target in targets
+        ]
+        print_json({"group": group.rpartition("/")[2], "targets": listed})
+    else:
+        for target in targets:
+            heading = f"# {group}:{target.row.name} ({target.row.state})"
+            stdout().print(plain(heading), style="bold", soft_wrap=True)
+            if target.error:
+                print_note(f"Error: {target.row.name}: {target.error}")
+            elif target.diff and (target.diff.files or target.diff.drafts or target.diff.notes):
+                _print_diff(target.diff, is_for_reader=is_for_reader)
+    if any(target.error for target in targets):
+        raise typer.Exit(1)
+
+
+def _print_diff(diff: JobDiff, *, is_for_reader: bool) -> None:
     _print_extras("`convoy apply` brings more than this diff:", diff.extras)
     print_content(diff.patch, coloured)
     for draft in diff.drafts:

@@ -1,0 +1,70 @@
+"""Reads and publishes the results of all targets of a group. A target that fails stops no other."""
+
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from codeconvoy.orchestrator.actions.diff import read_diff
+from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, known_pull_request, publish_work_of
+from codeconvoy.orchestrator.client.options import JobOptions, pull_request_of
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.group import TargetRow, view_group
+from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.pull_status import read_group_pulls
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.scheduling.group import JobGroup
+
+_NOTHING_TO_PUBLISH = ("clean", "dropped", "merged", "closed")
+
+
+@dataclass(frozen=True, slots=True)
+class TargetDiff:
+    """The changes of one target. It has no diff if it has no job, or if there is an error."""
+
+    row: TargetRow
+    diff: JobDiff | None = None
+    error: str = ""
+
+
+async def read_target_diffs(
+    fleet: Fleet, group: JobGroup, directory: Path, *, with_binary: bool
+) -> list[TargetDiff]:
+    async def read(row: TargetRow) -> TargetDiff:
+        if not row.job_id:
+            return TargetDiff(row)
+        try:
+            return TargetDiff(row, await read_diff(fleet, row.job_id, directory, with_binary=with_binary))
+        except (BadInput, Unavailable) as error:
+            return TargetDiff(row, error=str(error))
+
+    return [await read(row) for row in await _rows_of(fleet, group)]
+
+
+async def publish_named(fleet: Fleet, wanted: str | None, options: JobOptions) -> str:
+    """Publish a job with these options of its pull request. Return where it is, or why it is not."""
+    job = await find_job(fleet.jobs(), wanted)
+    return await publish_work_of(fleet, job, pull_request_of(await known_pull_request(fleet, job), options))
+
+
+async def publish_targets(
+    fleet: Fleet, group: JobGroup, options: JobOptions
+) -> AsyncIterator[tuple[TargetRow, str]]:
+    """Publish one target after the other, as forges ask of their clients, and yield each outcome."""
+
+    async def publish(row: TargetRow) -> str:
+        if row.state in _NOTHING_TO_PUBLISH:
+            return f"skipped: it is {row.state}"
+        if not row.job_id or row.state == "waiting":
+            return f"{NOT_PUBLISHED}: it is {row.state} ({row.reason})"
+        try:
+            return await publish_named(fleet, row.job_id, options)
+        except (BadInput, Unavailable) as error:
+            return f"{NOT_PUBLISHED}: {error}"
+
+    for row in await _rows_of(fleet, group):
+        yield row, await publish(row)
+
+
+async def _rows_of(fleet: Fleet, group: JobGroup) -> list[TargetRow]:
+    return view_group(group, await read_group_pulls(fleet.jobs(), group)).targets

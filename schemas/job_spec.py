@@ -434,6 +434,11 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     convoy.toml again. None: it was not recorded."""
     script: str = ""
     """A shell command that makes the change. It runs once, and an agent only does what it leaves."""
+    target: str = ""
+    """Identifies a group's target in any clone or spelling: the repository on its server, or without a pull
+    request a clone's git directory, and then the folder."""
+    lock_files: tuple[str, ...] = ()
+    """The lock files above `directory` that a group's agents may also write, from the repository's top."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

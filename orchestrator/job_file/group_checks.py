@@ -1,6 +1,6 @@
 """Validates a job's group."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.record import NAME
@@ -29,3 +29,10 @@ def group_problems(group: GroupSpec) -> Iterator[BadInput]:
 def check_group(group: GroupSpec) -> None:
     for problem in group_problems(group):
         raise problem
+
+
+def lock_file_problems(paths: Iterable[str]) -> Iterator[BadInput]:
+    for path in paths:
+        if not path.isprintable() or {"", ".", ".."}.intersection(path.split("/")):
+            reason = f"{path[:100]!r} is not a path from the top of the repository"
+            yield BadInput("lock_files", reason, "For example: web/package-lock.json")

@@ -14,7 +14,7 @@ import msgspec
 
 from codeconvoy.orchestrator.job_file.accept_checks import accept_problems
 from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
-from codeconvoy.orchestrator.job_file.group_checks import group_problems
+from codeconvoy.orchestrator.job_file.group_checks import group_problems, lock_file_problems
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, did_you_mean, parse
 from codeconvoy.orchestrator.job_file.model_checks import model_problems
 from codeconvoy.orchestrator.job_file.owner_checks import owner_problems
@@ -208,6 +208,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from _hooks(spec, roles)
     yield from owner_problems(spec)
     yield from group_problems(spec.group) if spec.group else ()
+    yield from lock_file_problems(spec.lock_files)
 
 
 def check_reporting(check: ProjectCheck, report: str, recheck: str, directory: str) -> None:

@@ -253,7 +253,9 @@ class Step:
             quota=task_quota,
         )
         confined_work = (
-            _confined(work, spec.directory) if spec.group and spec.directory and not path else work
+            _confined(work, spec.directory, spec.lock_files)
+            if spec.group and spec.directory and not path
+            else work
         )
         task = Task(
             task_id=task_id,
@@ -438,12 +440,13 @@ class Step:
             self.void(voided)
 
 
-def _confined(work: Work, folder: str) -> Work:
+def _confined(work: Work, folder: str, lock_files: tuple[str, ...]) -> Work:
     """Keep an agent in a folder, since other jobs of its group may work on the rest of the repository."""
     prefix = f"{literal_glob(folder)}/"
     if isinstance(work, EditWork):
         inside = tuple(glob for glob in work.writes if f"/{glob.lstrip('/')}".startswith(prefix))
-        return msgspec.structs.replace(work, writes=inside or (prefix,))
+        own = inside or (prefix,)
+        return msgspec.structs.replace(work, writes=(*own, *map(literal_glob, lock_files)))
     if isinstance(work, AddTestsWork):
         return msgspec.structs.replace(work, writes=tuple(from_top(glob, folder) for glob in work.writes))
     return work

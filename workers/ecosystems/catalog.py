@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import PurePosixPath
 from typing import TypeVar
 
 from codeconvoy.schemas.errors import BadInput
@@ -40,6 +41,19 @@ def detect_kinds(files: ProjectFiles) -> list[ProjectKind]:
         for kind in kinds
     )
     return sorted(completed, key=lambda kind: not kind.check)
+
+
+def lock_files_above(files: ProjectFiles, folder: str) -> tuple[str, ...]:
+    """Return the lock files outside a folder that its projects use. Each uses the nearest of its kind."""
+    locks_of = dict(gather(lambda ecosystem: ecosystem.shared_locks.items()))
+    used: set[str] = set()
+    inside = (PurePosixPath(path) for path in files.paths if path.startswith(f"{folder}/"))
+    for manifest in (path for path in inside if path.name in locks_of):
+        for parent in manifest.parents:
+            if nearest := set(filter(files.has, (str(parent / name) for name in locks_of[manifest.name]))):
+                used |= nearest
+                break
+    return tuple(sorted(path for path in used if not path.startswith(f"{folder}/")))
 
 
 def command_for_some_tests(check: str, files: ProjectFiles) -> str:

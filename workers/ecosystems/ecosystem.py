@@ -150,6 +150,8 @@ class Ecosystem:
     """The names of other files for whose folders the `detectors` are asked."""
     unsupported_manifests: tuple[str, ...] = ()
     """Patterns for the names of the manifests that no detector reads."""
+    shared_locks: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The lock files that the members of a workspace share at its top, by the name of a member's manifest."""
     missing_packages: tuple[str, ...] = ()
     """Patterns for the output of tests that lack a package. The group is the name that was not found."""
     import_lists: tuple[str, ...] = ()

@@ -92,6 +92,7 @@ def _read_go(settings: ToolSettings) -> None:
 GO = Ecosystem(
     programs=("go", "gotestsum", "golangci-lint"),
     detectors=(_detect,),
+    shared_locks={"go.mod": ("go.work.sum",)},
     manifests=("go.mod",),
     further_manifests=("go.work",),
     prepare_steps={

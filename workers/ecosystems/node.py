@@ -21,6 +21,16 @@ _LINTERS = "biome|oxlint|prettier|stylelint"
 NODE = Ecosystem(
     programs=("node", "npm", "pnpm", "yarn", "bun"),
     detectors=(detect_node,),
+    shared_locks={
+        _PACKAGE: (
+            "package-lock.json",
+            "npm-shrinkwrap.json",
+            "pnpm-lock.yaml",
+            "yarn.lock",
+            "bun.lock",
+            "bun.lockb",
+        )
+    },
     manifests=(_PACKAGE,),
     further_manifests=("pnpm-workspace.yaml",),
     import_lists=(_PACKAGE,),

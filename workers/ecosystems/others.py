@@ -4,6 +4,12 @@ from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, RULES, Ecosystem, P
 
 OTHERS = Ecosystem(
     programs=("ruby", "bundle", "dotnet"),
+    shared_locks={
+        "mix.exs": ("mix.lock",),
+        "composer.json": ("composer.lock",),
+        "pubspec.yaml": ("pubspec.lock",),
+        "deno.json": ("deno.lock",),
+    },
     manifests=("composer.json", "Gemfile", "mix.exs"),
     unsupported_manifests=(
         r"composer\.json|Gemfile|mix\.exs|.*\.(?:[cf]sproj|cabal)|Package\.swift|pubspec\.yaml|deno\.jsonc?",

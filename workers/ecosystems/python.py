@@ -123,6 +123,7 @@ In those places it is often the correct type.
 PYTHON = Ecosystem(
     programs=("python3", "uv", "poetry", "pdm", "hatch", "ruff"),
     detectors=(first_choice, second_choice),
+    shared_locks={_PYPROJECT: ("uv.lock", "poetry.lock", "pdm.lock", "pixi.lock")},
     manifests=(_PYPROJECT, "setup.py"),
     further_manifests=("requirements.txt", "Pipfile", "manage.py", "tox.ini"),
     unsupported_manifests=(r"environment\.ya?ml|pixi\.toml",),

@@ -116,6 +116,7 @@ def _outdated(changes: SourceChanges, files: Iterable[str]) -> Iterable[str]:
 RUST = Ecosystem(
     programs=("cargo", "rustup"),
     detectors=(_detect,),
+    shared_locks={"Cargo.toml": ("Cargo.lock",)},
     manifests=("Cargo.toml",),
     prepare_steps={
         r"cargo fetch(?: -q| --locked)*": ("Cargo.toml", "Cargo.lock", ".cargo/", "rust-toolchain*"),

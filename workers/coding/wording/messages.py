@@ -51,7 +51,10 @@ def scope_of(task: Task, work: EditWork) -> str:
     if task.path:
         return f"Work on {listed((task.path, *work.also))}, and edit no other files."
     if work.writes:
-        return f"Edit only files that match {listed(work.writes)}."
+        scope = f"Edit only files that match {listed(work.writes)}."
+        if locks := tuple(filter(is_lock_file, work.writes)):
+            return f"{scope} If you change dependencies, update {listed(locks)} with the package manager."
+        return scope
     return ""
 
 

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.views.job_result import JobDiff
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.pull_status import read_group_pulls
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.scheduling.group import JobGroup
+from codeconvoy.schemas.group.record import JobGroup
 
 _NOTHING_TO_PUBLISH = ("clean", "dropped", "merged", "closed")
 

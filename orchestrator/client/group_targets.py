@@ -8,14 +8,13 @@ import asyncio
 import dataclasses
 import os
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
-from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -34,6 +33,7 @@ from codeconvoy.orchestrator.actions.project.uncommitted import start_folder
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.client.options import JobOptions, make_job_at, pull_request_of
+from codeconvoy.orchestrator.client.target_identity import identify, identities_of
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, find_root
 from codeconvoy.schemas import ids
@@ -41,54 +41,14 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job.campaign_finder import repairs_check
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, PullRequestSpec
+from codeconvoy.workers.ecosystems.catalog import lock_files_above
 from codeconvoy.workers.git.forge.base_branch import fetch_base
-from codeconvoy.workers.git.forge.hosts import Address
-from codeconvoy.workers.git.source import Local, locate, open_source
+from codeconvoy.workers.git.forge.servers import open_servers
+from codeconvoy.workers.git.push import check_push
+from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
-MAX_TARGETS = 1_000
 _READ_AT_ONCE = 4
-
-
-def list_targets(arguments: Iterable[str], warn: Warn) -> list[str]:
-    """Return URLs and absolute folders, each once. `@FILE` lists targets, with paths from its own folder."""
-    targets = []
-    for argument in arguments:
-        if argument.startswith("@") and not os.path.isdir(argument):
-            file = Path(argument[1:]).expanduser()
-            targets += [_absolute(line, file.parent) for line in _lines_of(file)]
-        elif os.path.isfile(argument):  # a glob matches the README beside the services, too
-            warn(f"Note: skipping the file {argument}. If it lists targets, write @{argument}")
-        else:
-            targets.append(_absolute(argument, Path.cwd()))
-    targets = list(dict.fromkeys(targets))
-    if not 0 < len(targets) <= MAX_TARGETS:
-        remedy = f"Give 1 to {MAX_TARGETS:,} clones, folders or URLs, and then the goal"
-        raise BadInput("--each", f"there are {len(targets):,} targets", remedy)
-    return targets
-
-
-def _lines_of(file: Path) -> list[str]:
-    try:
-        lines = [line.strip() for line in file.read_text(encoding="utf-8-sig").splitlines()]
-    except (OSError, ValueError) as error:
-        raise BadInput("--each", f"{str(file)!r} can't be read: {error}", "List one target a line") from error
-    return [line for line in lines if line and not line.startswith("#")]
-
-
-def _absolute(target: str, folder: Path) -> str:
-    location = locate(target)
-    if isinstance(location, Local):
-        return os.path.realpath(folder / location.path)
-    return target
-
-
-class Destination(NamedTuple):
-    """Where a target's pull request goes. Clones, worktrees and URLs of one repository share it."""
-
-    host: str
-    repository: str
-    folder: str
 
 
 @dataclass(frozen=True)
@@ -100,34 +60,81 @@ class TargetPlanner:
     goal: str
     options: JobOptions
     is_dry_run: bool = False
+    known: Collection[JobSpec] = ()
+    """A job of each target that the group has already. Such a target keeps its first clone or URL."""
+    readings: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    """The result of `list_targets`. The reason why a target is unusable begins with its sentence."""
 
-    def plan(self, targets: Sequence[str]) -> tuple[dict[str, Preview], dict[str, str]]:
+    def plan(self, targets: Collection[str]) -> tuple[dict[str, Preview], dict[str, str]]:
         """Return the jobs, and the reasons why the other targets have none; both by target."""
         jobs = {}
         problems = {}
-        first_at: dict[Destination, str] = {}
+        first_at: dict[str, str] = {}
         with ThreadPoolExecutor(_READ_AT_ONCE) as pool:
-            for target, planned in zip(targets, pool.map(self._try, targets), strict=True):
+            for target, planned in zip(targets, pool.map(self._try_as_known, targets), strict=True):
                 if isinstance(planned, str):
-                    problems[target_of(JobSpec(repository=target))] = planned
-                    continue
-                job, destination = planned
-                if destination and (first := first_at.setdefault(destination, target)) != target:
+                    reason = ". ".join(filter(None, (self.readings.get(target), planned)))
+                    problems[target_of(JobSpec(repository=target))] = reason
+                elif (first := first_at.setdefault(planned.spec.target, target)) != target:
                     self.control.on_note(f"Note: skipping {target}, which is the same target as {first}")
                 else:
-                    jobs[target_of(job.spec)] = job
+                    jobs[target_of(planned.spec)] = planned
         return jobs, problems
 
-    def _try(self, target: str) -> tuple[Preview, Destination | None] | str:
+    def _try_as_known(self, target: str) -> Preview | str:
+        planned = self._try(target)
+        if isinstance(planned, str) or target in map(_spelling_of, self.known):
+            return planned
+        if (first := self._known_spellings.get(planned.spec.target)) is None:
+            return planned
+        if isinstance(planned := self._try(first), str):
+            return f"the group has it already, as {first}. {planned}"
+        self.control.on_note(f"Note: the group has {target} already, as {first}")
+        return planned
+
+    @cached_property
+    def _known_spellings(self) -> dict[str, str]:
+        wanted = pull_request_of(None, self.options)
+        cache = self.control.settings.cache
+        return {
+            identity: _spelling_of(spec)
+            for spec in self.known
+            for identity in identities_of(spec, wanted, cache)
+        }
+
+    def _try(self, target: str) -> Preview | str:
         def warn(note: str) -> None:
             self.control.on_note(f"{target}: {note}")
 
         try:
-            if (wanted := pull_request_of(None, self.options)) is not None:
-                return self._plan_on_forge(target, wanted, warn)
-            return self._preview(*self._read(target, warn), None), None
+            if (wanted := pull_request_of(None, self.options)) is None:
+                job = self._preview(*self._read(target, warn), None)
+            else:
+                job = self._plan_on_forge(target, wanted, warn)
+            if self.is_dry_run:  # otherwise the git worker does it, as the job's first step
+                asyncio.run(self._check_rights(job))
         except (ConvoyError, OSError) as error:
             return str(error)
+        return job
+
+    async def _check_rights(self, job: Preview) -> None:
+        """Raise if the job could not push its branch, or open its pull request."""
+        spec = job.spec
+        if spec.pull_request is None and os.path.isabs(spec.repository):
+            return
+        source = open_source(spec.repository, job.commit, self.control.settings.cache)
+        branch = spec.branch or f"convoy/{spec.workspace}"
+        has_token = False
+        try:
+            if wanted := spec.pull_request:
+                async with open_servers(source, spec.ref, wanted, os.environ, follows_user=True) as servers:
+                    has_token = servers.forge is not None
+                    await servers.check_rights(branch)
+            check_push(source, branch)
+        except BadInput as error:
+            if has_token or self.control.starts_workers:
+                raise
+            self.control.on_note(f"Note: the rights of the fleet's git worker can't be checked here: {error}")
 
     @cached_property
     def _default_agent(self) -> str:
@@ -144,9 +151,14 @@ class TargetPlanner:
                 "check", "none was found", f"Add a {FILE_NAME}, or give --check; '' checks nothing"
             )
         spec = replace(spec, group=self.group, workspace=_workspace_of(spec, self.group.name))
+        settings = self.control.settings
+        spec = replace(spec, target=identify(spec, wanted, settings.cache))
+        if spec.directory:
+            files = files_of(local_tree(settings, start.repository, start.ref))
+            spec = replace(spec, lock_files=lock_files_above(files, spec.directory))
         return self.control.preview(spec, is_dry_run=self.is_dry_run)
 
-    def _plan_on_forge(self, target: str, wanted: PullRequestSpec, warn: Warn) -> tuple[Preview, Destination]:
+    def _plan_on_forge(self, target: str, wanted: PullRequestSpec, warn: Warn) -> Preview:
         repository, folder = _split(target)
         source = open_source(repository, "HEAD", self.control.settings.cache)
         base = fetch_base(source, wanted, os.environ, follows_user=True)
@@ -158,9 +170,7 @@ class TargetPlanner:
         if os.path.isabs(target) and _own_defaults(start) not in (None, defaults):
             warn(f"Note: the clone's {FILE_NAME} is ignored. The remote's {base.wanted.base} counts")
         job = self._preview(start, defaults, base.wanted)
-        address = Address.of(base.url)
-        destination = Destination(address.host, address.path.removesuffix(".git"), folder)
-        return dataclasses.replace(job, spec=replace(job.spec, ref=base.ref)), destination
+        return dataclasses.replace(job, spec=replace(job.spec, ref=base.ref))
 
     def _read(self, target: str, warn: Warn) -> tuple[StartingPoint, JobDefaults]:
         settings = self.control.settings
@@ -186,6 +196,10 @@ class TargetPlanner:
             return _parse_defaults(path, files.read(path), start.directory)
         detected = detect_defaults(files, start.directory, warn)
         return detected if self.group.usd else replace(detected, budget=DEFAULT_BUDGET)
+
+
+def _spelling_of(spec: JobSpec) -> str:
+    return f"{spec.repository}/{spec.directory}" if spec.directory else spec.repository
 
 
 def _split(target: str) -> tuple[str, str]:

@@ -15,6 +15,7 @@ _DESTINATION = ("--pr-base", "--pr-remote", "--pr-fork")
 _PERMANENT = ("--pr", "--ci")
 _IDENTITY = ("repository", "workspace", "branch", "directory", "retry", "group", "owner", "has_default_owner")
 _WORK = ("ref", "tasks", "files", "exclude", "planner", "plans_goals", "until", "groundwork", "pilot", "gate")
+_DERIVED = ("ref", "given", "target", "lock_files")
 _CHECK = ("check", "check_report", "recheck")
 _PREPARE = ("prepare", "prepare_inputs")
 _PROJECT = ("fresh_check", "services", "hooks", "protect")
@@ -71,7 +72,7 @@ def goal_of(spec: JobSpec) -> str:
 
 def asks_for_same(before: JobSpec, now: JobSpec, *, has_changes: bool) -> bool:
     """Compare two first jobs of a target. Work that `has_changes` follows convoy.toml by itself."""
-    ignored = (*_IDENTITY, "ref", "given", *(_from_project(before, now) if has_changes else ()))
+    ignored = (*_IDENTITY, *_DERIVED, *(_from_project(before, now) if has_changes else ()))
     return replace(_keeping(before, now, ignored), labels=before.labels | now.labels) == before
 
 

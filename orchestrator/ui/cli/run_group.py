@@ -15,8 +15,9 @@ import typer
 from codeconvoy.orchestrator.actions.project.job_of_goals import check_goal_texts
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.client.group_repeat import RepeatedCommand, read_repeat
-from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTrial, list_targets, try_target
+from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTrial, try_target
 from codeconvoy.orchestrator.client.groups import GroupSteering
+from codeconvoy.orchestrator.client.target_lists import list_targets
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted
@@ -71,9 +72,9 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
             stated = repeat.options
             for_each["allow_ci_changes"] = ALLOW_CI_CHANGES in stated
             group = msgspec.structs.replace(repeat.group.spec, **limits)
-        jobs, problems = _plan(
-            TargetPlanner(control, group, goal, for_each, options.is_dry_run), targets, repeat
-        )
+        known = list(repeat.wanted.values()) if repeat else []
+        planner = TargetPlanner(control, group, goal, for_each, options.is_dry_run, known, readings=targets)
+        jobs, problems = _plan(planner, list(targets), repeat)
         if options.is_dry_run:
             _show_trials(jobs, problems, group, options.output)
             return

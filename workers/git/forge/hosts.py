@@ -166,6 +166,16 @@ def find_host(
     return None
 
 
+def canonical_name(url: str, environment: Mapping[str, str], host_name: HostName | None = None) -> str:
+    """Return `host/owner/name` in lower case, which all URLs of a repository share. It needs no token."""
+    real = _resolved(url, host_name)
+    for host in _configured_hosts(environment):
+        if name := host.name_of(url) or host.name_of(real):
+            return f"{Address.of(host.url).host}/{name}".lower()
+    address = Address.of(real)
+    return f"{address.host}/{address.path}".lower().removesuffix(".git")
+
+
 def _resolved(url: str, host_name: HostName | None) -> str:
     """Return a remote's URL with the real host in place of an alias of ssh."""
     destination = ssh_destination(url)
@@ -208,19 +218,19 @@ def _configured_hosts(environment: Mapping[str, str]) -> Iterator[ForgeHost]:
         ssh_hosts = (ssh_host.partition(":")[0].lower(),) if ssh_host else ()
         return ForgeHost(kind, url, token, source, ssh_hosts)
 
-    if gitea := _setting(environment, "GITEA_INSTANCE_URL"):
+    if gitea := url_setting(environment, "GITEA_INSTANCE_URL"):
         yield host(ForgeKind.GITEA, gitea, ("GITEA_TOKEN",), environment.get("GITEA_INSTANCE_SSH_HOST", ""))
     if _token_source(environment, _GITLAB_TOKENS):  # without a token, the branch is only pushed
-        gitlab = next(filter(None, (_setting(environment, name) for name in _GITLAB_HOSTS)), GITLAB)
+        gitlab = next(filter(None, (url_setting(environment, name) for name in _GITLAB_HOSTS)), GITLAB)
         ssh_host = environment.get("GITLAB_SSH_HOST") or ("altssh.gitlab.com" if gitlab == GITLAB else "")
         yield host(ForgeKind.GITLAB, gitlab.removesuffix("/api/v4"), _GITLAB_TOKENS, ssh_host)
     cloud_tokens: tuple[str, ...] = _CLOUD_TOKENS
-    if (named := _setting(environment, "GH_HOST")) not in ("", GITHUB):
+    if (named := url_setting(environment, "GH_HOST")) not in ("", GITHUB):
         is_cloud = _is_cloud(Address.of(named).host)
         yield host(ForgeKind.GITHUB, named, _CLOUD_TOKENS if is_cloud else _SERVER_TOKENS)
         cloud_tokens = () if is_cloud else cloud_tokens
     # In a workflow, these variables hold the token of the server that runs it.
-    if (runner := _setting(environment, "GITHUB_SERVER_URL")) not in ("", GITHUB):
+    if (runner := url_setting(environment, "GITHUB_SERVER_URL")) not in ("", GITHUB):
         kind = ForgeKind.GITEA if environment.get("GITEA_ACTIONS") else ForgeKind.GITHUB
         yield host(kind, runner, _CLOUD_TOKENS)
         cloud_tokens = ()
@@ -238,7 +248,7 @@ def _fixed(token: str) -> RenewedToken:
     return RenewedToken(lambda: token, CACHE_SECONDS)
 
 
-def _setting(environment: Mapping[str, str], name: str) -> str:
+def url_setting(environment: Mapping[str, str], name: str) -> str:
     """Read a variable that holds a host or a URL, as a URL."""
     if not (value := environment.get(name, "").strip()):
         return ""

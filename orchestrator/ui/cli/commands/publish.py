@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_js
 from codeconvoy.orchestrator.ui.cli.group_names import find_group
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.ui.cli.pr_options import PullRequestOptions
-from codeconvoy.schemas.job.scheduling.group import JobGroup
+from codeconvoy.schemas.group.record import JobGroup
 
 
 @with_option_groups

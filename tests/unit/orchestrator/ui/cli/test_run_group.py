@@ -1,18 +1,21 @@
 """The jobs that `convoy run --each` makes of its targets."""
 
 import shlex
+import shutil
 
 import pytest
+from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from codeconvoy.orchestrator.client.control import JobControl
-from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTrial, list_targets, try_target
+from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTrial, try_target
+from codeconvoy.orchestrator.client.target_lists import list_targets
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.cli import make_app
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import GroupSpec
 from tests.support.samples.git_repos import commit, git, repository
-from tests.support.servers.github_stub import github_stub
+from tests.support.servers.github_stub import LOGIN, GitHubStub, Reply, github_stub
 
 
 @pytest.fixture(autouse=True)
@@ -29,19 +32,27 @@ def hosted(tmp_path, monkeypatch):
         for name, value in {**stub.environment, "no_proxy": "127.0.0.1"}.items():
             monkeypatch.setenv(name, value)
 
-        def host(name, files):
-            server = repository(stub.root / "acme" / name, files, bare=True)
+        def host(name, files, owner="acme"):
+            server = repository(stub.root / owner / name, files, bare=True)
             git(tmp_path, "clone", "--quiet", str(server), name)
-            git(tmp_path / name, "remote", "set-url", "origin", f"{stub.url}/acme/{name}.git")
+            git(tmp_path / name, "remote", "set-url", "origin", f"{stub.url}/{owner}/{name}.git")
             return server, tmp_path / name
 
         yield host
 
 
-def plan(*targets, usd=0, **options):
+def plan(*targets, usd=0, known=(), readings=(), **options):
     control = JobControl(load_settings(), print)
     group = GroupSpec(name="types", usd=usd)
-    planner = TargetPlanner(control, group, "Add types", {"agent": "script", **options}, is_dry_run=True)
+    planner = TargetPlanner(
+        control,
+        group,
+        "Add types",
+        {"agent": "script", **options},
+        is_dry_run=True,
+        known=known,
+        readings=dict(readings),
+    )
     return planner.plan([*map(str, targets)])
 
 
@@ -125,7 +136,7 @@ def test_two_worktrees_of_a_repository_are_one_target(hosted, tmp_path):
 @pytest.mark.parametrize("local_name", ["main", "master"])
 def test_the_clone_of_a_fork_proposes_to_the_repository_that_its_main_tracks(hosted, local_name):
     original, other = hosted("original", {"convoy.toml": b'check = "true"\n'})
-    _, clone = hosted("shop", {"convoy.toml": b'check = "false"\n'})
+    _, clone = hosted("shop", {"convoy.toml": b'check = "false"\n'}, owner=LOGIN)
     git(clone, "remote", "add", "upstream", git(other, "remote", "get-url", "origin"))
     git(clone, "config", "branch.main.remote", "upstream")
     git(clone, "config", "branch.main.pushRemote", "origin")
@@ -166,3 +177,43 @@ def test_a_dry_run_takes_the_options_of_the_guide(hosted, tmp_path, monkeypatch)
     )
     rows = [line.split() for line in result.stdout.splitlines()[1:3]]
     assert rows == [["shop-a", "ready", "1", "true"], ["shop-b", "clean", "0", "true"]], result.output
+
+
+@pytest.mark.extended
+@pytest.mark.node
+def test_a_later_command_with_another_spelling_means_the_same_target(hosted):
+    _, clone = hosted("shop", {"convoy.toml": b'check = "true"\n'})
+    other = shutil.copytree(clone, clone.with_name("other"))
+    first = planned(clone, pr=True).spec
+    for known in (first, replace(first, target=""), planned(clone).spec):
+        jobs, problems = plan(other, known=[known], pr=True)
+        assert ([job.spec for job in jobs.values()], problems) == ([first], {})
+    shutil.rmtree(clone)
+    jobs, problems = plan(other, known=[first], pr=True)
+    assert not jobs
+    assert f"the group has it already, as {clone}" in problems[str(other)]
+
+
+@pytest.mark.extended
+def test_without_pull_requests_worktrees_are_one_target_and_folders_are_not(tmp_path):
+    files = {"convoy.toml": b'check = "true"\n', "a/Cargo.toml": b"", "b/x": b"", "Cargo.lock": b""}
+    root = repository(tmp_path / "repo", files)
+    git(root, "worktree", "add", "--quiet", str(tmp_path / "spike"))
+    jobs, _ = plan(root / "a", tmp_path / "spike/a", root / "b")
+    locks = {target: job.spec.lock_files for target, job in jobs.items()}
+    assert locks == {str(root / "a"): ("Cargo.lock",), str(root / "b"): ()}
+
+
+@pytest.mark.node
+def test_a_dry_run_finds_a_token_that_may_open_no_pull_request(hosted, monkeypatch):
+    _, clone = hosted("shop", {"convoy.toml": b'check = "true"\n'})
+    monkeypatch.setattr(GitHubStub, "_create", lambda *_: Reply(403, {"message": "Not accessible"}))
+    assert "rights to write pull requests" in plan(clone, pr=True)[1][str(clone)]
+
+
+@pytest.mark.node
+def test_the_error_of_a_mistyped_folder_has_the_url_that_it_was_read_as(hosted, tmp_path):
+    (tmp_path / "list").write_text("services/crat")
+    targets = list_targets([f"@{tmp_path}/list"], print)
+    (reason,) = plan(*targets, readings=targets)[1].values()
+    assert f"'services/crat' is no folder in {tmp_path}, so it was read as http://127.0.0.1" in reason

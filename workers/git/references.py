@@ -9,10 +9,10 @@ _REFERENCE = re.compile(
     r"|\[(?:issue|work_item):(?=[\w./-]*\d\])",
     re.IGNORECASE | re.ASCII,
 )
-_GITLAB_COMMAND = re.compile(
-    r"^[ \t]*/(?=\w+(?:\s|$))"  # a quick action, such as /merge
+_QUICK_ACTION = re.compile(r"^[ \t]*/(?=\w+(?:\s|$))", re.MULTILINE | re.ASCII)  # such as /merge
+_GITLAB_CLOSING = re.compile(
     # GitLab closes the issues of a tracker such as Jira, too. The names of standards only look like them.
-    r"|\b(?i:clos|fix|resolv|implement)\w{0,3}:? +(?:issues? +)?"
+    r"\b(?i:clos|fix|resolv|implement)\w{0,3}:? +(?:issues? +)?"
     r"(?!(?:UTF|SHA|ISO|RFC|CVE|PEP)-)[A-Z][A-Z0-9_]+-(?=\d)",
     re.MULTILINE | re.ASCII,
 )
@@ -25,8 +25,12 @@ _SKIP_CI = re.compile(
 
 def defuse(text: str) -> str:
     """Put a zero-width space into each mention, reference and command. The text looks the same."""
-    text = defuse_ci_skips(text)
-    return _GITLAB_COMMAND.sub(rf"\g<0>{_BREAK}", _REFERENCE.sub(rf"\g<0>{_BREAK}", text))
+    text = defuse_quick_actions(defuse_ci_skips(text))
+    return _GITLAB_CLOSING.sub(rf"\g<0>{_BREAK}", _REFERENCE.sub(rf"\g<0>{_BREAK}", text))
+
+
+def defuse_quick_actions(text: str) -> str:
+    return _QUICK_ACTION.sub(rf"\g<0>{_BREAK}", text)
 
 
 def defuse_ci_skips(text: str) -> str:

@@ -100,7 +100,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    do_POST = do_PATCH = do_PUT = do_GET
+    do_POST = do_PATCH = do_PUT = do_DELETE = do_GET
 
     def _answer(self, content: bytes) -> Reply:
         scheme, _, secret = self.headers.get("Authorization", "").partition(" ")

@@ -58,7 +58,8 @@ class Description:
         assert (body is not None) == ("requestBody" in operation), f"the body of {method} {template}"
         if body is not None:
             schema = self._resolve(operation["requestBody"]["content"]["application/json"]["schema"])
-            assert set(body) <= set(schema["properties"]), f"{template} does not know all of {set(body)}"
+            fields = schema.get("properties") or schema["oneOf"][0]["properties"]
+            assert set(body) <= set(fields), f"{template} does not know all of {set(body)}"
             self._validate(schema, body)
 
     def reply(self, method: str, template: str, status: int, given: Any) -> Any:

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 from tests.support.samples.git_repos import git
 from tests.support.servers.forge_stub import LOGIN, TOKEN, ForgeStub, Reply, serving
@@ -41,6 +41,12 @@ class GitHubStub(ForgeStub):
     rules: list[dict[str, Any]] = field(default_factory=list)
     review_decision: str | None = None
     review_requests: int = 0
+    labels: list[str] = field(default_factory=list)
+    requested: list[str] = field(default_factory=list)
+    """The logins, and the teams as `/SLUG`, whose review is requested."""
+    merge_state: str = "CLEAN"
+    has_merge_queue: bool = False
+    merged_by: str = ""
 
     @property
     def environment(self) -> dict[str, str]:
@@ -92,6 +98,11 @@ class GitHubStub(ForgeStub):
             ("POST", f"{REPO}/pulls"): self._create,
             ("GET", PULL): lambda asked: Reply(200, self._shown(self.pulls[int(asked["pull_number"]) - 1])),
             ("PATCH", PULL): self._edit,
+            ("PUT", f"{PULL}/merge"): self._merge,
+            ("POST", f"{REPO}/issues/{{issue_number}}/labels"): self._label,
+            ("DELETE", f"{REPO}/issues/{{issue_number}}/labels/{{name}}"): self._label,
+            ("POST", f"{PULL}/requested_reviewers"): self._request_review,
+            ("DELETE", f"{PULL}/requested_reviewers"): self._withdraw_request,
             ("GET", f"{PULL}/reviews"): lambda _: Reply(200, self.reviews),
             ("GET", f"{PULL}/comments"): lambda _: Reply(200, self.line_comments),
             ("POST", f"{PULL}/comments/{{comment_id}}/replies"): self._reply_in_thread,
@@ -147,14 +158,41 @@ class GitHubStub(ForgeStub):
 
     def _edit(self, asked: dict[str, Any]) -> Reply:
         pull = self.pulls[int(asked["pull_number"]) - 1]
-        pull["body"] = asked["body"]
+        pull |= {name: asked[name] for name in ("body", "title", "state") if name in asked}
         return Reply(200, self._shown(pull))
+
+    def _merge(self, asked: dict[str, Any]) -> Reply:
+        """Merge as for an administrator, whatever the rules are."""
+        pull = self.pulls[int(asked["pull_number"]) - 1]
+        if asked["sha"] != self._shown(pull)["head"]["sha"]:
+            return Reply(409, {"message": "Head branch was modified"})
+        pull.update(state="closed", merged_at="2026-01-01T00:00:00Z")
+        self.merged_by = asked["merge_method"]
+        return Reply(200, {"merged": True})
+
+    def _label(self, asked: dict[str, Any]) -> Reply:
+        names = dict.fromkeys((*self.labels, *asked.get("labels", ())))
+        self.labels = [name for name in names if name != unquote(asked.get("name", ""))]
+        return Reply(200, [{"name": name} for name in self.labels])
+
+    def _request_review(self, asked: dict[str, Any]) -> Reply:
+        users = [login for login in asked["reviewers"] if login in self.permissions]
+        teams = asked.get("team_reviewers", ())
+        self.requested += [*users, *(f"/{slug}" for slug in teams)]
+        shown = {"requested_reviewers": [{"login": login} for login in users]}
+        return Reply(201, {**shown, "requested_teams": [{"slug": slug} for slug in teams]})
+
+    def _withdraw_request(self, asked: dict[str, Any]) -> Reply:
+        names = [*asked["reviewers"], *(f"/{slug}" for slug in asked.get("team_reviewers", ()))]
+        self.requested = [name for name in self.requested if name not in names]
+        return Reply(200, {})
 
     def _shown(self, pull: dict[str, Any]) -> dict[str, Any]:
         head = pull["head"]
         bare = self.root / f"{head['repo']['full_name']}.git"
         return {
             **pull,
+            "labels": [{"name": name} for name in self.labels],
             "updated_at": str(len([*self.comments, *self.line_comments, *self.reviews])),
             "head": {**head, "sha": git(bare, "rev-parse", head["ref"]) if bare.exists() else "1" * 40},
         }
@@ -174,6 +212,9 @@ class GitHubStub(ForgeStub):
         if mutation := re.search("convertPullRequestToDraft|markPullRequestReadyForReview", query):
             pull["draft"] = mutation[0] == "convertPullRequestToDraft"
             return {mutation[0]: {"pullRequest": {"isDraft": pull["draft"]}}}
+        if "mergeStateStatus" in query:
+            state = {"mergeStateStatus": self.merge_state, "isMergeQueueEnabled": self.has_merge_queue}
+            return {"node": {**state, "repository": {"viewerDefaultMergeMethod": "SQUASH"}}}
         if "reviewDecision" in query:
             opinions = [one for one in self.reviews if one["state"] in ("APPROVED", "CHANGES_REQUESTED")]
             latest = {one["user"]["login"]: {"state": one["state"]} for one in opinions}

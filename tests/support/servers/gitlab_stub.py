@@ -112,6 +112,7 @@ class GitLabStub(ForgeStub):
             ("POST", "/projects/{id}/merge_requests"): self._create,
             ("GET", _REQUEST): self._edit,
             ("PUT", _REQUEST): self._edit,
+            ("PUT", f"{_REQUEST}/merge"): self._merge,
             ("GET", f"{_NOTED}/discussions"): lambda _: Reply(200, self.discussions),
             ("POST", f"{_NOTED}/discussions/{{discussion_id}}/notes"): self._comment,
             ("POST", f"{_NOTED}/notes"): self._comment,
@@ -166,6 +167,19 @@ class GitLabStub(ForgeStub):
         _refuse_quick_actions(asked.get("description", ""))
         request = self.merge_requests[int(asked["merge_request_iid"]) - 1]
         request |= {key: asked[key] for key in ("title", "description", "target_branch") if key in asked}
+        labels = (*request.get("labels", ()), asked.get("add_labels"))
+        request["labels"] = [name for name in labels if name and name != asked.get("remove_labels")]
+        if "reviewer_ids" in asked:  # the free edition keeps one
+            request["reviewers"] = [_user(_login(number)) for number in asked["reviewer_ids"][:1]]
+        if asked.get("state_event") == "close":
+            request["state"] = "closed"
+        return Reply(200, self._shown(request))
+
+    def _merge(self, asked: Json) -> Reply:
+        request = self.merge_requests[int(asked["merge_request_iid"]) - 1]
+        if asked["sha"] != self._shown(request)["sha"]:
+            return Reply(409, {"message": "SHA does not match HEAD of source branch"})
+        request.update(state="merged", squash=asked["squash"])
         return Reply(200, self._shown(request))
 
     def _shown(self, request: Json) -> Json:

@@ -113,10 +113,10 @@ class ForgeApi(GitHubAPI):
                 url = following
         return values
 
-    async def write(self, method: str, path: str, data: Mapping[str, object], kind: type[T]) -> T:
-        """Send a POST, a PUT or a PATCH. It is only repeated after a refusal, which has no effect."""
+    async def write(self, method: str, path: str, data: Mapping[str, object] | None, kind: type[T]) -> T:
+        """Send any request but a GET. It is only repeated after a refusal, which has no effect."""
         with self._explained(f"{method} {path}"):
-            reply, _, _ = await self._make_request(method, path, {}, data, _JSON)
+            reply, _, _ = await self._make_request(method, path, {}, b"" if data is None else data, _JSON)
             return decoding.convert(reply, kind)
 
     async def read_log(self, path: str) -> str:

@@ -30,6 +30,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     summaries_of,
 )
 from codeconvoy.workers.git.forge.protocol import (
+    MERGE_PAUSES,
     CodeLocation,
     CommentKind,
     ForgeCheck,
@@ -82,6 +83,7 @@ class _Runs(msgspec.Struct):
 
 
 class _Branch(msgspec.Struct):
+    user_can_merge: bool = True
     required_approvals: int = 0
     enable_status_check: bool = False
     status_check_contexts: list[str] | None = None
@@ -103,6 +105,10 @@ class _Access(msgspec.Struct):
 
 class _Content(msgspec.Struct):
     empty: bool = False
+
+
+class _MergeSettings(msgspec.Struct):
+    default_merge_style: str
 
 
 class _Team(msgspec.Struct):
@@ -196,8 +202,45 @@ class GiteaForge(RestForge):
     @override
     async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None:
         prefix = _DRAFT if is_draft else ""
-        title = prefix + _DRAFT_PREFIX.sub("", pull.title)
-        await self._api.write("PATCH", f"{self._path}/pulls/{pull.number}", {"title": title}, PullJson)
+        await self.set_title(pull, prefix + _DRAFT_PREFIX.sub("", pull.title))
+
+    @override
+    async def remove_label(self, pull: PullRequest, name: str) -> None:
+        if label := await self._find_label(pull, name):
+            await self._api.write(
+                "DELETE", f"{self._path}/issues/{pull.number}/labels/{label.id}", None, object
+            )
+
+    @override
+    async def add_reviewer(self, pull: PullRequest, name: str) -> bool:
+        await self._write_reviewer("POST", pull, name, object)
+        return True  # Gitea refuses a reviewer that it does not take
+
+    @override
+    async def merge_obstacle(self, pull: PullRequest) -> str:
+        # Only administrators may read the other rules. Without `force_merge`, Gitea applies them to all.
+        branch = await self._branch(pull.base)
+        if not branch.user_can_merge:
+            return f"the user of {self._api.host.token_source} may not merge into {pull.base}"
+        if branch.required_approvals and await self.review_state(pull) is not ReviewState.APPROVED:
+            return f"it lacks an approval that {pull.base} requires"
+        return ""
+
+    @override
+    async def merge(self, pull: PullRequest) -> None:
+        style = (await self._api.read(self._path, _MergeSettings)).default_merge_style
+        data = {"Do": style, "head_commit_id": pull.commit}
+        pauses = iter(MERGE_PAUSES)
+        while True:
+            try:
+                await self._api.write("POST", f"{self._path}/pulls/{pull.number}/merge", data, object)
+            except ForgeRefusal as refusal:
+                is_testing = "try again later" in refusal.reason
+                if not is_testing or (seconds := next(pauses, None)) is None:
+                    raise
+                await self._api.sleep(seconds)
+            else:
+                return
 
     @override
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:

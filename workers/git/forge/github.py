@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from http import HTTPStatus
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 import msgspec
 from typing_extensions import override
@@ -24,11 +24,13 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     PullJson,
     RestForge,
     ReviewJson,
+    UserJson,
     summaries_of,
 )
 from codeconvoy.workers.git.forge.github_checks import GitHubChecks
 from codeconvoy.workers.git.forge.github_rules import GitHubRules
 from codeconvoy.workers.git.forge.protocol import (
+    MERGE_PAUSES,
     CodeLocation,
     CommentKind,
     ForgeCheck,
@@ -51,6 +53,13 @@ _REVIEWS = """query($id: ID!) { node(id: $id) { ... on PullRequest {
   reviewRequests(first: 1) { totalCount }
   latestOpinionatedReviews(first: 100, writersOnly: true) { nodes { state } }
 } } }"""
+_MERGE = """query($id: ID!) { node(id: $id) { ... on PullRequest {
+  mergeStateStatus
+  isMergeQueueEnabled
+  repository { viewerDefaultMergeMethod }
+} } }"""
+_MERGEABLE = ("CLEAN", "HAS_HOOKS", "UNSTABLE")
+"""In any other state, the request of an administrator would bypass the rules without a warning."""
 _DECISIONS = {"APPROVED": ReviewState.APPROVED, "CHANGES_REQUESTED": ReviewState.CHANGES_REQUESTED}
 _NO_RIGHT = {"FORBIDDEN", "INSUFFICIENT_SCOPES", "NOT_FOUND"}
 _RATE_LIMITS = {"RATE_LIMITED", "RATE_LIMIT"}
@@ -68,6 +77,15 @@ class _LineComment(PostJson, kw_only=True):
     side: str | None = None
     subject_type: str | None = None
     in_reply_to_id: int | None = None
+
+
+class _Team(msgspec.Struct):
+    slug: str
+
+
+class _Requested(msgspec.Struct):
+    requested_reviewers: list[UserJson] | None = None
+    requested_teams: list[_Team] | None = None
 
 
 class _GraphReply(msgspec.Struct):
@@ -115,6 +133,38 @@ class GitHubForge(RestForge):
     async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None:
         mutation = "convertPullRequestToDraft" if is_draft else "markPullRequestReadyForReview"
         await self._graphql(_DRAFT % mutation, id=pull.node_id)
+
+    @override
+    async def remove_label(self, pull: PullRequest, name: str) -> None:
+        if label := await self._find_label(pull, name):
+            path = f"{self._path}/issues/{pull.number}/labels/{quote(label.name, safe='')}"
+            await self._api.write("DELETE", path, None, object)
+
+    @override
+    async def add_reviewer(self, pull: PullRequest, name: str) -> bool:
+        requested = await self._write_reviewer("POST", pull, name, _Requested)
+        names = [user.login for user in requested.requested_reviewers or ()]
+        names += [f"{self.repository.owner}/{team.slug}" for team in requested.requested_teams or ()]
+        return name.lower() in map(str.lower, names)
+
+    @override
+    async def merge_obstacle(self, pull: PullRequest) -> str:
+        node = await self._merge_state(pull)
+        for seconds in MERGE_PAUSES:
+            if node["mergeStateStatus"] == "UNKNOWN":
+                await self._api.sleep(seconds)
+                node = await self._merge_state(pull)
+        if node["isMergeQueueEnabled"]:
+            return f"{pull.base} has a merge queue: add it there"
+        if node["mergeStateStatus"] in _MERGEABLE:
+            return ""
+        return f"GitHub reports its merge as {node['mergeStateStatus'].lower()}"
+
+    @override
+    async def merge(self, pull: PullRequest) -> None:
+        method = (await self._merge_state(pull))["repository"]["viewerDefaultMergeMethod"]
+        data = {"sha": pull.commit, "merge_method": method.lower()}
+        await self._api.write("PUT", f"{self._path}/pulls/{pull.number}/merge", data, object)
 
     @override
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
@@ -185,6 +235,9 @@ class GitHubForge(RestForge):
                 raise
             reason = f"the user of {self._api.host.token_source} has a pending review"
             raise ForgeRefusal(refusal.status, reason, "Submit or discard that review") from refusal
+
+    async def _merge_state(self, pull: PullRequest) -> Any:
+        return (await self._graphql(_MERGE, id=pull.node_id))["node"]
 
     async def _in_threads(
         self, pull: PullRequest, comments: Sequence[_LineComment], reviews: Sequence[ReviewJson]

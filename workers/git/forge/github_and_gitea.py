@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 from http import HTTPStatus
+from typing import TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -20,6 +21,7 @@ from codeconvoy.workers.git.forge.protocol import (
     RepositoryName,
 )
 
+T = TypeVar("T")
 _BOT_NAME = re.compile(r"(?:\[bot\]|[-_]bot|\Agitea-actions)\Z|\A(?:project|group)_\d+_bot", re.IGNORECASE)
 
 
@@ -160,6 +162,17 @@ class _Issue(PostJson, kw_only=True):
     pull_request: dict[str, object] | None = None
 
 
+class LabelJson(msgspec.Struct):
+    """A label in a reply."""
+
+    id: int
+    name: str
+
+
+class _Labelled(msgspec.Struct):
+    labels: list[LabelJson] | None = None
+
+
 class _Permission(msgspec.Struct):
     permission: str
 
@@ -245,3 +258,34 @@ class RestForge(Forge):
     @override
     async def set_body(self, pull: PullRequest, body: str) -> None:
         await self._api.write("PATCH", f"{self._path}/pulls/{pull.number}", {"body": body}, PullJson)
+
+    @override
+    async def set_title(self, pull: PullRequest, title: str) -> None:
+        await self._api.write("PATCH", f"{self._path}/pulls/{pull.number}", {"title": title}, PullJson)
+
+    @override
+    async def close(self, pull: PullRequest) -> None:
+        await self._api.write("PATCH", f"{self._path}/pulls/{pull.number}", {"state": "closed"}, PullJson)
+
+    @override
+    async def add_label(self, pull: PullRequest, name: str) -> bool:
+        await self._api.write("POST", f"{self._path}/issues/{pull.number}/labels", {"labels": [name]}, object)
+        return await self._find_label(pull, name) is not None
+
+    @override
+    async def remove_reviewer(self, pull: PullRequest, name: str) -> None:
+        await self._write_reviewer("DELETE", pull, name, object)
+
+    async def _find_label(self, pull: PullRequest, name: str) -> LabelJson | None:
+        labels = (await self._api.read(f"{self._path}/pulls/{pull.number}", _Labelled)).labels or ()
+        return next((label for label in labels if label.name.lower() == name.lower()), None)
+
+    async def _write_reviewer(self, method: str, pull: PullRequest, name: str, kind: type[T]) -> T:
+        owner, _, team = name.rpartition("/")
+        if owner and owner.lower() != self.repository.owner.lower():  # the API takes only the team's name
+            reason = f"it is not a team of {self.repository.owner}"
+            raise BadInput("pull_request.reviewers", reason, "Name one of its teams")
+        data = {"reviewers": [], "team_reviewers": [team]} if owner else {"reviewers": [name]}
+        return await self._api.write(
+            method, f"{self._path}/pulls/{pull.number}/requested_reviewers", data, kind
+        )

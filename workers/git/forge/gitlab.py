@@ -20,6 +20,7 @@ from codeconvoy.workers.git.forge.gitlab_pipelines import (
     script_output,
 )
 from codeconvoy.workers.git.forge.protocol import (
+    MERGE_PAUSES,
     CodeLocation,
     CommentKind,
     Forge,
@@ -37,6 +38,7 @@ _DEVELOPER = 30
 _DRAFT = "Draft: "
 _DRAFT_PREFIX = re.compile(r"\A(?:(?:\[draft\]|\(draft\)|draft:)\s*)+", re.IGNORECASE)
 _ENDED = {"merged": PullRequestState.MERGED, "closed": PullRequestState.CLOSED}
+_UNDECIDED = ("unchecked", "checking", "preparing", "approvals_syncing")
 _HUNK_LINES = 4
 _UNKNOWN_BRANCH = re.compile(r"source_branch\W+does not exist")
 _BRANCH_WAITS = (1, 2, 4, 8, 15, 30, 30, 30)
@@ -71,6 +73,7 @@ class _Project(msgspec.Struct):
     archived: bool = False
     can_create_merge_request_in: bool = True
     only_allow_merge_if_pipeline_succeeds: bool | None = None
+    squash_option: str = ""
     forked_from_project: dict[str, object] | None = None
 
 
@@ -104,6 +107,13 @@ class _MergeRequest(_Post):
     target_branch: str = ""
     updated_at: str = ""
     user_notes_count: int = 0
+    labels: tuple[str, ...] = ()
+    reviewers: list[_User] | None = None
+    squash_on_merge: bool = False
+
+    @property
+    def reviewer_ids(self) -> list[int]:
+        return [user.id for user in self.reviewers or ()]
 
     def convert(self) -> PullRequest:
         return PullRequest(
@@ -215,10 +225,9 @@ class GitLabForge(Forge):
         if not login:
             return False
         try:
-            for user in await self._api.read(f"/users?{urlencode({'username': login})}", list[_User]):
-                if user.username.lower() == login.lower():
-                    # `all` includes the members of parent groups and of invited ones.
-                    return (await self._api.read(f"{self._path}/members/all/{user.id}", _Member)).can_write
+            if user := await self._find_user(login):
+                # `all` includes the members of parent groups and of invited ones.
+                return (await self._api.read(f"{self._path}/members/all/{user.id}", _Member)).can_write
         except ForgeRefusal as refusal:
             if not refusal.lacks_right:
                 raise
@@ -282,13 +291,60 @@ class GitLabForge(Forge):
 
     @override
     async def set_body(self, pull: PullRequest, body: str) -> None:
-        await self._api.write("PUT", self._path_to(pull.number), {"description": body}, _MergeRequest)
+        await self._edit(pull, description=body)
 
     @override
     async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None:
         prefix = _DRAFT if is_draft else ""
-        title = prefix + _without_draft(pull.title)
-        await self._api.write("PUT", self._path_to(pull.number), {"title": title}, _MergeRequest)
+        await self.set_title(pull, prefix + _without_draft(pull.title))
+
+    @override
+    async def set_title(self, pull: PullRequest, title: str) -> None:
+        await self._edit(pull, title=title)
+
+    @override
+    async def add_label(self, pull: PullRequest, name: str) -> bool:
+        return name in (await self._edit(pull, add_labels=name)).labels
+
+    @override
+    async def remove_label(self, pull: PullRequest, name: str) -> None:
+        await self._edit(pull, remove_labels=name)
+
+    @override
+    async def add_reviewer(self, pull: PullRequest, name: str) -> bool:
+        if (user := await self._find_user(name)) is None:
+            reason = "GitLab has no such user, and takes no group as a reviewer"
+            raise BadInput("pull_request.reviewers", reason, "Name a user")
+        # The list replaces the old one. An edition that allows only one reviewer keeps the first.
+        wanted = list(dict.fromkeys((*(await self._read(pull)).reviewer_ids, user.id)))
+        return user.id in (await self._edit(pull, reviewer_ids=wanted)).reviewer_ids
+
+    @override
+    async def remove_reviewer(self, pull: PullRequest, name: str) -> None:
+        reviewers = (await self._read(pull)).reviewers or ()
+        await self._edit(
+            pull, reviewer_ids=[user.id for user in reviewers if user.username.lower() != name.lower()]
+        )
+
+    @override
+    async def merge_obstacle(self, pull: PullRequest) -> str:
+        status = (await self._read(pull)).detailed_merge_status
+        for seconds in MERGE_PAUSES:
+            if status in _UNDECIDED:
+                await self._api.sleep(seconds)
+                status = (await self._read(pull)).detailed_merge_status
+        return "" if status == "mergeable" else f"GitLab reports its merge as {status or 'unknown'}"
+
+    @override
+    async def merge(self, pull: PullRequest) -> None:
+        option = (await self._api.read(self._path, _Project)).squash_option
+        squashes = option in ("always", "default_on") or (await self._read(pull)).squash_on_merge
+        data = {"sha": pull.commit, "squash": squashes}
+        await self._api.write("PUT", f"{self._path_to(pull.number)}/merge", data, object)
+
+    @override
+    async def close(self, pull: PullRequest) -> None:
+        await self._edit(pull, state_event="close")
 
     @override
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
@@ -344,7 +400,7 @@ class GitLabForge(Forge):
 
     @override
     async def checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
-        pipeline = (await self._api.read(self._path_to(pull.number), _MergeRequest)).head_pipeline
+        pipeline = (await self._read(pull)).head_pipeline
         if pipeline is msgspec.UNSET:
             skipped.append("pipelines, which are turned off or hidden from the token")
         if not isinstance(pipeline, PipelineJson):
@@ -416,6 +472,16 @@ class GitLabForge(Forge):
                 if (await self._api.read(f"/users/{user.id}", _User)).bot:
                     bots.add(user.username)
         return bots
+
+    async def _find_user(self, login: str) -> _User | None:
+        users = await self._api.read(f"/users?{urlencode({'username': login})}", list[_User])
+        return next((user for user in users if user.username.lower() == login.lower()), None)
+
+    async def _read(self, pull: PullRequest) -> _MergeRequest:
+        return await self._api.read(self._path_to(pull.number), _MergeRequest)
+
+    async def _edit(self, pull: PullRequest, **fields: object) -> _MergeRequest:
+        return await self._api.write("PUT", self._path_to(pull.number), fields, _MergeRequest)
 
     def _path_to(self, number: int) -> str:
         return f"{self._path}/merge_requests/{number}"

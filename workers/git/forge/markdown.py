@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 
 from codeconvoy.schemas.ids import sha256
-from codeconvoy.workers.git.references import defuse
+from codeconvoy.workers.git.references import defuse, defuse_quick_actions
 from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
@@ -24,6 +24,12 @@ def block(text: str, limit: int) -> str:
     text = defuse(shortened).replace("<!--", "<!\N{ZERO WIDTH SPACE}--")
     fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
     return f"{fence}text\n{text}\n{fence}"
+
+
+def user_text(text: str) -> str:
+    """Return a user's own Markdown. It may mention people, but not end a section or make GitLab merge."""
+    text = defuse_quick_actions(_CONTROL.sub("", text).strip())
+    return text.replace("<!-- convoy:", "<!-- convoy\N{ZERO WIDTH SPACE}:")
 
 
 def marker(*words: str) -> str:
@@ -52,8 +58,8 @@ def updated_body(body: str, sections: Mapping[str, str]) -> tuple[str, list[str]
     return body, kept
 
 
-def has_sections(body: str) -> bool:
-    return "<!-- convoy:begin " in body
+def has_sections(body: str, name: str = "") -> bool:
+    return f"<!-- convoy:begin {name}" in body
 
 
 def _marked(name: str, text: str) -> str:

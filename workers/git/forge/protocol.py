@@ -1,11 +1,16 @@
-"""The interface of a forge. It deliberately has no way to merge."""
+"""The interface of a forge. Only a user's command merges or closes a pull request, never the fleet."""
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
 from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewState
+
+MERGE_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
+"""The seconds between looks while a forge tests a merge, as it does after each commit of the base."""
+_DRAFT_PREFIX = re.compile(r"\A(?:(?:WIP:|\[WIP\]|draft:|\[draft\]|\(draft\))\s*)+", re.IGNORECASE)
 
 
 class RepositoryName(NamedTuple):
@@ -42,6 +47,11 @@ class PullRequest:
     """Changes with each comment and review, and with the base's tip if the forge tells that."""
     base: str = ""
     """The name of the branch that it goes into."""
+
+    @property
+    def plain_title(self) -> str:
+        """The title without the prefix that marks a draft on GitLab and Gitea."""
+        return _DRAFT_PREFIX.sub("", self.title) if self.is_draft else self.title
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +163,32 @@ class Forge(Protocol):
     async def set_body(self, pull: PullRequest, body: str) -> None: ...
 
     async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None: ...
+
+    async def set_title(self, pull: PullRequest, title: str) -> None:
+        """Replace the whole title, with any prefix of a draft."""
+        ...
+
+    async def add_label(self, pull: PullRequest, name: str) -> bool:
+        """Add a label to the others. Return False if the forge has ignored it."""
+        ...
+
+    async def remove_label(self, pull: PullRequest, name: str) -> None: ...
+
+    async def add_reviewer(self, pull: PullRequest, name: str) -> bool:
+        """Request a review of a user, or of `ORG/TEAM`. Return False if the forge has ignored that."""
+        ...
+
+    async def remove_reviewer(self, pull: PullRequest, name: str) -> None: ...
+
+    async def merge_obstacle(self, pull: PullRequest) -> str:
+        """Return why the forge's rules forbid the merge, even if the user could bypass them; else empty."""
+        ...
+
+    async def merge(self, pull: PullRequest) -> None:
+        """Merge exactly `pull.commit`, by the default method. Ask `merge_obstacle` first."""
+        ...
+
+    async def close(self, pull: PullRequest) -> None: ...
 
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
         """List all comments. A source that the token may not read is added to `skipped`."""

@@ -1,6 +1,7 @@
 """The client of GitLab, against a stub."""
 
 import asyncio
+import dataclasses
 from unittest.mock import AsyncMock
 
 import pytest
@@ -326,3 +327,35 @@ def test_the_state_of_reviews(stub, approvals, reviewers, expected):
     stub.approvals |= approvals
     stub.reviewers = [{"state": state} for state in reviewers]
     assert ask(stub, lambda forge: forge.review_state(pull)) == expected
+
+
+def test_labels_and_reviewers_join_the_others_or_are_reported(stub):
+    pull = opened(stub)
+    request = stub.merge_requests[0]
+    request["labels"] = ["theirs", "old"]
+
+    async def work(forge):
+        assert await forge.add_label(pull, "deps")
+        await forge.remove_label(pull, "old")
+        assert await forge.add_reviewer(pull, "ann")
+        assert not await forge.add_reviewer(pull, "eve")
+        await forge.remove_reviewer(pull, "ann")
+        with pytest.raises(BadInput, match="no group"):
+            await forge.add_reviewer(pull, "acme/web")
+        await forge.close(pull)
+
+    ask(stub, work)
+    assert (request["labels"], request["reviewers"], request["state"]) == (["theirs", "deps"], [], "closed")
+
+
+def test_a_merge_is_pinned_and_follows_the_project(stub):
+    pull = opened(stub)
+    request = stub.merge_requests[0]
+    request.update(detailed_merge_status="not_approved", squash_on_merge=True)
+    assert "not_approved" in ask(stub, lambda forge: forge.merge_obstacle(pull))
+    request["detailed_merge_status"] = "mergeable"
+    assert not ask(stub, lambda forge: forge.merge_obstacle(pull))
+    with pytest.raises(BadInput, match="SHA does not match"):
+        ask(stub, lambda forge: forge.merge(dataclasses.replace(pull, commit=BASE)))
+    ask(stub, lambda forge: forge.merge(pull))
+    assert (request["state"], request["squash"]) == ("merged", True)

@@ -358,6 +358,8 @@ class Task(_Part, frozen=True, kw_only=True):
     """The job's `owner`."""
     watches_ref: bool = False
     """The worker reports new commits of the job's ref, before the agent starts and while it works."""
+    commit_title: str = ""
+    """The commit's message if the agent gives none. Default: the first sentence of the goal."""
 
     @property
     def subject(self) -> str:

@@ -257,6 +257,7 @@ class Step:
             if spec.group and spec.directory and not path
             else work
         )
+        pull = spec.pull_request
         task = Task(
             task_id=task_id,
             job_id=self.job.job_id,
@@ -281,6 +282,7 @@ class Step:
             owner=spec.owner,
             fresh_check=self.job.switches.has_fresh_check,
             watches_ref=self.job.watches_ref and isinstance(work, EditWork) and work.carried is None,
+            commit_title=pull.title if pull and not pull.feedback else "",
         )
         state = self._with_last_round(
             TaskState(task=task, unit=unit, author=author, deadline=self.no_deadline_yet)

@@ -2,12 +2,15 @@
 
 import re
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import accumulate
+
+from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.schemas.tasks import Task
 
 MAX_TITLE_CHARS = 72
 MAX_EXCERPT_CHARS = 500
-"""The most characters of a goal that a commit's body quotes."""
+"""The most characters of a summary that a commit's body quotes."""
 _MIN_CLAUSE_CHARS = 20
 _MAX_WRAPPED_CHARS = 90
 _CODE_BLOCK = re.compile(r"^ *(```|~~~).*?(?:^ *\1 *$|\Z)", re.DOTALL | re.MULTILINE)
@@ -33,6 +36,15 @@ _CLAUSE_ENDS = (
 def title_of(text: str) -> str:
     """Return the beginning of a text as a title: one plain sentence or clause of a usual length."""
     return message_from(text).partition("\n")[0]
+
+
+def default_message(task: Task, requests: Iterable[UserMessage] = ()) -> str:
+    """Return the message of a commit that no agent describes. `requests` have asked for its change.
+
+    It is only a title: the rest of a goal or a request, like any rule, instructs the agent.
+    """
+    texts = (request.text for request in requests if not (request.is_rule or request.question))
+    return task.commit_title or title_of(next(texts, task.goal))
 
 
 def message_from(text: str) -> str:

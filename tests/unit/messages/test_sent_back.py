@@ -35,7 +35,7 @@ from codeconvoy.workers.coding.wording.messages import background_message, loop_
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
 from codeconvoy.workers.gate.rejections import rejection_of
 from codeconvoy.workers.gate.search import SendBack
-from codeconvoy.workers.git.commit_text import message_from, title_of
+from codeconvoy.workers.git.commit_text import title_of
 from tests.support.agents import contexts
 from tests.support.agents.agent_rounds import Agent, follow
 
@@ -331,7 +331,7 @@ def test_the_commit_keeps_the_agent_s_message_through_a_rework(author, message):
 
 @pytest.mark.parametrize("name", GOALS)
 def test_commit_from_a_goal(name, message):
-    message(f"commits/goal_{name}", message_from(GOALS[name]))
+    message(f"commits/goal_{name}", title_of(GOALS[name]))
 
 
 def model_prompt(context, kind=RoleKind.EDIT):

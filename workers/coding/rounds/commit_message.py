@@ -1,4 +1,4 @@
-"""Chooses the commit message of a coding agent's work: the one it gives, that of its commits, or the goal."""
+"""Chooses the commit message of a coding agent's work: the one it gives, that of its commits, or a title."""
 
 import re
 from collections.abc import Sequence
@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from codeconvoy.schemas.findings import REASON
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.coding.wording.messages import ANSWER, COMMIT, NOTHING_TO_DO, QUESTION
-from codeconvoy.workers.git.commit_text import is_trailer, message_from, tidy
+from codeconvoy.workers.git.commit_text import is_trailer, tidy
 
 _MARKS = "|".join((f"{COMMIT}:", f"{ANSWER}:", f"{QUESTION}:", f"{REASON}:", INTENDED, NOTHING_TO_DO))
 _GIVEN = re.compile(
@@ -28,16 +28,15 @@ def split_off_commit(text: str) -> tuple[str, str]:
     return f"{title}{newline}{body}", f"{text[: last.start()]}{text[last.end() :]}".strip()
 
 
-def commit_message(goal: str, own: Sequence[str], earlier: str = "", given: str = "") -> str:
+def commit_message(fallback: str, own: Sequence[str], earlier: str = "", given: str = "") -> str:
     """Return the message. Several commits are joined as by a squash, so the first one gives the title.
 
     Args:
-        goal: the task's goal.
+        fallback: the message if the agent has written none.
         own: the messages of the agent's commits, the oldest first.
         earlier: the message of the draft that the agent has continued.
         given: the agent's message for its whole change. It replaces the others, except their trailers.
     """
-    fallback = message_from(goal)
     if earlier == fallback:
         earlier = ""
     if given:

@@ -22,6 +22,7 @@ from codeconvoy.workers.coding.wording.first_message import (
 )
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
 from codeconvoy.workers.coding.wording.script_message import script_message
+from codeconvoy.workers.git.commit_text import default_message
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 
@@ -125,7 +126,7 @@ class RoundOpening:
             if draft.terms.may_be_slow:
                 self._state.check.may_be_slow = True
         elif inbox.unread:  # the goal is the subject of a commit already
-            self._state.goal = inbox.unread[0].text
+            self._state.default_message = default_message(self._run.task, inbox.unread)
 
     def _has_seen_feedback(self, stored: StoredResult) -> bool:
         """Return whether a conversation is stored that is from this round, or ends with a question."""

@@ -30,7 +30,7 @@ class RoundProposer:
         collected = reconciled.collected
         own = self._checkout.commits.messages
         message = commit_message(
-            self._state.goal, own, self._state.earlier_message, self._state.given_message
+            self._state.default_message, own, self._state.earlier_message, self._state.given_message
         )
         reply = self._run.answer
         if not reply and not collected.edits:

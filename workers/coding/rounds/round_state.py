@@ -8,6 +8,7 @@ from codeconvoy.workers.coding.rounds.others_work import OthersWork
 from codeconvoy.workers.coding.rounds.unseen_files import UnseenFiles
 from codeconvoy.workers.coding.rounds.weakening_notes import WeakeningNotes
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.git.commit_text import default_message
 
 READ_SECONDS = (0.5, 10.0)
 """The first and the longest pause before an unavailable workspace is read again."""
@@ -30,8 +31,8 @@ class RoundState:
         """The commit message of the continued draft."""
         self.given_message = ""
         """The last commit message that the agent has ended a turn with."""
-        follow_ups = (message.text for message in reversed(run.task.messages) if message.is_follow_up)
-        self.goal = next(follow_ups, run.task.goal)
+        follow_ups = (message for message in reversed(run.task.messages) if message.is_follow_up)
+        self.default_message = default_message(run.task, follow_ups)
         """The commit message if the agent provides none."""
 
     @property

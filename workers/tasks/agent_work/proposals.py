@@ -15,7 +15,7 @@ from codeconvoy.schemas.results import Result, Reviewed
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Plan, Vote
 from codeconvoy.workers.agents.validators import writable
-from codeconvoy.workers.git.commit_text import message_from
+from codeconvoy.workers.git.commit_text import default_message
 from codeconvoy.workers.merge.losses import is_repeated
 from codeconvoy.workers.merge.object_store import file_entry, object_store
 from codeconvoy.workers.redact import HOLDS_TOKEN, find_tokens
@@ -41,7 +41,7 @@ def proposal_of(
     read = [Judged(path=path, snapshot=number) for path, number in (reads or {}).items()]
     summary = (answer.message.partition("\n")[0] or answer.summary) if isinstance(answer, Edits) else ""
     if isinstance(answer, Edits):
-        message = answer.message or answer.summary.strip() or message_from(task.goal)
+        message = answer.message or answer.summary.strip() or default_message(task)
     else:
         message = ""
     return Proposed(

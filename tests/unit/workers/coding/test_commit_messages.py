@@ -2,10 +2,13 @@
 
 import asyncio
 import math
+from unittest.mock import Mock
 
 import pytest
 
+from codeconvoy.schemas.messages import UserMessage, new_rule
 from codeconvoy.workers.coding.rounds.commit_message import commit_message, split_off_commit
+from codeconvoy.workers.git.commit_text import default_message
 from tests.support.worlds.checkout_world import CheckoutWorld, as_agent, move
 
 
@@ -59,21 +62,26 @@ def test_messages_outlast_moves_of_the_checkout(tmp_path, before, after, message
     assert read_messages(checkout) == messages
 
 
-LONG = "word " * 20 + "end"
+@pytest.mark.parametrize(
+    ("title", "requests", "message"),
+    [
+        ("", [], "Fix a.py, e.g. Foo now"),
+        ("chore: use `httpx`", [], "chore: use `httpx`"),
+        ("", [new_rule("Never ask")], "Fix a.py, e.g. Foo now"),
+        ("", [UserMessage(number=1, text="Yes", question="May I?")], "Fix a.py, e.g. Foo now"),
+        ("Given", [UserMessage(number=1, text="Try harder")], "Given"),
+        ("", [UserMessage(number=1, text="Fix the check\n\nDon't skip tests.")], "Fix the check"),
+    ],
+)
+def test_the_default_message_has_no_instructions(title, requests, message):
+    task = Mock(goal="Fix a.py, e.g. Foo now. Then test\n\nFix these problems:\n- one", commit_title=title)
+    assert default_message(task, requests) == message
 
 
 @pytest.mark.parametrize(
     ("goal", "own", "earlier", "message"),
     [
-        (" Try three times.\n", [], "", "Try three times"),
-        ("## Add tags\n\n- short ones", [], "", "Add tags\n\n- short ones"),
-        (
-            "Fix a.py, e.g. Foo now. Then test",
-            [],
-            "",
-            "Fix a.py, e.g. Foo now\n\nThen test",
-        ),
-        (LONG, [], "", f"{'word ' * 13}word…\n\n{'word ' * 13}word\n{'word ' * 6}end"),
+        ("Goal", [], "", "Goal"),
         ("Goal", ["one\n\nwhy", "two", "two"], "", "one\n\nwhy\n\ntwo"),
         ("Goal", [], "one", "one"),
         ("Goal", ["one", "Resolve conflicts"], "one", "one\n\nResolve conflicts"),

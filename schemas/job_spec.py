@@ -288,7 +288,7 @@ class PullRequestSpec(_Spec, frozen=True, kw_only=True):
     base: str = ""
     """The branch that the pull request is to be merged into. Default: that of the job's ref."""
     title: str = ""
-    """The title of a new pull request. Default: the first line of the first goal."""
+    """The title, also of commits that no agent describes. Default: the first line of the first goal."""
     closes: tuple[IssueLink, ...] = ()
     allow_ci_changes: bool = False
     """Push also if the branch changes CI configuration, which may run with the repository's secrets."""
@@ -298,6 +298,12 @@ class PullRequestSpec(_Spec, frozen=True, kw_only=True):
     """The review comments and CI failures that the job is to fix. Filled in by the fleet."""
     ci: CiSpec | None = None
     """Keep the pull request a draft until CI has passed, and let the fleet fix it."""
+    body: str = ""
+    """Markdown that goes above the generated text."""
+    labels: tuple[str, ...] = ()
+    """The labels on the forge."""
+    reviewers: tuple[str, ...] = ()
+    """The logins, or teams as `ORG/TEAM`, whose review is requested."""
 
 
 class GroupSpec(_Spec, frozen=True, kw_only=True):

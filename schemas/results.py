@@ -202,7 +202,7 @@ class PullRequestLink(_Result, frozen=True, kw_only=True):
     repository: str = ""
     """The URL of the repository that gets the pull request."""
     settings: PullRequestSpec = PullRequestSpec()
-    """The latest remotes, the base branch and `ci`, without the `allow_` settings."""
+    """The latest settings, without `closes`, `feedback` and the `allow_` ones."""
     commit: str = ""
     """The commit that was pushed last."""
     number: int = 0
@@ -217,6 +217,14 @@ class PullRequestLink(_Result, frozen=True, kw_only=True):
     """A notice for the latest job's user, such as a part of the text that was not updated."""
     problem: str = ""
     """The reason why the latest job could not push the branch or update the pull request, and the remedy."""
+    title: str = ""
+    """The title that was written last. Any other one is a person's."""
+    has_body: bool = False
+    """Whether the user's text was written. If it is missing now, a person has removed it."""
+    labels: tuple[str, ...] = ()
+    """The labels that were added. None is added twice, since a person may have removed it."""
+    reviewers: tuple[str, ...] = ()
+    """The reviewers that were requested, each only once."""
 
 
 class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Published"):

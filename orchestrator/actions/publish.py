@@ -5,6 +5,7 @@ import uuid
 from codeconvoy.orchestrator.actions.own_rounds import run_task
 from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.job_file.pull_request_checks import presentation_problems
 from codeconvoy.orchestrator.views.titles import describe_link
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput
@@ -12,6 +13,7 @@ from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import PullLinked
 from codeconvoy.schemas.job_spec import TASK_SECONDS, PullRequestSpec
+from codeconvoy.schemas.pull_request.presentation import without_published
 from codeconvoy.schemas.tasks import CheckWork, PublishWork
 
 NOT_PUBLISHED = "not published"
@@ -22,7 +24,7 @@ async def known_pull_request(fleet: Fleet, job: JobState) -> PullRequestSpec | N
     if job.spec is None:
         return None
     if job.spec.pull_request is not None:
-        return job.spec.pull_request
+        return without_published(job.spec.pull_request, job)
     view = await fleet.workspaces().view(job.spec.workspace)
     link = view.published.pull_request if view and view.published else None
     return link.settings if link and link.commit else None
@@ -39,6 +41,8 @@ async def publish_work_of(fleet: Fleet, job: JobState, pull_request: PullRequest
         raise BadInput("job", f"{job.job_id} is {job.status}", "It is published when it ends")
     if job.imported is None or not job.change:
         raise BadInput("job", f"{job.job_id} has changed nothing", "`convoy jobs` lists the others")
+    if pull_request and (problem := next(presentation_problems(pull_request), None)):
+        raise problem
     group = job.spec.group.name if job.spec.group else ""
     outcome = await publish(fleet, job.spec.workspace, job.change, pull_request, group=group)
     if pull_request:  # its record and its group know only what is on the logs of their jobs

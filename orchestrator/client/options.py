@@ -75,6 +75,10 @@ class JobOptions(TypedDict, total=False):
     pr_base: str
     pr_remote: str
     pr_fork: str
+    pr_title: str
+    pr_body: str
+    pr_label: Sequence[str] | None
+    pr_reviewer: Sequence[str] | None
     allow_ci_changes: bool
     allow_uncommitted: bool
     owner: str | None
@@ -180,8 +184,20 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
 
 
 def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullRequestSpec | None:
-    names = ("pr_base", "pr_remote", "pr_fork", "allow_ci_changes", "allow_uncommitted")
+    names = (
+        "pr_base",
+        "pr_remote",
+        "pr_fork",
+        "pr_title",
+        "pr_body",
+        "allow_ci_changes",
+        "allow_uncommitted",
+    )
     overrides = {name.removeprefix("pr_"): value for name in names if (value := options.get(name))}
+    if labels := _names_in(options.get("pr_label")):
+        overrides["labels"] = labels
+    if reviewers := _names_in(options.get("pr_reviewer")):
+        overrides["reviewers"] = reviewers
     if (ci := _ci_of(known.ci if known else None, options)) is not None:
         overrides["ci"] = ci
     if known is not None or options.get("pr"):

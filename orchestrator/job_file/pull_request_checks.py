@@ -1,19 +1,25 @@
 """Checks the `pull_request` of a job, as far as that needs neither the repository nor the forge."""
 
+import re
 from collections.abc import Iterator
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import CiSpec, JobSpec
+from codeconvoy.schemas.job_spec import CiSpec, JobSpec, PullRequestSpec
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Remote, locate
 
 MAX_TITLE_CHARS = 200
+MAX_BODY_CHARS = 10_000
+MAX_NAMES = 15
+"""The most labels, and the most reviewers."""
 MAX_ISSUES = 200
 MAX_ISSUE_NUMBER = 2**31 - 1
 MAX_CI_NAMES = 200
 MAX_CI_NAME_CHARS = 300
 MAX_CI_ROUNDS = 1_000
 MAX_CI_SECONDS = 30 * 24 * 3_600
+_LABEL = re.compile(r"(?! )[^,\x00-\x1f]{1,255}(?<! )")
+_REVIEWER = re.compile(r"[\w.\[\]-]{1,255}(?:/[\w.-]{1,255})?")
 
 
 def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
@@ -29,10 +35,7 @@ def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
         check_branch(wanted.base or "main")
     except BadInput as error:
         yield BadInput("pull_request.base", error.reason, error.remedy)
-    if len(wanted.title) > MAX_TITLE_CHARS or "\n" in wanted.title:
-        yield BadInput(
-            "pull_request.title", f"it is not a single line of up to {MAX_TITLE_CHARS} characters", "Cut it"
-        )
+    yield from presentation_problems(wanted)
     if len(wanted.closes) > MAX_ISSUES:
         yield BadInput("pull_request.closes", f"it has more than {MAX_ISSUES} issues", "Make several jobs")
     # A job that continues another one keeps the links to tasks that it does not repeat.
@@ -44,6 +47,26 @@ def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
             yield BadInput(f"{field}.issue", f"{link.issue} is out of range", "Give the issue's number")
         if link.task not in names and not is_continued:
             yield BadInput(f"{field}.task", f"no task has the id {link.task!r}", "Give a task this `id`")
+
+
+def presentation_problems(wanted: PullRequestSpec) -> Iterator[BadInput]:
+    if len(wanted.title) > MAX_TITLE_CHARS or "\n" in wanted.title:
+        yield BadInput(
+            "pull_request.title", f"it is not a single line of up to {MAX_TITLE_CHARS} characters", "Cut it"
+        )
+    if len(wanted.body) > MAX_BODY_CHARS:
+        yield BadInput("pull_request.body", f"it has more than {MAX_BODY_CHARS:,} characters", "Cut it")
+    for key, names, pattern, remedy in (
+        ("labels", wanted.labels, _LABEL, "Give each label separately, without commas"),
+        ("reviewers", wanted.reviewers, _REVIEWER, "Give each LOGIN or ORG/TEAM separately, without @"),
+    ):
+        if len(names) > MAX_NAMES:
+            yield BadInput(f"pull_request.{key}", f"it has more than {MAX_NAMES} names", "Give fewer")
+        for i, name in enumerate(names[:MAX_NAMES]):
+            if not pattern.fullmatch(name):
+                yield BadInput(
+                    f"pull_request.{key}[{i}]", f"{name[:MAX_TITLE_CHARS]!r} is not a name", remedy
+                )
 
 
 def check_ci_allowed(ci: CiSpec | None, *, allows_ci: bool) -> None:

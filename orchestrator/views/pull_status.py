@@ -49,6 +49,8 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The time at which the fleet has last seen a change; 0 if it has not looked yet."""
     ci: PullOutcome | None
     """The outcome so far, if CI is the last check."""
+    note: str = ""
+    """The parts that its last update has left out, such as a label that the forge has refused."""
 
     @property
     def lacks_ci(self) -> bool:
@@ -76,6 +78,7 @@ def status_of(record: PullRecord) -> PullStatus:
         detail=report.detail,
         reported_at=report.at,
         ci=outcome if record.ci else None,
+        note="" if report.stage.has_ended else record.link.note,
     )
 
 

@@ -21,7 +21,7 @@ _OPTIONS = {
     "pull_request.ci.trust": "trust",
 }
 """The options whose names are not those of their fields."""
-_PULL_REQUEST = re.compile(r"pull_request\.(base|remote|fork)")
+_PULL_REQUEST = re.compile(r"pull_request\.(base|remote|fork|title|body|label|reviewer)s?")
 _INDEX = re.compile(r"\[\d+\]")
 
 

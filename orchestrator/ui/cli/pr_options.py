@@ -100,6 +100,42 @@ class PullRequestOptions:
             rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = ""
+    pr_title: Annotated[
+        str,
+        typer.Option(
+            "--pr-title",
+            metavar="TEXT",
+            help="The pull request's title. Default: from the goal.",
+            rich_help_panel=Panel.PULL_REQUEST,
+        ),
+    ] = ""
+    pr_body: Annotated[
+        str,
+        typer.Option(
+            "--pr-body",
+            metavar="TEXT",
+            help="Markdown for the top of its text.",
+            rich_help_panel=Panel.PULL_REQUEST,
+        ),
+    ] = ""
+    pr_label: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--pr-label",
+            metavar="NAME",
+            help="A label on the forge. May be repeated.",
+            rich_help_panel=Panel.PULL_REQUEST,
+        ),
+    ] = None
+    pr_reviewer: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--pr-reviewer",
+            metavar="LOGIN",
+            help="Request a review of this user, or of ORG/TEAM. May be repeated.",
+            rich_help_panel=Panel.PULL_REQUEST,
+        ),
+    ] = None
     allow_ci_changes: AllowCiOption = False
     allow_uncommitted: Annotated[
         bool,

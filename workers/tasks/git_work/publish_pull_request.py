@@ -4,6 +4,7 @@ The branch is written whatever the servers do. Each step first reads what is the
 """
 
 import asyncio
+import dataclasses
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AsyncExitStack
 from typing import Protocol
@@ -12,18 +13,20 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput, Outage, RateLimited, Unavailable
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec
+from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.schemas.pull_request.presentation import with_presentation, without_inherited
 from codeconvoy.schemas.results import Published, PullRequestLink
 from codeconvoy.schemas.tasks import PublishWork, Task
-from codeconvoy.workers.git.forge.markdown import has_sections, new_body, updated_body
+from codeconvoy.workers.git.forge.markdown import has_sections, new_body, updated_body, user_text
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.git.outgoing import fork_point
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.references import defuse_ci_skips
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, WorkspaceView
+from codeconvoy.workers.tasks.git_work.labels_and_reviewers import apply_names, with_note
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge, missed_changes
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of, open_remote
@@ -32,6 +35,7 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 _PROJECTION_SECONDS = 60.0
 _MAX_PROBLEM_CHARS = 9_500
+_USER_SECTION = "text"
 _NO_FORGE = "the host is not a forge with a token, so the branch was only pushed"
 
 
@@ -158,8 +162,8 @@ class _Update:
                 self.link = replace(self.link, note="it was merged, and no work is left to propose")
                 return
         pushed, printed = await remote.push(self._view, tip)
-        settings = PullRequestSpec(
-            remote=remote.wanted.remote, fork=remote.wanted.fork, base=remote.target.base, ci=self._ci
+        settings = replace(
+            self.link.settings, remote=remote.wanted.remote, fork=remote.wanted.fork, base=remote.target.base
         )
         self.link = replace(self.link, repository=remote.repository, settings=settings, commit=pushed)
         if remote.forge is None:
@@ -170,12 +174,26 @@ class _Update:
         landed = {change.task_id for change in described if any(file.path in paths for file in change.files)}
         job_ids = dict.fromkeys(filter(None, (*(change.job_id for change in described), *self.link.jobs)))
         jobs = await self._read_jobs(list(job_ids))
+        wanted = remote.wanted
+        if pull is not None and self._task.job_id:
+            wanted = without_inherited(wanted, jobs[-1], jobs[:-1])
+        self.link = replace(self.link, settings=with_presentation(settings, wanted))
         report = self._describe(jobs, replace(self._published, pull_request=self.link), landed, changes)
         if pull is None:
-            await self._open(remote, remote.forge, report)
+            pull = await self._open(remote, remote.forge, report)
         else:
             spec = jobs[-1].spec
             await self._edit(remote.forge, pull, report, is_update=spec is not None and spec.retry.is_update)
+        async for link in apply_names(remote.forge, pull, self.link):
+            self.link = link
+
+    def _title(self, report: Description) -> str:
+        title = self.link.settings.title.strip() or report.title()
+        return title if self._ci is None else defuse_ci_skips(title)  # otherwise a user may skip CI by it
+
+    def _user_section(self) -> dict[str, str]:
+        body = self.link.settings.body
+        return {_USER_SECTION: user_text(body)} if body else {}
 
     async def _read_jobs(self, job_ids: Sequence[str]) -> list[JobState]:
         """Read the jobs, the oldest first, and the task's own one last."""
@@ -194,13 +212,11 @@ class _Update:
             raise Unavailable("projection", "the projection lacks the job", "See `convoy doctor`")
         return jobs
 
-    async def _open(self, remote: PullRequestRemote, forge: Forge, report: Description) -> None:
+    async def _open(self, remote: PullRequestRemote, forge: Forge, report: Description) -> PullRequest:
         assert remote.head is not None, "a forge has the repository of the branch"
-        title = remote.wanted.title or report.title()
-        if self._ci is not None:  # otherwise a user may skip CI by the title
-            title = defuse_ci_skips(title)
+        title = self._title(report)
         branch = self._published.branch
-        body = f"{new_body(report.sections())}\n\n{await remote.signature(self._view)}"
+        body = f"{new_body(self._user_section() | report.sections())}\n\n{await remote.signature(self._view)}"
         wants_draft = report.is_draft or self._ci is not None
         try:
             pull = await forge.create(
@@ -211,10 +227,33 @@ class _Update:
             if (existing := await remote.find(self._view)) is None:
                 raise
             await self._edit(forge, existing, report)
-            return
+            return existing
         why = "the job has not succeeded" if report.is_draft else "CI has not passed yet"
         note = f"{why}, but the forge has made no draft" if wants_draft and not pull.is_draft else ""
-        self.link = replace(self.link, number=pull.number, url=pull.url, is_draft=report.is_draft, note=note)
+        self.link = replace(
+            self.link,
+            number=pull.number,
+            url=pull.url,
+            is_draft=report.is_draft,
+            note=note,
+            title=pull.plain_title,
+            has_body=bool(self.link.settings.body),
+        )
+        return pull
+
+    async def _retitle(self, forge: Forge, pull: PullRequest, report: Description) -> PullRequest:
+        """Write a title that the user has changed, unless a person has edited the former one."""
+        title = self._title(report)
+        if not self.link.settings.title or title == self.link.title:
+            return pull
+        if pull.plain_title != title:
+            if pull.plain_title != (self.link.title or report.title()):
+                self.link = with_note(self.link, "a person has edited the title, so it was not updated")
+                return pull
+            pull = dataclasses.replace(pull, title=pull.title.removesuffix(pull.plain_title) + title)
+            await forge.set_title(pull, pull.title)
+        self.link = replace(self.link, title=title)
+        return pull
 
     async def _edit(
         self, forge: Forge, pull: PullRequest, report: Description, *, is_update: bool = False
@@ -228,12 +267,18 @@ class _Update:
         if not known.number and not has_sections(pull.body):  # a person has opened it
             body = f"{pull.body}\n\n{new_body(report.sections())}".lstrip()
             kept = []
+        if known.has_body or has_sections(body, _USER_SECTION):
+            body, edited = updated_body(body, self._user_section())
+            kept += edited
+        elif section := self._user_section():
+            body = f"{new_body(section)}\n\n{body}"
         if body != pull.body:
             await forge.set_body(pull, body)
+        self.link = replace(self.link, has_body=bool(self.link.settings.body))
         if kept:
-            notes = [f"a person has edited these parts, so they were not updated: {', '.join(kept)}"]
-        else:
-            notes = []
+            note = f"a person has edited these parts, so they were not updated: {', '.join(kept)}"
+            self.link = with_note(self.link, note)
+        pull = await self._retitle(forge, pull, report)
         is_draft = report.is_draft
         awaits_ci = self._ci is not None and pull.is_draft  # only the upkeep ends such a draft
         # Merging the base does not take back the request for a review.
@@ -246,5 +291,5 @@ class _Update:
                 await forge.set_draft(pull, is_draft=is_draft)
             except BadInput as error:  # not every repository can have drafts
                 wanted_state = "a draft" if is_draft else "ready"
-                notes.append(f"it was not marked as {wanted_state}: {error.reason}")
-        self.link = replace(self.link, is_draft=is_draft, note="; ".join(notes))
+                self.link = with_note(self.link, f"it was not marked as {wanted_state}: {error.reason}")
+        self.link = replace(self.link, is_draft=is_draft)

@@ -29,6 +29,9 @@ def group_lines(view: GroupView, now: int) -> Iterator[str]:
         names = ", ".join(row.name for row in others)
         yield from aligned([(f"{first.name}, and likewise {names}: {first.reason}",)])
     yield f"{view.group}: {view.summary}"
+    for row in view.targets:
+        if row.pull_status and row.pull_status.note:
+            yield plain(f"Warning: {row.name}: {row.pull_status.note}")
     if view.warning:
         yield plain(f"Warning: {view.warning}")
     if view.next:

@@ -105,7 +105,12 @@ def test_seven_repositories_get_four_pull_requests_although_the_command_is_kille
         targets.append(url if number % 2 else clone.name)
     (tmp_path / "targets").write_text("\n".join(targets))
     limits = ("--name", "modern", "--budget", "20", "--agent", "claude-code", "--pr")
-    command = ("run", "--each", f"@{tmp_path}/targets", *limits, "-o", "json", *CHANGE)
+    world.admin.add_user("ann")
+    world.admin("PUT", "/repos/root/shop-03/collaborators/ann", permission="write")
+    world.admin("POST", "/repos/root/shop-03/labels", name="deps", color="#ffffff")
+    texts = ("--pr-title", "chore: modern", "--pr-body", "See the plan")
+    names = ("--pr-label", "deps", "--pr-reviewer", "nobody", "--pr-reviewer", "ann")
+    command = ("run", "--each", f"@{tmp_path}/targets", *limits, *texts, *names, "-o", "json", *CHANGE)
 
     first = fleet.begin(*command)
     until(lambda: world.server.asked, fleet.logs, JOB_SECONDS)
@@ -141,6 +146,65 @@ def test_seven_repositories_get_four_pull_requests_although_the_command_is_kille
             path, text, check = LANGUAGES[number % 3]
             assert (fresh / path).read_text() == text.replace("legacy", "modern")
             subprocess.run(check, shell=True, cwd=fresh, check=True)
+            assert git(fresh, "log", "-1", "--format=%B").startswith("chore: modern\n\nConvoy-")
+    check_labels_and_reviewers(world, table)
+    merge_and_close(world, table)
+
+
+def check_labels_and_reviewers(world, table):
+    pull = world.admin("GET", "/repos/root/shop-03/pulls/1")
+    assert pull["title"] == "chore: modern"
+    assert "See the plan" in pull["body"]
+    assert [label["name"] for label in pull["labels"]] == ["deps"]
+    assert [user["login"] for user in pull["requested_reviewers"]] == ["ann"]
+    shown = world.fleet.convoy("status", "modern").good().out
+    assert shown.count("label 'deps' was not added") == 3
+    assert shown.count("reviewer 'nobody' was not added") == 4
+
+    changes = ("--pr-title", "chore: newer", "--pr-label", "none", "--pr-reviewer", "nobody")
+    world.fleet.convoy("publish", job_of(table, "shop-03"), *changes).good()
+    pull = world.admin("GET", "/repos/root/shop-03/pulls/1")
+    assert (pull["title"], pull["labels"], pull["requested_reviewers"] or []) == ("chore: newer", [], [])
+
+
+def job_of(table, name):
+    return next(row["job_id"] for row in table["targets"] if name in row["name"])
+
+
+def merge_and_close(world, table):
+    admin = world.admin
+    convoy = world.fleet.convoy
+
+    def pulls():
+        return [admin("GET", f"/repos/root/shop-0{number}/pulls/1") for number in range(3, 7)]
+
+    admin("PATCH", "/repos/root/shop-03", has_pull_requests=True, default_merge_style="squash")
+    admin("POST", f"/repos/root/shop-04/statuses/{pulls()[1]['head']['sha']}", context="ci", state="failure")
+    admin("POST", "/repos/root/shop-05/branch_protections", rule_name="main", required_approvals=1)
+    # Only the merge itself finds this rule, which the token's administrator could bypass.
+    admin(
+        "POST",
+        "/repos/root/shop-06/branch_protections",
+        rule_name="main",
+        block_on_official_review_requests=True,
+    )
+    admin("PUT", "/repos/root/shop-06/collaborators/ann", permission="write")
+    admin("POST", "/repos/root/shop-06/pulls/1/requested_reviewers", reviewers=["ann"])
+    assert "Add --yes" in convoy("pr", "merge", "modern").err
+    assert not any(pull["merged"] for pull in pulls())
+
+    merged = convoy("pr", "merge", "modern", "--yes", "-o", "json")
+    assert [pull["merged"] for pull in pulls()] == [True, False, False, False], merged.err
+    assert (merged.status, states(merged.json())[3:]) == (1, ["merged", "open", "open", "open"])
+    for reason in ("ci has failed", "lacks an approval", "HTTP 405"):
+        assert reason in merged.out
+    assert len(admin("GET", "/repos/root/shop-03/git/commits/main")["parents"]) == 1
+
+    convoy("pr", "close", job_of(table, "shop-04"), "--yes").good()
+    assert [pull["state"] for pull in pulls()] == ["closed", "closed", "open", "open"]
+    closed = convoy("pr", "close", "modern", "--yes", "-o", "json").good()
+    assert states(closed.json())[3:] == ["merged", "closed", "closed", "closed"]
+    assert {pull["state"] for pull in pulls()} == {"closed"}
 
 
 def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world, tmp_path):

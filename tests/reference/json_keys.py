@@ -319,7 +319,6 @@ class PullRequestSettings(Shape, source=job_spec.PullRequestSpec):
     remote = "The remote that gets the pull request."
     fork = "The remote that gets the branch."
     base = "The branch to merge into."
-    title = "The title of a new pull request."
     closes = "The issues that it closes."
     allow_ci_changes = "Not kept from one job to the next."
     allow_uncommitted = "Not kept from one job to the next."
@@ -1209,6 +1208,7 @@ OUTPUTS = (
     (("plan",), "as its last line", SavedPlan),
     (("status",), "", FleetStatus),
     (("run", "status", "tell", "approve", "retry", "update", "cancel", "pr fix"), "for a group", Group),
+    (("pr merge", "pr close"), "", Group),
     (("run",), "with `--each --dry-run`", GroupPreview),
     (("jobs",), "", list[ListedJob]),
     (("retry", "tell", "answer"), "if a running job takes the request", Recipient),

@@ -137,7 +137,7 @@ def check_command(words: list[str], *, within_sentence: bool = False) -> None:
         command = command.commands[name]
     if not rest and (within_sentence or isinstance(command, TyperGroup)):
         return
-    if name == "merge":
+    if words[:1] == ["merge"]:
         merge_command.parse(rest)
         return
     with suppress(typer.Exit):  # --help and --version

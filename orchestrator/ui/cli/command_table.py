@@ -102,7 +102,12 @@ COMMANDS: Mapping[str, Command | Group] = {
     "open": Command("open", "open_worktree", HelpSection.JOBS, is_local=True),
     "undo": Command("undo", "undo_job", HelpSection.JOBS),
     "publish": Command("publish", "publish_job", HelpSection.JOBS),
-    "pr": Group("pr", {"fix": "fix"}, HelpSection.JOBS, "Work on the pull request of a job."),
+    "pr": Group(
+        "pr",
+        {"fix": "fix", "merge": "merge", "close": "close"},
+        HelpSection.JOBS,
+        "Work on the pull requests of a job or a group.",
+    ),
     "conflicts": Group(
         "conflicts",
         {"list": "list_conflicts", "show": "show", "resolve": "resolve_conflict"},

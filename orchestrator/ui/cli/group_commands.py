@@ -74,6 +74,15 @@ class GroupCommands:
             self.watch(kind)
 
     def cancel(self, reason: str, *, waits: bool) -> None:
+        self._end(self.stop(reason, waits=waits))
+
+    def show_refreshed(self) -> None:
+        """Print the table after the git worker has looked at the pull requests again."""
+        self.steer(GroupSteering.request_reports)
+        self.steer(self._await_reports)
+        self._end(self.steer(self._view))
+
+    def stop(self, reason: str, *, waits: bool) -> GroupView:
         async def end_work(group: GroupSteering) -> None:
             await group.cancel(reason)
             workspaces = {pull.workspace for pull in (await group.read()).pulls}
@@ -84,7 +93,7 @@ class GroupCommands:
         with stored_fleet(writes=True):
             self.steer(end_work)
             action = self._follow if waits else self._view
-            self._end(self.steer(action))
+            return self.steer(action)
 
     def retry(self, budget: float | None, rules: Sequence[str]) -> None:
         self._continue(TargetRequest.RETRY, budget, rules)

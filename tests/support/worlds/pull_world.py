@@ -169,6 +169,15 @@ class ModelPull:
         self.comment("bot", body)
         self.world.after_effect()
 
+    async def merge_obstacle(self, pull):
+        return ""
+
+    async def merge(self, pull):
+        self.state = PullRequestState.MERGED
+
+    async def close(self, pull):
+        self.state = PullRequestState.CLOSED
+
     async def set_draft(self, pull, *, is_draft):
         self.is_draft = is_draft
         self.world.after_effect()

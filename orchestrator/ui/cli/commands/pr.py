@@ -1,4 +1,4 @@
-"""`convoy pr fix`: gives the feedback on a pull request to the agents that wrote it."""
+"""`convoy pr`: gives the feedback on a pull request to its agents, and merges or closes those of a group."""
 
 import math
 from typing import Annotated
@@ -18,6 +18,17 @@ from codeconvoy.orchestrator.ui.cli.fix_watching import FixWatch
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.pr_options import AllowCiOption, CiCheckOption, TrustOption
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.pull_records import PullRequestState
+
+GroupArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="GROUP",
+        help="A group's name. For one target: GROUP:ROW, or its job's id.",
+        callback=not_empty("GROUP", "Give a group's name"),
+    ),
+]
+YesOption = Annotated[bool, typer.Option("--yes", help="Don't ask for confirmation.")]
 
 
 def fix(
@@ -89,3 +100,37 @@ def fix(
         workspace = with_fleet(lambda fleet: workspace_of_pull(fleet, pull_request))
         if problems := requests.run([workspace]):
             raise problems[workspace] or typer.Exit(1)
+
+
+def merge(group: GroupArgument, yes: YesOption = False, output: OutputOption = Output.TEXT) -> None:
+    """Merge the pull requests of a group that are green and finished, if the forge allows it.
+
+    They are listed first, and you are asked. Exactly the listed commits are merged, with your token and each
+    repository's default method. No rule of the forge is bypassed.
+
+    The exit code is 1 if one stays open, unless its target is dropped.
+
+    ```sh
+    convoy pr merge httpx
+    ```
+    """
+    from codeconvoy.orchestrator.ui.cli.pull_ending import end_pulls  # slow to import
+
+    end_pulls(group, PullRequestState.MERGED, output, is_confirmed=yes)
+
+
+def close(group: GroupArgument, yes: YesOption = False, output: OutputOption = Output.TEXT) -> None:
+    """Cancel the open work of a group, and close its pull requests.
+
+    They are listed first, and you are asked. Their branches stay. The pull request of a dropped target is
+    closed only if you name that target.
+
+    The exit code is 1 if one stays open, unless its target is dropped.
+
+    ```sh
+    convoy pr close httpx
+    ```
+    """
+    from codeconvoy.orchestrator.ui.cli.pull_ending import end_pulls  # slow to import
+
+    end_pulls(group, PullRequestState.CLOSED, output, is_confirmed=yes)

@@ -7,15 +7,17 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
+from codeconvoy.orchestrator.actions.pull_requests.ending import PullEnding
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.fleet_work import FleetPullWork
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
+from codeconvoy.orchestrator.actions.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, PullReported
 from codeconvoy.schemas.job_spec import Budget, CiSpec, GroupSpec, PullRequestSpec
-from codeconvoy.schemas.pull_records import PullReport, PullStage
+from codeconvoy.schemas.pull_records import PullReport, PullRequestState, PullStage
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.samples.git_repos import commit, git, repository
@@ -404,3 +406,69 @@ def test_no_fix_starts_once_the_operator_has_forbidden_ci(jobs):
         start_fix(jobs, job, allow_ci=False)
     jobs.wait(jobs.fleet.settle())
     assert list(jobs.wait(jobs.fleet.jobs().summaries())) == [job.job_id]
+
+
+def run_presented(jobs, path, **fields):
+    job = jobs.end_of(jobs.submit(path, "Edit it. Never ask.", pull_request=PullRequestSpec(**fields)))
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    return job
+
+
+def test_the_user_s_values_follow_later_jobs_and_yield_to_people(jobs, github, server):
+    github.failures.append(Failure("POST .*/labels", Reply(403, {"message": "Not yours"})))
+    names = {"labels": ("late", "kind/a b"), "reviewers": ("nobody", "ann", "acme/web", "other/web")}
+    first = run_presented(jobs, "a.txt", title="One", body="Ask @ann\n/merge", **names)
+    [pull] = github.pulls
+    assert (pull["title"], github.labels, github.requested) == ("One", ["kind/a b"], ["ann", "/web"])
+    assert "Ask @ann" in pull["body"]
+    assert "/merge" not in pull["body"]
+    for name in ("late", "nobody", "other/web"):
+        assert f"'{name}' was not added" in first.published.pull_request.note
+    assert git(server, "log", "-1", "--format=%B", first.published.branch).startswith("One\n\nConvoy-")
+
+    second = {"title": "Two", "body": "New text", "labels": ("late",), "reviewers": ("ann",)}
+    run_presented(jobs, "b.txt", **second)
+    [author] = (task_id for task_id, state in first.tasks.items() if state.task.path)
+    run_spec(jobs, "follow-up", plan_follow_up([first], {author: "More"}, "ann"))
+    assert (pull["title"], github.labels, github.requested) == ("Two", ["late"], ["ann"])
+    assert "New text" in pull["body"]
+
+    pull.update(title="Mine", body="Mine")
+    github.labels.clear()
+    github.requested.clear()
+    last = run_presented(jobs, "c.txt", **second | {"title": "Three"})
+    assert (pull["title"], pull["body"], github.labels, github.requested) == ("Mine", "Mine", [], [])
+    assert "edited the title" in last.published.pull_request.note
+
+
+def test_labels_and_reviewers_outlast_a_failure_after_the_pull_request_was_opened(jobs, github):
+    def lose_the_reply():
+        github.failures.append(Failure("POST .*/pulls$", Reply(502, {}), takes_effect=True))
+        github.failures.append(Failure("POST .*/labels", Reply(502, {})))
+
+    with while_working(jobs, lose_the_reply):
+        jobs.fail("a.txt", pull_request=PullRequestSpec(body="Why", labels=("deps",), reviewers=("ann",)))
+    run_presented(jobs, "b.txt")
+    [pull] = github.pulls
+    assert (pull["body"].count("Why"), github.labels, github.requested) == (1, ["deps"], ["ann"])
+
+
+def test_only_the_listed_commit_is_merged_and_no_rule_is_bypassed(jobs, github, server):
+    job = run_presented(jobs, "a.txt")
+    work = FleetPullWork(jobs.fleet.connect(), os.environ)
+    ending = PullEnding(work, PullRequestState.MERGED, lambda: 0)
+    record = jobs.wait(work.current(job.spec.workspace))
+    listed = jobs.wait(ending.look(record))
+    assert not listed.obstacle
+    with patch.object(github, "merge_state", "BLOCKED"):
+        assert "blocked" in jobs.wait(ending.end(listed))
+    with patch.object(github, "has_merge_queue", True):
+        assert "merge queue" in jobs.wait(ending.end(listed))
+    push_as_a_person(server, job.published.branch, {"theirs.txt": b"theirs"})
+    github.statuses[git(server, "rev-parse", job.published.branch)] = [{"context": "t", "state": "success"}]
+    assert "since it was listed" in jobs.wait(ending.end(listed))
+    assert not github.merged_by
+
+    github.failures.append(Failure("PUT .*/merge", Reply(502, {}), takes_effect=True))
+    assert not jobs.wait(ending.end(jobs.wait(ending.look(record))))
+    assert github.merged_by == "squash"

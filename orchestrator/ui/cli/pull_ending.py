@@ -1,0 +1,140 @@
+"""`convoy pr merge` and `convoy pr close`: list a group's pull requests, ask, and act."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import typer
+
+from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.actions.pull_requests.ending import ListedPull, PullEnding
+from codeconvoy.orchestrator.actions.pull_requests.fleet_work import FleetPullWork
+from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
+from codeconvoy.orchestrator.client.groups import GroupSteering
+from codeconvoy.orchestrator.fleet.client_records import user_name
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.ui.cli.common import Output, is_interactive, print_note, stored_fleet, with_fleet
+from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
+from codeconvoy.orchestrator.ui.cli.group_names import named_group
+from codeconvoy.orchestrator.views.group import TargetRow, view_group
+from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.scheduling.group import target_of
+from codeconvoy.schemas.pull_records import PullRequestState
+
+_FINISHED = ("open", "published")
+_CLOSING = "its pull request is being closed"
+
+
+def end_pulls(argument: str, wanted: PullRequestState, output: Output, *, is_confirmed: bool) -> None:
+    """Merge or close the pull requests of a group, or that of one of its targets."""
+    with stored_fleet(writes=True), named_group(argument, output) as named:
+        group, target = (named, "") if named else _group_of_job(argument, output)
+        command = EndingCommand(group, wanted, target)
+        group.steer(command.list_pulls)
+        if not is_confirmed:
+            command.ask()
+        if wanted is PullRequestState.CLOSED and target:
+            group.steer(command.stop_target)
+        elif wanted is PullRequestState.CLOSED:
+            group.stop(_CLOSING, waits=True)
+            group.steer(command.list_pulls)  # a job may have opened one in the meantime
+        group.steer(command.end_listed)
+        group.show_refreshed()
+
+
+def _group_of_job(argument: str, output: Output) -> tuple[GroupCommands, str]:
+    spec = with_fleet(lambda fleet: find_job(fleet.jobs(), argument)).spec
+    if spec is None or spec.group is None:
+        raise BadInput("GROUP", f"job {argument!r} is in no group", "Merge or close it on the forge")
+    return GroupCommands(spec.owner, spec.group.name, output), target_of(spec)
+
+
+class EndingCommand:
+    """The steps of one command. A `target` limits it to that one. A failure stops no other pull request."""
+
+    def __init__(self, group: GroupCommands, wanted: PullRequestState, target: str) -> None:
+        self._group = group
+        self._wanted = wanted
+        self._target = target
+        self._is_merge = wanted is PullRequestState.MERGED
+        self._seen_urls = set[str]()
+        self._listed: list[tuple[TargetRow, ListedPull]] = []
+
+    async def list_pulls(self, steering: GroupSteering) -> None:
+        """Print each pull request that was not listed before, with any reason to leave it out."""
+        ending = self._ending(steering)
+        group, pulls = await steering.read_with_pulls()
+        rows = [row for row in view_group(group, pulls).targets if self._target in ("", row.target)]
+        for row in rows:
+            if self._target and not row.pull_request:
+                raise BadInput("GROUP", f"{row.name} has no pull request", "Name another target")
+            if not row.pull_request or row.pull_request in self._seen_urls or row.state == "merged":
+                continue
+            self._seen_urls.add(row.pull_request)
+            if row.state == "dropped" and not self._target:
+                print_note(f"{row.name}: left out: its target is dropped")
+            elif (record := pulls.get(row.pull_request)) is None:
+                self._leave_out(row, f"the fleet has no record of it: convoy pr fix {row.pull_request}")
+            else:
+                with self._reporting(row):
+                    self._add(row, await ending.look(record))
+
+    def ask(self) -> None:
+        if self._is_merge and not self._listed:
+            return
+        if not is_interactive():
+            raise BadInput("--yes", "there is no terminal to ask at, so nothing was changed", "Add --yes")
+        action = "Merge" if self._is_merge else "Cancel the open work, and close"
+        typer.confirm(f"{action} {counted(len(self._listed), 'pull request')}?", abort=True, err=True)
+
+    async def stop_target(self, steering: GroupSteering) -> None:
+        for job in (await steering.read()).targets[self._target].jobs:
+            if not job.status.ended:
+                await cancel(steering.fleet, job.job_id, user_name(), _CLOSING)
+        await cancel_upkeeps(
+            steering.fleet, [listed.record.workspace for _, listed in self._listed], _CLOSING
+        )
+
+    async def end_listed(self, steering: GroupSteering) -> None:
+        ending = self._ending(steering)
+        # A target may have been dropped, or have got a job, while the question was open.
+        rows = {row.target: row for row in view_group(*await steering.read_with_pulls()).targets}
+        for row, listed in self._listed:
+            with self._reporting(row):
+                if reason := self._objection_to(rows[row.target]) or await ending.end(listed):
+                    self._leave_out(row, reason)
+                else:
+                    print_note(f"{row.name}: {self._wanted}")
+
+    def _add(self, row: TargetRow, listed: ListedPull) -> None:
+        pull = listed.pull
+        if pull.state is not PullRequestState.OPEN:
+            print_note(f"{row.name}: {listed.obstacle}")
+        elif reason := listed.obstacle or self._objection_to(row):
+            self._leave_out(row, reason)
+        else:
+            line = f"{row.name}: {pull.url} at {pull.commit[:SHORT_ID]}, into {pull.base}"
+            print_note("; ".join((line, *listed.remarks)))
+            self._listed.append((row, listed))
+
+    def _objection_to(self, row: TargetRow) -> str:
+        if self._is_merge:
+            is_allowed = row.state in (*_FINISHED, "merged")
+        else:
+            is_allowed = row.state != "dropped" or bool(self._target)
+        return "" if is_allowed else f"the state of its target is '{row.state}'"
+
+    def _ending(self, steering: GroupSteering) -> PullEnding:
+        return PullEnding(FleetPullWork(steering.fleet, os.environ), self._wanted, steering.fleet.now)
+
+    def _leave_out(self, row: TargetRow, reason: str) -> None:
+        self._group.problems[row.target] = f"not {self._wanted}: {reason}"
+        print_note(f"{row.name}: left out: {reason}")
+
+    @contextmanager
+    def _reporting(self, row: TargetRow) -> Iterator[None]:
+        try:
+            yield
+        except (BadInput, Unavailable) as error:
+            self._leave_out(row, f"{error.reason}. {error.remedy}")

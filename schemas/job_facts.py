@@ -80,6 +80,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The reason why the job's group has started it; None if it has not."""
     version: int = 0
     """The `WantedVersion.number` with which its group has planned it."""
+    titles_commits: bool = False
+    """See `Switches.titles_commits`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

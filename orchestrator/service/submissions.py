@@ -68,6 +68,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) 
         guides_campaign=True,
         follows_ref=True,
         watches_ref=True,
+        titles_commits=True,
     )
     return _fact(job_id, submitted, now)
 

@@ -257,7 +257,7 @@ class Step:
             if spec.group and spec.directory and not path
             else work
         )
-        pull = spec.pull_request
+        pull = spec.pull_request if self.job.switches.titles_commits else None
         task = Task(
             task_id=task_id,
             job_id=self.job.job_id,

@@ -24,8 +24,11 @@ from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 
-NEW_GOAL = "The goal has changed. Adapt your part of the work to it, if that is needed. It is now:"
-NEW_RULE = "A rule was added after you had finished. Change your work if it does not follow all rules."
+# The first sentence of each may become the message of a commit.
+NEW_GOAL = "Adapt the change to a new goal. Leave what meets it already. The goal is now:"
+NEW_RULE = (
+    "Adapt the change to a new rule. It was added after you had finished. Leave what follows all rules."
+)
 _STEM_CHARS = 80
 
 

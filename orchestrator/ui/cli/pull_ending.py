@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.views.group import TargetRow, view_group
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.scheduling.group import target_of
+from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.pull_records import PullRequestState
 
 _FINISHED = ("open", "published")

@@ -54,6 +54,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """Kept changes are carried onto the tip of the ref, before the job's own work and after it."""
     watches_ref: bool = False
     """New commits of the ref are also taken in while agents work."""
+    titles_commits: bool = False
+    """The title of the job's pull request is the default message of its commits."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

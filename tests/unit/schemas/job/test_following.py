@@ -164,3 +164,12 @@ def test_an_update_that_is_not_published_does_not_claim_to_be_on_the_result_bran
     world.void(world.one(PublishWork)[0], "no disk")
     world.ended(JobStatus.FAILED)
     assert reason_of(world.state) == "1 goal carried onto HEAD; not published: no disk"
+
+
+@pytest.mark.parametrize(
+    ("submit", "title"), [(submitted, "Paging"), (old_log(without="titles_commits"), "")]
+)
+def test_commits_get_the_title_of_their_pull_request(submit, title):
+    world = JobWorld(spec(**GOAL, pull_request=PullRequestSpec(title="Paging")), submit)
+    answer_import(world)
+    assert world.one(EditWork)[0].commit_title == title

@@ -1099,6 +1099,7 @@ components:
               seconds: 0
               task_usd: 0.0
             other_checks: []
+            resumes_target: false
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1253,6 +1254,18 @@ components:
           description: A shell command that makes the change. It runs once, and an agent only does what it leaves.
           type: string
           default: ''
+        target:
+          description: 'Identifies a group''s target in any clone or spelling: the repository on its server, or
+            without a pull request a clone''s git directory, and then the folder.'
+          type: string
+          default: ''
+        lock_files:
+          description: The lock files above `directory` that a group's agents may also write, from the repository's
+            top.
+          type: array
+          items:
+            type: string
+          default: []
       required:
       - repository
       additionalProperties: false
@@ -1457,7 +1470,8 @@ components:
           type: string
           default: ''
         title:
-          description: 'The title of a new pull request. Default: the first line of the first goal.'
+          description: 'The title, also of commits that no agent describes. Default: the first line of the first
+            goal.'
           type: string
           default: ''
         closes:
@@ -1485,6 +1499,22 @@ components:
           - $ref: '#/components/schemas/CiSpec'
           - type: 'null'
           default: null
+        body:
+          description: Markdown that goes above the generated text.
+          type: string
+          default: ''
+        labels:
+          description: The labels on the forge.
+          type: array
+          items:
+            type: string
+          default: []
+        reviewers:
+          description: The logins, or teams as `ORG/TEAM`, whose review is requested.
+          type: array
+          items:
+            type: string
+          default: []
       required: []
       additionalProperties: false
     RejectCommand:
@@ -1688,6 +1718,11 @@ components:
           items:
             $ref: '#/components/schemas/DirectoryCheck'
           default: []
+        resumes_target:
+          description: A user retries this target of a group. If its pull request is closed, the work gets a new
+            one.
+          type: boolean
+          default: false
       required: []
       additionalProperties: false
     RetryCommand:

@@ -187,6 +187,11 @@ class GroupSteering:
             if not member.status.ended:
                 await cancel(self.fleet, member.job_id, user_name(), reason)
 
+    async def cancel_target(self, target: str, reason: str) -> None:
+        for job in (await self.read()).targets[target].jobs:
+            if not job.status.ended:
+                await cancel(self.fleet, job.job_id, user_name(), reason)
+
     async def open_specs(self, restated: Container[str] = ()) -> list[JobSpec]:
         """Return the jobs whose workers may be needed: the fleet may continue a target, or begin it again.
 

@@ -6,12 +6,10 @@ from contextlib import contextmanager
 
 import typer
 
-from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.pull_requests.ending import ListedPull, PullEnding
 from codeconvoy.orchestrator.actions.pull_requests.fleet_work import FleetPullWork
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
 from codeconvoy.orchestrator.client.groups import GroupSteering
-from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.ui.cli.common import Output, is_interactive, print_note, stored_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
@@ -89,9 +87,7 @@ class EndingCommand:
         typer.confirm(f"{action} {counted(len(self._listed), 'pull request')}?", abort=True, err=True)
 
     async def stop_target(self, steering: GroupSteering) -> None:
-        for job in (await steering.read()).targets[self._target].jobs:
-            if not job.status.ended:
-                await cancel(steering.fleet, job.job_id, user_name(), _CLOSING)
+        await steering.cancel_target(self._target, _CLOSING)
         await cancel_upkeeps(
             steering.fleet, [listed.record.workspace for _, listed in self._listed], _CLOSING
         )

@@ -49,6 +49,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             guides_campaign=fact.guides_campaign and bool(spec.until or spec.retry.finder),
             follows_ref=fact.follows_ref and not spec.plan_only,
             watches_ref=fact.watches_ref and fact.follows_ref and _may_watch_ref(spec),
+            titles_commits=fact.titles_commits,
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )

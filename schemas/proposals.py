@@ -51,6 +51,15 @@ class Listed(_Record, frozen=True, kw_only=True):
     entry: Entry
 
 
+class TreeListing(_Record, frozen=True, kw_only=True):
+    """The place on `proposals` of the records that have opened a workspace."""
+
+    workspace: str
+    offsets: tuple[int, ...]
+    timestamp: int
+    """The time of the first record, in milliseconds since the epoch. The latest listings are tried first."""
+
+
 class WorkspaceOpened(
     _Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.WorkspaceOpened"
 ):
@@ -86,6 +95,37 @@ class WorkspaceOpened(
     """The result whose goals are carried here has passed the check, so nothing lands unchecked."""
     follows_folders: bool = False
     """A proposal is merged if it and a concurrent change may disagree on the name of a folder."""
+    shares_tree: bool = False
+    """The state keeps the offsets of these records, for readers of the base tree."""
+    extends: TreeListing | None = None
+    """A whole listing. If set, this is the only part, and `files` has only the files that differ."""
+    removed: tuple[str, ...] = ()
+    """The paths of `extends` that the base tree lacks."""
+
+
+class BasePath(_Record, frozen=True, kw_only=True):
+    """A file or directory of the base tree."""
+
+    path: str
+    files: int
+    """The number of files at or below the path."""
+    entry: Entry | None
+    """None: the path is a directory."""
+
+
+class BaseName(_Record, frozen=True, kw_only=True):
+    """The paths of the base tree that differ only in case or Unicode form; none if the name is free."""
+
+    key: str
+    """The paths as `path_names.folded` returns them."""
+    paths: tuple[BasePath, ...]
+
+
+class BaseListed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.BaseListed"):
+    """The names of the base tree that a following proposal touches, if its workspace extends a listing."""
+
+    commit: str
+    names: tuple[BaseName, ...]
 
 
 class WorkspaceAdopted(
@@ -332,6 +372,7 @@ ProposalPayload = (
     | WorkspaceAdopted
     | ChangesApplied
     | WorkspaceMoved
+    | BaseListed
 )
 
 

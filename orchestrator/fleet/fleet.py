@@ -43,6 +43,7 @@ from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds, StoredFields
 from codeconvoy.workers.runtime.projection.task_records import TaskRecords
+from codeconvoy.workers.runtime.projection.tree_listings import TreeListings
 from codeconvoy.workers.runtime.projection.workspaces import StoredWorkspaces
 from codeconvoy.workers.runtime.store.partition_state import RedisStore, StateStore
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -89,6 +90,7 @@ class Fleet:
     keep: Keep = KEEP
     """How long prompts and replies are kept."""
     _readers: list[Reader] = field(default_factory=list, init=False, repr=False, compare=False)
+    _trees: TreeListings = field(default_factory=TreeListings, init=False)
     _projections: dict[str, StoredFields] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     @property
@@ -147,7 +149,7 @@ class Fleet:
         """Return the reader of workspaces. A given `reader` is the caller's to close."""
         log = RecordReader(reader or self._shared_reader(), self.codec, self.topics)
         contents = Contents(log, self._blobs())
-        return StoredWorkspaces(self.projection(WORKSPACES), contents, self.topics.partitions)
+        return StoredWorkspaces(self.projection(WORKSPACES), contents, self.topics.partitions, self._trees)
 
     def records(self, reader: Reader | None = None) -> TaskRecords:
         """Return the reader of proposals, results and drafts. A given `reader` is the caller's to close."""

@@ -101,7 +101,9 @@ class _CopiedReader:
         tail = self._copy.tail(partition)
         first = bisect_left(tail.records, offset, key=lambda record: record.offset)
         records = tail.records[first : first + max_records]
-        if offset < tail.start or not records:
+        # A forgotten record is still on the log, and may list the base tree of another workspace.
+        is_forgotten = max_records == 1 and any(record.offset != offset for record in records)
+        if offset < tail.start or not records or is_forgotten:
             raise NotCopied(f"the copy lacks offset {offset} of {partition}")
         self._positions[partition] = records[-1].offset + 1
         return records

@@ -34,6 +34,7 @@ from codeconvoy.schemas.proposals import (
     IN_GIT,
     NOT_QUEUED,
     UNKNOWN_START,
+    BaseListed,
     ChangesApplied,
     Close,
     Edit,
@@ -41,6 +42,7 @@ from codeconvoy.schemas.proposals import (
     ProposalPayload,
     ProposalRecord,
     Proposed,
+    TreeListing,
     Unmerged,
     Void,
     WorkspaceAdopted,
@@ -49,9 +51,10 @@ from codeconvoy.schemas.proposals import (
 )
 from codeconvoy.schemas.results import Checked, Found, Published, Reviewed, Tested
 from codeconvoy.schemas.workspace import gate
+from codeconvoy.schemas.workspace.base_tree import add_listed
 from codeconvoy.schemas.workspace.folders import in_disputed_folders, record_sizes
 from codeconvoy.schemas.workspace.holding import must_hold
-from codeconvoy.schemas.workspace.path_names import Names, add_name, count_name, folded, levels
+from codeconvoy.schemas.workspace.path_names import Names, add_name, count_name, name_keys
 from codeconvoy.schemas.workspace.proposal_checks import check_proposal
 from codeconvoy.schemas.workspace.protection import (
     check_protected,
@@ -118,7 +121,10 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
     """
     payload = record.payload
     if isinstance(payload, WorkspaceOpened):
-        return _open(workspace, payload)
+        at = TreeListing(workspace=workspace.name, offsets=(offset,), timestamp=record.timestamp)
+        return _open(workspace, payload, at)
+    if isinstance(payload, BaseListed):
+        return add_listed(workspace, payload), Verdict()
     if isinstance(payload, WorkspaceAdopted):
         return _adopt(workspace, payload.owner), Verdict()
     if isinstance(payload, ChangesApplied):
@@ -179,22 +185,21 @@ def required_keys(record: ProposalRecord) -> RequiredKeys:
     job = frozenset((record.job_id,))
     task = frozenset((record.task_id,))
     match payload:
-        case WorkspaceOpened(files=files):
+        case WorkspaceOpened(files=files, extends=None):
             paths = [listed.path for listed in files]
-            return RequiredKeys(frozenset(paths), _names(paths))
+            return RequiredKeys(frozenset(paths), name_keys(paths))
+        case BaseListed(names=names):
+            paths = [listed.path for name in names for listed in name.paths if listed.entry]
+            return RequiredKeys(frozenset(paths), frozenset(name.key for name in names))
         case Close(judged=judged, tasks=tasks):
             return RequiredKeys(frozenset(file.path for file in judged), rounds=frozenset(tasks), jobs=job)
         case Proposed(edits=edits, carried=carried, reads=reads, earlier=earlier):
             paths = [edit.path for edit in edits]
             seen = (*reads, *(read.path for read in earlier), *(file.path for file in carried))
             known = frozenset((*paths, *seen))
-            return RequiredKeys(known, _names(paths), task, job)
+            return RequiredKeys(known, name_keys(paths), task, job)
         case _:
             return RequiredKeys(rounds=task, jobs=job)
-
-
-def _names(paths: Iterable[str]) -> frozenset[str]:
-    return frozenset(folded(level) for path in paths for level in levels(path))
 
 
 def _answer(workspace: Workspace, kind: AnswerKind, reason: str) -> Answer:
@@ -659,19 +664,20 @@ def _start_merge(
 # Workspaces and jobs ------------------------------------------------------------------------------
 
 
-def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Verdict]:
+def _open(workspace: Workspace, opened: WorkspaceOpened, at: TreeListing) -> tuple[Workspace, Verdict]:
     """Add the next part of the base tree. A repeated part is ignored."""
     base = workspace.base
     left = opened.parts - opened.part
     is_first = base is None and opened.part == 0
-    is_next = base is not None and base.commit == opened.commit and base.missing == left
+    is_whole = opened.extends is None
+    is_next = is_whole and base is not None and base.commit == opened.commit and base.missing == left
     if not (is_first or is_next) or left <= 0:
         if base is None or base.missing:
             return workspace, IGNORED
         return workspace, Verdict(_answer(workspace, AnswerKind.LANDED, ""), is_repeat=True)
     names = MapBuilder(workspace.names)
     files = MapBuilder(workspace.files)
-    for listed in opened.files:
+    for listed in opened.files if is_whole else ():
         if (files.get(listed.path) or NO_FILE).entry is None:
             files.put(listed.path, File(entry=listed.entry, change=0))
             count_name(names, listed.path, 1)
@@ -692,11 +698,22 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
         identity=opened.identity,
         has_passed=opened.has_passed,
         follows_folders=opened.follows_folders,
+        listing=_listing_after(base, opened, at),
+        extends=opened.extends,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
     if base.missing:
         return after, Verdict()
     return after, Verdict(_answer(after, AnswerKind.LANDED, ""))
+
+
+def _listing_after(base: Base | None, opened: WorkspaceOpened, at: TreeListing) -> TreeListing | None:
+    """Return a workspace's listing with one more part. The first part decides whether it has one."""
+    if base is None:
+        return at if opened.shares_tree else None
+    if base.listing is None:
+        return None
+    return msgspec.structs.replace(base.listing, offsets=base.listing.offsets + at.offsets)
 
 
 def _note_applied(workspace: Workspace, record: ChangesApplied) -> Workspace:

@@ -4,7 +4,7 @@ No path is both a file and a directory, and no new name differs from a present o
 Unicode form: on macOS and Windows both would be one file. Names that clash already in the repository stay.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from unicodedata import ucd_3_2_0
 
@@ -51,6 +51,11 @@ def levels(path: str) -> Iterator[str]:
         yield path[:at]
         at = path.find("/", at + 1)
     yield path
+
+
+def name_keys(paths: Iterable[str]) -> frozenset[str]:
+    """Return the keys in `Names` of some paths and of their directories."""
+    return frozenset(folded(level) for path in paths for level in levels(path))
 
 
 def parents_of(path: str) -> list[str]:

@@ -8,6 +8,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import normalise
 from codeconvoy.schemas.proposals import MAX_EDITS, MAX_PROPOSAL_BYTES, Edit, Proposed
 from codeconvoy.schemas.results import Imported
+from codeconvoy.schemas.workspace.path_names import name_keys
 from codeconvoy.schemas.workspace.state import Workspace
 
 
@@ -30,6 +31,9 @@ def check_proposal(proposed: Proposed, workspace: Workspace) -> None:
     if len(set(paths)) < len(paths):
         twice = next(path for path in paths if paths.count(path) > 1)
         raise BadInput("edits", f"{twice!a} is edited twice", "Make one edit of both")
+    if workspace.base.extends is not None and not all(map(workspace.names.get, name_keys(paths))):
+        reason = "their paths in the base tree were not listed first"
+        raise BadInput("edits", reason, "Run the same version in all processes, and retry the job")
     for edit in proposed.edits:
         _check_edit(edit, proposed, workspace)
 

@@ -9,7 +9,7 @@ from codeconvoy.schemas.events import Entry, Strategy, Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.persistent_map import PersistentMap
-from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, MergeTry, Terms
+from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, MergeTry, Terms, TreeListing
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.workspace.path_names import Spelling
 
@@ -102,6 +102,17 @@ class Base(_State, frozen=True, kw_only=True):
     """The result whose goals are carried here has passed the check, so nothing lands unchecked."""
     follows_folders: bool = False
     """A proposal is merged if it and a concurrent change may disagree on the name of a folder."""
+    listing: TreeListing | None = None
+    """The records that have opened the workspace; None if it shares no tree."""
+    extends: TreeListing | None = None
+    """The listing with the rest of the base tree. If set, the state has only some paths: see `base_tree`."""
+
+    @property
+    def whole_listing(self) -> TreeListing | None:
+        """The listing that other workspaces may extend, if this one has any."""
+        if self.missing or self.extends is not None:
+            return None
+        return self.listing
 
 
 class QueueEntry(_State, frozen=True, kw_only=True):

@@ -15,9 +15,10 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import Basis, Stamp
-from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, ProposalRecord, Proposed
+from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, BaseListed, ProposalRecord, Proposed, TreeListing
+from codeconvoy.schemas.workspace.base_tree import ListedFiles
 from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys, fold, required_keys
-from codeconvoy.schemas.workspace.state import QueueEntry, Round, Workspace
+from codeconvoy.schemas.workspace.state import Base, QueueEntry, Round, Workspace
 from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.projection.contents import contents_of
 from codeconvoy.workers.runtime.projection.projector import change_of
@@ -210,6 +211,18 @@ class Stack(Workspaces):
     @override
     async def round(self, workspace: str, task_id: str) -> Round:
         return await self.below.round(workspace, task_id)
+
+    @override
+    async def listings(self, base: Base, limit: int) -> Sequence[TreeListing]:
+        return await self.below.listings(base, limit)
+
+    @override
+    async def listed_files(self, listing: TreeListing) -> ListedFiles:
+        return await self.below.listed_files(listing)
+
+    @override
+    async def unlisted(self, workspace: str, paths: Sequence[str]) -> Sequence[BaseListed]:
+        return await self.below.unlisted(workspace, paths)
 
     @override
     async def has_ended(self, workspace: str, job_id: str) -> bool:

@@ -9,7 +9,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.errors import TooLarge
 from codeconvoy.schemas.job_facts import FactPayload, JobFact, RefMoved, TaskDelayed, TasksWaiting, WorkPaused
-from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, StoredResult
+from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
@@ -73,12 +73,24 @@ class ProposalWriter:
     def outgoing(self, record: ProposalRecord) -> Outgoing:
         return Outgoing(self.topic, record.workspace, self.encode(record))
 
+    async def list_base(self, record: ProposalRecord) -> None:
+        """Write the parts of the base tree that the fold needs before a record: see `base_tree`."""
+        proposed = record.payload
+        if not isinstance(proposed, Proposed) or not (proposed.edits or proposed.carried):
+            return
+        paths = [edit.path for edit in proposed.edits] + [file.path for file in proposed.carried]
+        for listed in await self.workspaces.unlisted(record.workspace, paths):
+            await self._write(self.outgoing(self.ownerless(record.workspace, "", listed)))
+
     async def append(self, record: ProposalRecord) -> None:
         """Write a record. When this returns it is on the log."""
+        await self.list_base(record)
         await self._write(self.outgoing(record))
 
     async def append_all(self, records: Sequence[ProposalRecord]) -> None:
         """Write records in their order. If this fails, some of them may be on the log."""
+        for record in records:
+            await self.list_base(record)
         await self.producer.write(self.tracing.stamped([self.outgoing(record) for record in records]))
 
     async def store(self, record: ProposalRecord) -> None:

@@ -208,6 +208,7 @@ class TaskHandler(Handler):
             await self._writer.append(stored)
             await self._wait_until_decided(task, task.deadline_seconds)
             return ()
+        await self._writer.list_base(stored)
         if not kind.follows_close:  # a closed job's rounds are forgotten, so nobody can wait for one
             self._last[record.key] = record
         return (self._writer.outgoing(stored),)

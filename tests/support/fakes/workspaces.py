@@ -153,6 +153,12 @@ class MemoryWorkspaces:
         loaded = await workspace_fields.load({workspace.name: (workspace, [needs])}, read)
         return loaded.get(workspace.name, workspace)
 
+    async def listings(self, base, limit):
+        return ()  # there is no other workspace
+
+    async def unlisted(self, workspace, paths):
+        return ()
+
     async def has_ended(self, workspace: str, job_id: str) -> bool:
         return self.workspace.job(job_id).answer is not None
 

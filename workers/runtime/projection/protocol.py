@@ -19,9 +19,17 @@ from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
-from codeconvoy.schemas.proposals import IN_GIT, UNKNOWN_START, ProposalRecord, StoredResult
+from codeconvoy.schemas.proposals import (
+    IN_GIT,
+    UNKNOWN_START,
+    BaseListed,
+    ProposalRecord,
+    StoredResult,
+    TreeListing,
+)
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.results import Imported, Published
+from codeconvoy.schemas.workspace.base_tree import ListedFiles
 from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys
 from codeconvoy.schemas.workspace.state import NEW_GATE, Base, GateState, Round, Workspace
 from codeconvoy.workers.runtime.bus.forgotten import Ends
@@ -194,6 +202,18 @@ class Workspaces(Protocol):
 
     async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
         """Add the parts that a workspace's state lacks for folding a record, as they are now."""
+        ...
+
+    async def listings(self, base: Base, limit: int) -> Sequence[TreeListing]:
+        """Return the whole listings of a base's repository, the latest first."""
+        ...
+
+    async def listed_files(self, listing: TreeListing) -> ListedFiles:
+        """Read a listing, also if its workspace was forgotten."""
+        ...
+
+    async def unlisted(self, workspace: str, paths: Sequence[str]) -> Sequence[BaseListed]:
+        """Return the parts of the base tree that the fold lacks to decide a proposal for these paths."""
         ...
 
     async def has_ended(self, workspace: str, job_id: str) -> bool:

@@ -2,6 +2,7 @@
 
     ~s:DIGEST RANK NAME     the workspace has the properties that the digest stands for
     ~s:DIGEST FIRST NAME    it works for this repository and ref, but its series is named after others
+    ~s:DIGEST AGE NAME      it has a whole listing of this repository, which others may extend
 
 The entries are in the partition of their workspace. The highest number has the lowest rank. The first
 workspace of a series needs no entry, and neither does a branch that is named after its workspace.
@@ -17,6 +18,7 @@ from codeconvoy.workers.runtime.store.partition_state import INDEX
 _NUMBERED = re.compile(r"(.*[0-9a-f]{6})-([1-9][0-9]{0,6})")
 """The first name of a series ends with a digest."""
 _LAST_NUMBER = 16**6 - 1
+_LAST_TIME = 16**12 - 1
 _DIGEST_CHARS = 12
 _END = "\x1f"
 
@@ -37,12 +39,21 @@ def by_moved(repository: str, ref: str) -> str:
     return _prefix("moved", repository, ref, "")
 
 
+def by_listing(base: Base) -> str:
+    repository = base.identity.main_worktree if base.identity else base.repository
+    return _prefix("listing", repository, "", "")
+
+
+def workspace_in(entry: str) -> str:
+    return entry.rpartition(_END)[2]
+
+
 def series_in(moved_entry: str) -> str:
     return moved_entry.rpartition(_END)[0].rpartition(":")[2]
 
 
 def number_in(entry: str) -> int:
-    return place_of(entry.rpartition(_END)[2])[1]
+    return place_of(workspace_in(entry))[1]
 
 
 def place_of(name: str) -> tuple[str, int]:
@@ -58,6 +69,8 @@ def entries_of(name: str, base: Base | None) -> set[str]:
     entries = _numbered_entries(name, base)
     if (identity := base.identity) is not None and identity.series:
         entries.add(f"{by_moved(identity.main_worktree, base.ref)}{identity.series}{_END}{name}")
+    if (listing := base.whole_listing) is not None:
+        entries.add(f"{by_listing(base)}{_LAST_TIME - listing.timestamp:012x}{_END}{name}")
     return entries
 
 

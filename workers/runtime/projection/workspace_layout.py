@@ -22,6 +22,7 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Published
+from codeconvoy.schemas.workspace.base_tree import BaseTree, spellings_of
 from codeconvoy.schemas.workspace.landing import RequiredKeys, required_keys
 from codeconvoy.schemas.workspace.path_names import Spelling
 from codeconvoy.schemas.workspace.state import (
@@ -127,6 +128,20 @@ def ends_in(raw: bytes | None) -> Ends:
 
 def file_field(workspace: str, path: str) -> str:
     return f"f:{workspace}:{path}"
+
+
+def name_field(workspace: str, key: str) -> str:
+    return f"n:{workspace}:{key}"
+
+
+def value_in_tree(tree: BaseTree, field: str) -> bytes | None:
+    """Return the value that a field would have if the state had all of this base tree."""
+    kind, _, key = field.split(":", 2)
+    if kind == "n":
+        return _pack(spellings_of(tree.name(key)))
+    if kind == "f" and (entry := tree.entry(key)) is not None:
+        return _pack(File(entry=entry, change=0))
+    return None
 
 
 def round_field(workspace: str, task_id: str) -> str:

@@ -1,16 +1,18 @@
 """Reads workspaces from the projection."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.proposals import ProposalRecord
+from codeconvoy.schemas.proposals import BaseListed, ProposalRecord, TreeListing
 from codeconvoy.schemas.topics import partition_of
+from codeconvoy.schemas.workspace.base_tree import BaseTree, ListedFiles, listed_names
 from codeconvoy.schemas.workspace.landing import RequiredKeys
-from codeconvoy.schemas.workspace.state import File, Round, Workspace
+from codeconvoy.schemas.workspace.path_names import name_keys
+from codeconvoy.schemas.workspace.state import Base, File, Round, Workspace
 from codeconvoy.workers.runtime.bus.forgotten import Ends
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED, archived_in
@@ -31,7 +33,14 @@ from codeconvoy.workers.runtime.projection.protocol import (
     WorkspaceView,
 )
 from codeconvoy.workers.runtime.projection.stored_fields import Fields, StoredFields
-from codeconvoy.workers.runtime.projection.workspace_index import by_moved, number_in, series_in
+from codeconvoy.workers.runtime.projection.tree_listings import TreeListings
+from codeconvoy.workers.runtime.projection.workspace_index import (
+    by_listing,
+    by_moved,
+    number_in,
+    series_in,
+    workspace_in,
+)
 from codeconvoy.workers.runtime.store.reads import batches
 
 AT_ONCE = 1_000
@@ -46,6 +55,7 @@ class StoredWorkspaces(Workspaces):
     """The stored fields of the projection of workspaces."""
     log_contents: Contents
     partitions: int
+    trees: TreeListings = field(default_factory=TreeListings)
 
     @override
     async def names(self) -> Sequence[str]:
@@ -108,13 +118,14 @@ class StoredWorkspaces(Workspaces):
     async def _entries(self, workspace: str, paths: Sequence[str], after: int) -> Snapshot:
         """Return the number of the last change and the files as it left them, in one read."""
         names = [ws.head_field(workspace), *(ws.file_field(workspace, path) for path in paths)]
-        raw, *files = await self.fields.read(
+        stored = await self.fields.read(
             self._partition(workspace),
             names,
             lambda _, fields: ws.head_in(fields[0]).changes >= after,
             f"change {after} of {workspace}",
             key=workspace,
         )
+        raw, *files = await self._with_base_tree(names, stored)
         seen = (_seen(path, ws.file_in(file)) for path, file in zip(paths, files, strict=True))
         return Snapshot(ws.head_in(raw).changes, {file.path: file for file in seen})
 
@@ -129,7 +140,7 @@ class StoredWorkspaces(Workspaces):
 
     @override
     async def versions(self, workspace: str, path: str) -> Sequence[SeenFile]:
-        (raw,) = await self._read(workspace, [ws.file_field(workspace, path)])
+        (raw,) = await self._read_with_base_tree(workspace, [ws.file_field(workspace, path)])
         if raw is None:
             return ()
         now = ws.file_in(raw)
@@ -153,7 +164,33 @@ class StoredWorkspaces(Workspaces):
     @override
     async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
         name = workspace.name
-        return (await ws.load({name: (workspace, [needs])}, partial(self._read, name))).get(name, workspace)
+        read = partial(self._read_with_base_tree, name)
+        return (await ws.load({name: (workspace, [needs])}, read)).get(name, workspace)
+
+    @override
+    async def listings(self, base: Base, limit: int) -> Sequence[TreeListing]:
+        entries = await self.fields.find(self.partitions, [by_listing(base)], limit)
+        views = [await self.view(workspace_in(entry)) for entry in sorted(entries)[:limit]]
+        return [listing for view in views if view and (listing := view.base.whole_listing)]
+
+    @override
+    async def listed_files(self, listing: TreeListing) -> ListedFiles:
+        return await self.trees.read(self.log_contents.log, listing)
+
+    @override
+    async def unlisted(self, workspace: str, paths: Sequence[str]) -> Sequence[BaseListed]:
+        if (view := await self.view(workspace)) is None:  # a failover of Redis may have lost the opening
+            await self.catch_up(workspace)
+            view = await self.view(workspace)
+        if view is None or view.base.extends is None:
+            return ()
+        lacking: list[str] = []
+        for keys in batches(sorted(name_keys(paths)), AT_ONCE):
+            stored = await self._read(workspace, [ws.name_field(workspace, key) for key in keys])
+            lacking += (key for key, raw in zip(keys, stored, strict=True) if raw is None)
+        if lacking and (tree := await self._shared_tree(view.base)):
+            return list(listed_names(view.base.commit, map(tree.name, lacking)))
+        return ()
 
     @override
     async def has_ended(self, workspace: str, job_id: str) -> bool:
@@ -165,6 +202,22 @@ class StoredWorkspaces(Workspaces):
 
     async def _read(self, workspace: str, names: Sequence[str]) -> Fields:
         return await self.fields.read(self._partition(workspace), names, key=workspace)
+
+    async def _read_with_base_tree(self, workspace: str, names: Sequence[str]) -> Fields:
+        asked = [ws.head_field(workspace), *names]
+        return (await self._with_base_tree(asked, await self._read(workspace, asked)))[1:]
+
+    async def _with_base_tree(self, names: Sequence[str], stored: Fields) -> Fields:
+        """Fill in the files and names that no proposal has touched. The first field must be the head."""
+        if None in stored and (tree := await self._shared_tree(ws.head_in(stored[0]).base)):
+            return [raw or ws.value_in_tree(tree, name) for name, raw in zip(names, stored, strict=True)]
+        return stored
+
+    async def _shared_tree(self, base: Base | None) -> BaseTree | None:
+        """Return a workspace's base tree; None if its state has all of it."""
+        if base is None or base.extends is None or base.listing is None:
+            return None
+        return BaseTree(await self.listed_files(base.extends), await self.listed_files(base.listing))
 
     async def _read_all(self, workspace: str, names: Sequence[str]) -> list[bytes]:
         """Read fields that must exist, unless the projection was lost since their names were read."""

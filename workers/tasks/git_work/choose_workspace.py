@@ -140,7 +140,8 @@ async def enter_last_or_next(
             base = msgspec.structs.replace(base, has_passed=inherits_pass(last, work))
             base = with_shared_check(base, last.base)
             base = await with_needed_gate(access, task, last, source, base)
-        if (await open_workspace(access, name, base, source)).base == base:
+        opened = await open_workspace(access, name, base, source)
+        if msgspec.structs.replace(opened.base, listing=None, extends=None) == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
             kept = f", with the kept work of {last.base.branch}" if last and carries_from else ""
             return entered._replace(start=f"starts {branch} from {ref}{kept}: {reason}", commit=source.commit)

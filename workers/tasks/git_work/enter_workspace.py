@@ -5,7 +5,7 @@ the branch only gains commits, and needs no force push.
 """
 
 import asyncio
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import pygit2
@@ -18,7 +18,6 @@ from codeconvoy.schemas.gate_records import GateConfigured, GateSettings
 from codeconvoy.schemas.job_spec import TASK_SECONDS
 from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.paths import is_normal
-from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Listed, WorkspaceOpened
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.contents import read_blob
@@ -26,13 +25,14 @@ from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.publish import branch_tip, check_name_free, check_not_checked_out
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trailers import of_commit
-from codeconvoy.workers.git.trees import Files, files_of, is_utf8
+from codeconvoy.workers.git.trees import files_of
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.result.merges import displacement_id, read_merges
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
+from codeconvoy.workers.tasks.git_work.list_tree import list_tree
 from codeconvoy.workers.tasks.git_work.other_checks import with_other_checks
 from codeconvoy.workers.tasks.git_work.removed_work import take_out_removed_work
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
@@ -40,8 +40,6 @@ from codeconvoy.workers.tasks.git_work.workspace_access import STILL_MERGING, Wo
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 _OPEN_SECONDS = 60.0
-_LISTED_BYTES = 120
-"""The most bytes that a listed file takes in a record, without its path."""
 _OWN = "Give the job a workspace of its own: `workspace` in the job file, or --workspace NAME"
 
 
@@ -178,29 +176,8 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
     """Write the tree that the workspace begins with. If another job is first, its workspace counts."""
     await asyncio.to_thread(_check_new_branch, source, name, base)
     files = await asyncio.to_thread(files_of, source.repo, base.commit)
-    parts = list(listed_parts(files))
-    for number, part in enumerate(parts):
-        opened = WorkspaceOpened(
-            repository=base.repository,
-            ref=base.ref,
-            commit=base.commit,
-            branch=base.branch,
-            check=base.check,
-            prepare=base.prepare,
-            directory=base.directory,
-            follows=base.follows,
-            follows_folders=base.follows_folders,
-            gate=base.gate,
-            carried_by=base.carried_by,
-            owner=base.owner,
-            carries_from=base.carries_from,
-            identity=base.identity,
-            has_passed=base.has_passed,
-            files=part,
-            part=number,
-            parts=len(parts),
-        )
-        task_id = ids.derived("open", name, base.commit, number)
+    for opened in await list_tree(access.workspaces, name, base, files):
+        task_id = ids.derived("open", name, base.commit, opened.part)
         await access.writer.append(access.writer.ownerless(name, task_id, opened))
 
     async def look() -> WorkspaceView | None:
@@ -214,22 +191,6 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
         reason = f"workspace {name!a} was not open after {_OPEN_SECONDS:.0f} seconds"
         raise Unavailable("projection", reason, "See `convoy doctor`")
     return view
-
-
-def listed_parts(files: Files) -> Iterator[tuple[Listed, ...]]:
-    """Return the base tree in parts that fit into records. Names that are not UTF-8 stay in git alone."""
-    part: list[Listed] = []
-    size = 0
-    for path, entry in files.items():
-        if not is_utf8(path):
-            continue
-        size += len(path.encode()) + _LISTED_BYTES
-        if size > MAX_PROPOSAL_BYTES:
-            yield tuple(part)
-            part = []
-            size = len(path.encode()) + _LISTED_BYTES
-        part.append(Listed(path=path, entry=entry))
-    yield tuple(part)
 
 
 def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:

@@ -1,0 +1,108 @@
+"""Lets workspaces share the list of a large repository's files.
+
+1. The first workspace lists its whole base tree. Its state keeps the offsets of those records.
+2. A later one `extends` that listing: it lists only the files that differ, and its state begins empty.
+3. Before a proposal, its writer appends `BaseListed` with the names that the proposal is the first to touch.
+   The state then has the same values for them as after a whole listing, so the same rules decide.
+4. The fold refuses edits of a name that was not listed. Readers take such names from the two listings.
+
+Listings are read by their offsets, which `convoy forget` leaves readable.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.persistent_map import MapBuilder, PersistentMap
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, BaseListed, BaseName, BasePath, WorkspaceOpened
+from codeconvoy.schemas.workspace.path_names import Names, Spelling, count_name
+from codeconvoy.schemas.workspace.state import File, Workspace
+
+LISTED_BYTES = 120
+"""The most bytes that a listed file takes in a record, without its path."""
+
+
+@dataclass(frozen=True)
+class ListedFiles:
+    """The contents of the records that have opened one workspace."""
+
+    files: Mapping[str, Entry]
+    removed: frozenset[str]
+    names: PersistentMap[tuple[Spelling, ...]]
+
+    @classmethod
+    def of(cls, parts: Iterable[WorkspaceOpened]) -> "ListedFiles":
+        files: dict[str, Entry] = {}
+        removed: set[str] = set()
+        for part in parts:
+            files.update((listed.path, listed.entry) for listed in part.files)
+            removed.update(part.removed)
+        names: Names = MapBuilder(PersistentMap())
+        for path in files:
+            count_name(names, path, 1)
+        return cls(files, frozenset(removed), names.frozen())
+
+
+@dataclass(frozen=True)
+class BaseTree:
+    """A whole listing, with the differences of a workspace that extends it."""
+
+    whole: ListedFiles
+    own: ListedFiles
+
+    def entry(self, path: str) -> Entry | None:
+        if path in self.own.removed:
+            return None
+        return self.own.files.get(path) or self.whole.files.get(path)
+
+    def name(self, key: str) -> BaseName:
+        """Return the files and directories whose `folded` path is this key."""
+        live = (spelling for spelling in self._names.get(key) or () if spelling.files)
+        paths = (BasePath(path=name.path, files=name.files, entry=self.entry(name.path)) for name in live)
+        return BaseName(key=key, paths=tuple(paths))
+
+    @cached_property
+    def _names(self) -> Names:
+        names = MapBuilder(self.whole.names)  # it is never frozen, since other workspaces share the map
+        for path in self.own.removed:
+            count_name(names, path, -1)
+        for path in self.own.files:
+            if path not in self.whole.files:
+                count_name(names, path, 1)
+        return names
+
+
+def listed_names(commit: str, names: Iterable[BaseName]) -> Iterator[BaseListed]:
+    """Split names of a base tree into parts that fit into records."""
+    part: list[BaseName] = []
+    size = 0
+    for name in names:
+        texts = (name.key, *(listed.path for listed in name.paths))
+        more = sum(len(text.encode()) + LISTED_BYTES for text in texts)
+        if part and size + more > MAX_PROPOSAL_BYTES:
+            yield BaseListed(commit=commit, names=tuple(part))
+            part = []
+            size = 0
+        part.append(name)
+        size += more
+    yield BaseListed(commit=commit, names=tuple(part))
+
+
+def spellings_of(name: BaseName) -> tuple[Spelling, ...]:
+    """Return a name as the state holds it. A free name gets a spelling without files, to mark it as listed."""
+    taken = tuple(Spelling(listed.path, listed.files, listed.entry is not None) for listed in name.paths)
+    return taken or (Spelling(name.key, 0, is_file=False),)
+
+
+def add_listed(workspace: Workspace, listed: BaseListed) -> Workspace:
+    """Add the names that a workspace lacks. The others stay, since changes may have landed on them."""
+    base = workspace.base
+    if base is None or base.extends is None or base.commit != listed.commit:
+        return workspace
+    new = [name for name in listed.names if not workspace.names.get(name.key)]
+    names = {name.key: spellings_of(name) for name in new}
+    files = {file.path: File(entry=file.entry, change=0) for name in new for file in name.paths if file.entry}
+    return replace(workspace, names=workspace.names.updated(names), files=workspace.files.updated(files))

@@ -90,7 +90,7 @@ class Fleet:
     keep: Keep = KEEP
     """How long prompts and replies are kept."""
     _readers: list[Reader] = field(default_factory=list, init=False, repr=False, compare=False)
-    _trees: TreeListings = field(default_factory=TreeListings, init=False)
+    _trees: TreeListings = field(default_factory=TreeListings, init=False, repr=False, compare=False)
     _projections: dict[str, StoredFields] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     @property

@@ -92,7 +92,7 @@ def listed_names(commit: str, names: Iterable[BaseName]) -> Iterator[BaseListed]
 
 
 def spellings_of(name: BaseName) -> tuple[Spelling, ...]:
-    """Return a name as the state holds it. A free name gets a spelling without files, to mark it as listed."""
+    """Return a name as the state holds it. A spelling without files marks a free name as listed."""
     taken = tuple(Spelling(listed.path, listed.files, listed.entry is not None) for listed in name.paths)
     return taken or (Spelling(name.key, 0, is_file=False),)
 

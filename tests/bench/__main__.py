@@ -32,6 +32,7 @@ from tests.bench import (
     gate,
     groups,
     landing,
+    large_repository,
     merge_driver,
     overhead,
     pipeline,
@@ -69,6 +70,7 @@ ALL: Mapping[str, Measure] = {
     "projection": projection.measure,
     "failover": failover.measure,
     "year": fleet_year.measure,
+    "large-repository": large_repository.measure,
     "merge": merge_driver.measure,
     "board": board.measure,
 }

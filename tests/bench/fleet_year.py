@@ -57,8 +57,9 @@ _HOUR_MS = 3_600_000
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     few = testbed.count(SIZES[0], 3)
     many = testbed.count(SIZES[1], 7)
+    repo = repository(testbed.directory / "repo", {f"f{n}.txt": b"one\ntwo\n" for n in range(3)})
     with testbed.prefix() as prefix, commands(testbed, prefix, roles_file(20)) as fleet:
-        year = _Year(testbed, fleet)
+        year = Year(testbed, fleet, repo)
         before = list(map(year.report, year.after(few)))
         after = list(map(year.report, year.after(many)))
     for first, last in zip(before, after, strict=True):
@@ -69,14 +70,16 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
     yield Figure("Redis for each old job", growth, "bytes", "the aim", AIM_BYTES, 1.0, at_most=True)
 
 
-class _Year:
-    def __init__(self, testbed: BenchTestbed, fleet: ProcessFleet) -> None:
+class Year:
+    """A fleet that has run a first job in a repository with the file f1.txt."""
+
+    def __init__(self, testbed: BenchTestbed, fleet: ProcessFleet, repo: Path) -> None:
         self._testbed = testbed
         self._fleet = fleet
-        self._repo = repository(testbed.directory / "repo", {f"f{n}.txt": b"one\ntwo\n" for n in range(3)})
+        self._repo = repo
         self._count = 0
         fleet.share(*CORE, "generator")
-        fleet.ask(partial(self._run_jobs, 1))
+        fleet.ask(partial(self.run_jobs, 1))
         self._first = fleet.job(_job_id(0))
         self._records = fleet.ask(_read_logs)
 
@@ -95,11 +98,8 @@ class _Year:
         if not fleet.ask(lambda connected: connected.workspaces().changes(self._workspace(count - 1))):
             raise Wrong("the change of a generated job has not landed")
         with redis.Redis.from_url(testbed.redis) as client:
-            used = sum(
-                client.memory_usage(key, samples=0) or 0 for key in client.scan_iter(f"*{fleet.prefix}:*")
-            )
             peak = client.info("memory")["used_memory_peak"]
-        yield Figure("Redis", used / 1e6, "MB")
+        yield Figure("Redis", self.redis_bytes() / 1e6, "MB")
         yield Figure("peak of the Redis server", peak / 1e6, "MB")
         yield Figure(
             "rebuild", rebuild, "s", how="from the start of one process with all folds, and an empty Redis"
@@ -109,7 +109,7 @@ class _Year:
             fleet[SHARED].terminate()
             yield Figure("restart", fleet.ask(self._start), "s")
         yield from self._real_jobs(testbed.count(REAL_JOBS))
-        unnamed = fleet.ask(partial(self._run_jobs, 1, is_named=False))
+        unnamed = fleet.ask(partial(self.run_jobs, 1, is_named=False))
         yield Figure("a job that names no workspace", unnamed, "s")
         yield Figure("status", self._median(partial(self._convoy, "status")), "s")
         yield Figure(
@@ -119,26 +119,34 @@ class _Year:
         if testbed.scale:
             yield Figure("the list of all jobs", self._convoy("jobs", "-o", "json"), "s")
 
+    def redis_bytes(self) -> int:
+        with redis.Redis.from_url(self._testbed.redis) as client:
+            keys = client.scan_iter(f"*{self._fleet.prefix}:*")
+            return sum(client.memory_usage(key, samples=0) or 0 for key in keys)
+
+    def log_bytes(self) -> int:
+        return _bytes_in(self._testbed.directory, f"kafka/**/{self._fleet.prefix}.*/*.log")
+
+    def file_bytes(self) -> int:
+        return _bytes_in(self._testbed.directory, "repo/.git/**/*", f"{self._fleet.prefix}/cache/**/*")
+
     def _real_jobs(self, count: int) -> Iterator[Figure]:
-        directory = self._testbed.directory
-        logs = partial(_bytes_in, directory, f"kafka/**/{self._fleet.prefix}.*/*.log")
-        files = partial(_bytes_in, directory, "repo/.git/**/*", f"{self._fleet.prefix}/cache/**/*")
-        logs_before = logs()
-        files_before = files()
-        yield Figure("speed", 60 * count / self._fleet.ask(partial(self._run_jobs, count)), "jobs a minute")
+        logs_before = self.log_bytes()
+        files_before = self.file_bytes()
+        yield Figure("speed", 60 * count / self._fleet.ask(partial(self.run_jobs, count)), "jobs a minute")
         yield Figure(
             "Kafka for each job",
-            (logs() - logs_before) / count,
+            (self.log_bytes() - logs_before) / count,
             "bytes",
             how="0 if Kafka is not the benchmark's own",
         )
-        yield Figure("git and caches for each job", (files() - files_before) / count, "bytes")
+        yield Figure("git and caches for each job", (self.file_bytes() - files_before) / count, "bytes")
 
     def _workspace(self, number: int) -> str:
         """Return a name in the series from which the branch's jobs choose. All have the same length."""
         return f"{workspace_for(str(self._repo), 'main')}-{100_000 + number}"
 
-    async def _run_jobs(self, count: int, fleet, *, is_named: bool = True) -> float:
+    async def run_jobs(self, count: int, fleet, *, is_named: bool = True) -> float:
         numbers = range(self._count, self._count + count)
         self._count += count
         job = {

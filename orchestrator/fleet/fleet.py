@@ -149,7 +149,9 @@ class Fleet:
         """Return the reader of workspaces. A given `reader` is the caller's to close."""
         log = RecordReader(reader or self._shared_reader(), self.codec, self.topics)
         contents = Contents(log, self._blobs())
-        return StoredWorkspaces(self.projection(WORKSPACES), contents, self.topics.partitions, self._trees)
+        return StoredWorkspaces(
+            self.projection(WORKSPACES), contents, self.topics.partitions, trees=self._trees
+        )
 
     def records(self, reader: Reader | None = None) -> TaskRecords:
         """Return the reader of proposals, results and drafts. A given `reader` is the caller's to close."""

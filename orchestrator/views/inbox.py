@@ -446,7 +446,7 @@ def _workspace_names(job: JobState) -> list[str]:
 
 
 async def _read_workspaces(fleet: Fleet, names: Sequence[str]) -> Mapping[str, ResultLedger]:
-    reader = fleet.workspaces()
+    reader, ordered = await fleet.workspaces().locate([*dict.fromkeys(names)])
     finder = BranchFinder()
 
     async def read(name: str) -> ResultLedger | None:
@@ -455,7 +455,7 @@ async def _read_workspaces(fleet: Fleet, names: Sequence[str]) -> Mapping[str, R
                 return ResultLedger(finder.follow(view), await reader.changes(name))
         return None
 
-    return {result.view.name: result for result in await read_each(read, [*dict.fromkeys(names)]) if result}
+    return {result.view.name: result for result in await read_each(read, ordered) if result}
 
 
 async def _read_view(fleet: Fleet, job: JobState, workspace: ResultLedger | None) -> JobView:

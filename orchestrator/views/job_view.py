@@ -307,15 +307,16 @@ async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView
         if job.spec is not None and (job.tally.changes or may_be_rescued):
             by_workspace.setdefault(job.spec.workspace, []).append(job)
     undone: dict[str, UndoneFiles | None] = {}
+    reader, ordered = await fleet.workspaces().locate(list(by_workspace))
 
     async def read(workspace: str) -> None:
         members = by_workspace[workspace]
         with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
-            changes = await fleet.workspaces().changes(workspace, min(job.since for job in members))
+            changes = await reader.changes(workspace, min(job.since for job in members))
             if any(map(is_undo, changes)):
                 undone.update({job.job_id: undone_files(job, changes) for job in members})
 
-    await read_each(read, list(by_workspace))
+    await read_each(read, ordered)
     pulls = await read_job_pulls(fleet.jobs(), jobs)
     return [JobView(job, undone=undone.get(job.job_id), pull=pulls.get(job.job_id)) for job in jobs]
 

@@ -28,7 +28,7 @@ from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.runtime.bus.ranges import read_range
 from codeconvoy.workers.runtime.engine import archive
-from codeconvoy.workers.runtime.projection import archive_reader
+from codeconvoy.workers.runtime.projection import archive_reader, stored_fields
 from codeconvoy.workers.runtime.store.partition_state import RedisStore
 from tests.support.samples.git_repos import git, repository
 from tests.support.waits import WAIT_SECONDS
@@ -258,6 +258,24 @@ def test_the_list_of_jobs_is_filtered_by_owner_and_labels(fleet, old, runner, mo
     assert old.job_id[:8] not in table.out
     assert f"1 of {len(fleet.goals)} jobs" in table.err
     assert old.job_id in listed()
+
+
+def test_a_long_list_is_the_same_with_one_request_for_an_old_state(fleet, old, runner, monkeypatch, capsys):
+    monkeypatch.setattr(jobs_command, "read_fleet", lambda work: runner.run(work(fleet.connect())))
+    jobs_command.jobs(Output.JSON)
+    expected = json.loads(capsys.readouterr().out)
+    asked = []
+    load = RedisStore.load
+
+    async def noting(store, partition, names):
+        asked.extend(names)
+        return await load(store, partition, names)
+
+    monkeypatch.setattr(RedisStore, "load", noting)
+    monkeypatch.setattr(stored_fields, "MANY_STATES", 2)
+    jobs_command.jobs(Output.JSON)
+    assert json.loads(capsys.readouterr().out) == expected
+    assert [asked.count(archive.RESIDENT + key) for key in (old.job_id, "old")] == [1, 1]
 
 
 def test_an_old_job_whose_records_are_lost_is_an_error_and_no_wrong_state(fleet, old, runner, monkeypatch):

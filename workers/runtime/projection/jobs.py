@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from heapq import nlargest
 
 from typing_extensions import override
@@ -53,7 +53,8 @@ class StoredJobs(Jobs):
 
     @override
     async def load(self, job_ids: Iterable[str]) -> Sequence[JobState]:
-        return latest_first(filter(None, await read_each(self.job, [*filter(None, job_ids)])))
+        fields, ordered = await self.fields.locate(self.partitions, [*filter(None, job_ids)])
+        return latest_first(filter(None, await read_each(replace(self, fields=fields).job, ordered)))
 
     @override
     async def recent(self, ended: int = RECENT_JOBS) -> Sequence[JobState]:

@@ -2,19 +2,24 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.errors import ReadDenied, Unavailable
+from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Reader, TopicPartition
-from codeconvoy.workers.runtime.engine.archive import ARCHIVED, RESIDENT, archived_in
+from codeconvoy.workers.runtime.engine.archive import ARCHIVED, RESIDENT, ArchivedState, archived_in
 from codeconvoy.workers.runtime.projection.archive_reader import ArchiveReader
 from codeconvoy.workers.runtime.store.partition_state import LIVE, Loaded, StateStore, load_live_marks
+from codeconvoy.workers.runtime.store.reads import batches
 
 WAIT_SECONDS = 30.0
 """How long a read waits for the projection to catch up."""
 PAUSES = (0.01, 0.1)
 """The first and the longest pause between two polls, in seconds."""
+MANY_STATES = 200
+"""Fewer states than this are mostly recent ones, which are not worth a search of the archive."""
 _ABSENT = Loaded(0, "", (None,))
 
 Fields = Sequence[bytes | None]
@@ -33,6 +38,8 @@ class StoredFields:
     archive: ArchiveReader | None = None
     request_restore: Callable[[str], Awaitable[None]] | None = None
     """Makes the projector restore a state, if this process has no right to read the log."""
+    located: Mapping[str, ArchivedState] = field(default_factory=dict)
+    """Archived states that are read as they were when `locate` found them, without asking Redis again."""
     _restoring: asyncio.Lock = field(default_factory=asyncio.Lock, init=False, compare=False)
 
     async def read(
@@ -79,8 +86,38 @@ class StoredFields:
         )
         raise Unavailable("projection", f"it {state} after {self.seconds:.0f} s", remedy)
 
+    async def locate(self, partitions: int, keys: Sequence[str]) -> tuple["StoredFields", Sequence[str]]:
+        """Prepare to read many states once. Return a reader for that, and the keys in the order of the log.
+
+        In any other order, each archived state would cost a seek.
+        """
+        if len(keys) < MANY_STATES:
+            return self, keys
+        by_partition: dict[int, list[str]] = {}
+        for key in keys:
+            by_partition.setdefault(partition_of(key, partitions), []).append(key)
+        located: dict[str, ArchivedState] = {}
+        for partition, own in by_partition.items():
+            archived = await self._load_archived(partition, own)
+            located.update(sorted(archived.items(), key=lambda item: item[1].offsets.spans))
+        return replace(self, located=located), [*located, *(key for key in keys if key not in located)]
+
+    async def _load_archived(self, partition: int, keys: Sequence[str]) -> Mapping[str, ArchivedState]:
+        states = {}
+        for some in batches(keys, MANY_STATES):
+            names = (prefix + key for key in some for prefix in (RESIDENT, ARCHIVED))
+            live, *marks = (await self.store.load(partition, (LIVE, *names))).fields
+            for key, resident, archived in zip(some, marks[::2], marks[1::2], strict=True):
+                if live is not None and resident is None and archived is not None:
+                    states[key] = archived_in(archived)
+        return states
+
     async def _load_state(self, partition: int, key: str, names: Sequence[str]) -> Loaded:
         """Load the live mark and some fields of a state, from the log if it is archived."""
+        if self.archive is not None and (state := self.located.get(key)) is not None:
+            with suppress(ReadDenied):  # the projector is then asked to restore it
+                fields = await self.archive.read(partition, key, state, names)
+                return Loaded(state.offsets.end, "", (b"1", *fields))
         asked = (LIVE, *names, RESIDENT + key)
         loaded = await self.store.load(partition, asked)
         if loaded.fields[-1] is None and self.archive is not None:

@@ -1,7 +1,7 @@
 """Reads workspaces from the projection."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from typing_extensions import override
@@ -55,7 +55,12 @@ class StoredWorkspaces(Workspaces):
     """The stored fields of the projection of workspaces."""
     log_contents: Contents
     partitions: int
-    trees: TreeListings = field(default_factory=TreeListings)
+    trees: TreeListings = field(default_factory=TreeListings, kw_only=True)
+
+    async def locate(self, names: Sequence[str]) -> tuple["StoredWorkspaces", Sequence[str]]:
+        """Prepare to read many workspaces once: see `StoredFields.locate`."""
+        fields, ordered = await self.fields.locate(self.partitions, names)
+        return replace(self, fields=fields), ordered
 
     @override
     async def names(self) -> Sequence[str]:

@@ -94,8 +94,13 @@ def jobs(
         ]
         shown = matching if output is Output.JSON else await _open_and_latest(fleet, matching)
         states = await fleet.jobs().load(shown)
-        inboxes = by_job(await read_inboxes(fleet, await with_families(fleet.jobs(), states)))
-        views = await read_job_views(fleet, states)
+        is_all = len(shown) == len(summaries)
+        results = await read_inboxes(fleet, states if is_all else await with_families(fleet.jobs(), states))
+        inboxes = by_job(results)
+        known = {view.job.job_id: view for result in results for view in result.views if view.job.ended}
+        others = await read_job_views(fleet, [job for job in states if job.job_id not in known])
+        known |= {view.job.job_id: view for view in others}
+        views = [known[job.job_id] for job in states]
         listed = [(view, goals_now(view, inboxes.get(view.job.job_id))) for view in views]
         if output is Output.JSON:
             print_json(

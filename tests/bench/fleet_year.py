@@ -294,9 +294,10 @@ async def _read_logs(fleet):
 
 def _bytes_in(directory: Path, *patterns: str) -> int:
     """Return the bytes that files take on the disk. The fleet may remove files and folders meanwhile."""
-    total = 0
+    by_inode = {}  # the cache has hard links to the packs of the repository
     for pattern in patterns:
         for name in glob(pattern, root_dir=directory, recursive=True, include_hidden=True):
             with suppress(FileNotFoundError):
-                total += 512 * (directory / name).lstat().st_blocks
-    return total
+                status = (directory / name).lstat()
+                by_inode[status.st_ino] = 512 * status.st_blocks
+    return sum(by_inode.values())

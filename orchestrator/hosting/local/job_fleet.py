@@ -231,7 +231,7 @@ def jobs_of_roles(jobs: Iterable[JobState], roles: Collection[str]) -> Iterator[
 
 def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterator[str]:
     for job in jobs_of_roles(jobs, starting):
-        if job.waits_for_group and (group := job.membership.group):
+        if (job.waits_for_group or job.membership.cause) and (group := job.membership.group):
             yield f"Group {group.name} goes on while this fleet runs: convoy status {group.name}"
         elif job.ends_as is None and not (job.spec and job.spec.retry.upkeep):
             yield (

@@ -59,7 +59,29 @@ class Forbidden(Unavailable):
     """The broker's ACLs or policies forbid a request, so repeating it does not help."""
 
 
-class NoSandbox(Unavailable):
+class NotStarted(Unavailable):
+    """Work could not start on this worker. Another worker shows whether the fault is this one's."""
+
+
+class GitUnavailable(Unavailable):
+    """git, a repository or a forge has failed in a way that may be permanent."""
+
+
+class Relocated(Unavailable):
+    """A task leaves this worker, so that another one repeats a step that has failed."""
+
+    def __init__(self, step: str, reason: str) -> None:
+        super().__init__(step, reason, "It is tried on another worker")
+
+
+class CacheEmptied(Unavailable):
+    """Files that a running task uses were removed from the worker's cache."""
+
+    def __init__(self) -> None:
+        super().__init__("cache", "it was emptied during the task", "The task is tried again")
+
+
+class NoSandbox(NotStarted):
     """This machine can't make a sandbox."""
 
     def __init__(self, reason: str, remedy: str) -> None:
@@ -74,7 +96,7 @@ class Unlimited(NoSandbox):
         self.limits = limits
 
 
-class ServiceFailed(Unavailable):
+class ServiceFailed(NotStarted):
     """One of a job's services has not started in a sandbox, or has ended there. No agent is at fault."""
 
     def __init__(self, name: str, what: str, log: str = "") -> None:
@@ -119,16 +141,12 @@ class NoAnswer(Unreachable):
     """A request to a git host or a forge has timed out."""
 
 
-class RateLimited(Unavailable):
+class RateLimited(GitUnavailable):
     """A forge has asked for a wait of some seconds."""
 
     def __init__(self, service: str, reason: str, seconds: float) -> None:
         super().__init__(service, reason, f"Wait {seconds:.0f} s", retry_within=seconds)
         self.seconds = seconds
-
-
-class NotStarted(Unavailable):
-    """Work could not start on this worker. Another worker shows whether the fault is this one's."""
 
 
 class GateQueueFull(Unavailable):
@@ -153,7 +171,7 @@ class CeilingReached(Paused):
         self.seconds = seconds
 
 
-class AccessDenied(Unavailable):
+class AccessDenied(GitUnavailable):
     """A git remote does not accept the worker's credentials."""
 
     def __init__(self, reason: str) -> None:

@@ -3,13 +3,13 @@
 import asyncio
 import errno
 import os
-import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
 
 from codeconvoy.schemas.errors import ConvoyError, DiskFull
+from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
 
 RESERVE_BYTES = 500 * 10**6
 """The bytes reserved for the broker and for running tasks. With fewer free, no new agent starts."""
@@ -20,8 +20,6 @@ RESERVE_SHARE = 0.1
 LAST_SHARE = 0.1
 """The fraction of the reserve below which a running task may be unable to store its work."""
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
-NO_ROOM_MESSAGE = re.compile("No space left on device|Disk quota exceeded")
-"""Matches the C library's words for `NO_ROOM`. git and libgit2 pass them on without the error's number."""
 LOOK_SECONDS = 1.0
 
 T = TypeVar("T")
@@ -55,13 +53,18 @@ def lacking_reserve(stats: os.statvfs_result, share: float = 1.0) -> str:
 
 
 async def retry_with_room(work: Callable[[], Awaitable[T]], folders: Sequence[Path]) -> T:
-    """Do work. If it fails while the disk of one of the folders is full, repeat it when there is room."""
+    """Do work. If it fails while the disk of one of the folders is full, repeat it when there is room.
+
+    Raises:
+        Relocated: another worker continues the task instead.
+    """
     while True:
         try:
             return await work()
         except (OSError, ConvoyError):
-            if find_full_disk(folders) is None:
+            if (full := find_full_disk(folders)) is None:
                 raise
+        suspect_worker(WHOLE_TASK, str(full))
         while find_full_disk(folders) is not None:  # noqa: ASYNC110
             await asyncio.sleep(LOOK_SECONDS)
 

@@ -11,6 +11,8 @@ from contextlib import suppress
 from typing import IO, NamedTuple
 
 Argv = Sequence[str | os.PathLike[str]]
+NOT_STARTED_STATUSES = (126, 127)
+"""The exit statuses of a shell or a loader that can't execute a program."""
 _CLEAN_UP_SECONDS = 5.0
 
 

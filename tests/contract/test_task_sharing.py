@@ -12,7 +12,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.engine.leases import RedisLeases
-from codeconvoy.workers.runtime.engine.loans import Loan, Receipt, RedisLoans
+from codeconvoy.workers.runtime.engine.loans import Loan, Receipt, RedisLoans, WorkerStatus
 from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
 from tests.contract.bus_world import BusWorld, run
 from tests.contract.pool_engines import LIMITS, place_in, until, until_true
@@ -131,13 +131,29 @@ def test_redis_lends_each_free_slot_once_and_forgets_silent_workers(redis_url, p
             loans = RedisLoans(redis, prefix, "group")
             loan = Loan("a", "a/1", "t", 0, 2**60, b"\xff", b"\0\xfe", {"h": b"1"})
             await redis.hset(f"{prefix}:loans:group", "dead", '{"time": 1, "free": 5, "messages": []}')
-            assert await loans.exchange("b", 1) == (0, [])
-            assert await loans.exchange("a", 0) == (1, [])
+            assert await loans.exchange("b", 1) == (0, [], {})
+            assert await loans.exchange("a", 0) == (1, [], {})
             assert await loans.lend(loan)
             assert not await loans.lend(loan)
-            assert await loans.exchange("b", 1) == (0, [loan])
-            await loans.send_receipt("a", Receipt("a/1", is_done=True))
-            assert await loans.exchange("a", 0) == (0, [Receipt("a/1", is_done=True)])
+            assert await loans.exchange("b", 1) == (0, [loan], {})
+            await loans.send("a", Receipt("a/1", is_done=True))
+            assert await loans.exchange("a", 0) == (0, [Receipt("a/1", is_done=True)], {})
+
+    run(go())
+
+
+def test_redis_lends_a_failed_task_only_to_a_named_worker_with_room(redis_url, prefix):
+    async def go():
+        async with open_redis(redis_url) as redis:
+            loans = RedisLoans(redis, prefix, "group")
+            loan = Loan("a", "a/1", "t", 0, 1, b"k", b"v", {})
+            status = WorkerStatus("host", is_sick=False, room=1)
+            await loans.exchange("older version", 5)
+            await loans.exchange("busy", 0, status)
+            assert (await loans.exchange("a", 0, status)).others == {"busy": status}
+            assert await loans.lend(loan, ["gone", "busy"])
+            assert not await loans.lend(loan, ["busy"])
+            assert (await loans.exchange("busy", 0, status)).messages == [loan]
 
     run(go())
 

@@ -12,7 +12,7 @@ from itertools import pairwise
 from random import Random
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.errors import AgentError, GitUnavailable, Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.reviews.test_paths import test_path_for
 from codeconvoy.schemas.job.state import GIT_ROLE
@@ -221,7 +221,7 @@ class StubGit:
         proposed = Proposed(snapshot=number, edits=edits, commit=commit, terms=PEOPLE, result=Worked())
         record = self.access.writer.ownerless(name, task_id, proposed)
         if await self.access.writer.answer(record, TAKE_IN_SECONDS) is None:
-            raise Unavailable("git", f"{commit} is still being merged", "Wait")
+            raise GitUnavailable("git", f"{commit} is still being merged", "Wait")
 
     async def _publish(self, task: Task) -> Proposed:
         workspaces = self.access.workspaces

@@ -37,6 +37,8 @@ from codeconvoy.workers.agents.model.edit_format import Mismatch
 from codeconvoy.workers.agents.model.region_format import Filling, merged, merged_charset
 from codeconvoy.workers.agents.validators import Validator, objections, standard, writable
 from codeconvoy.workers.merge.regions import PartialMerge
+from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
+from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.charset import UTF_8, Unwritable, charset_of
 from codeconvoy.workers.source_code.text import rewritten
@@ -126,6 +128,8 @@ class CommandAgent(Agent):
         tail = err.decode(errors="replace").strip()
         if status != 0:
             reason = f"{self._argv[0]}: exit status {status}" + (f": {tail}" if tail else "")
+            if status in NOT_STARTED_STATUSES:
+                suspect_worker(WHOLE_TASK, reason)
             raise AgentError(reason, retryable=status == TRY_AGAIN)
         answer, flaws = self._answer(context, out, tail)
         if answer is not None:
@@ -353,7 +357,9 @@ async def run(argv: Sequence[str], stdin: bytes) -> tuple[int, bytes, bytes]:
     try:
         transport, program = await loop.subprocess_exec(_Program, *argv, start_new_session=True)
     except (OSError, ValueError) as error:
-        raise AgentError(f"{argv[0]}: it can't be started: {error}") from error
+        reason = f"{argv[0]}: it can't be started: {error}"
+        suspect_worker(WHOLE_TASK, reason)
+        raise AgentError(reason) from error
     try:
         feed = transport.get_pipe_transport(0)
         assert isinstance(feed, asyncio.WriteTransport)

@@ -11,6 +11,7 @@ import stat
 from collections.abc import Hashable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import groupby
 from typing import Protocol
 
@@ -20,7 +21,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.campaign_records import ACCEPTED_FILE, MAX_PROBLEMS, Finder
-from codeconvoy.schemas.errors import Unavailable, UnreadableFinder
+from codeconvoy.schemas.errors import NotStarted, UnreadableFinder
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.campaign.accepted import split_accepted
 from codeconvoy.workers.campaigns.census import Census
@@ -45,6 +46,7 @@ from codeconvoy.workers.checks.runs.outcome import Prerequisite
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.merge.lock_files import is_lock_file
+from codeconvoy.workers.relocation import note_success, suspect_worker
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
@@ -79,6 +81,29 @@ class Finders(Protocol):
             Unavailable: this worker can't run any command now.
         """
         ...
+
+
+async def count_or_relocate(
+    finders: Finders, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog, *, is_fresh: bool
+) -> Census:
+    """Count the problems of a tree that has landed. If the finder fails there, another worker may try."""
+    step = f"the finder on snapshot {tree.number}"
+    count = partial(finders.count, finder, tree, seconds)
+
+    async def counts_again() -> bool:
+        try:
+            await count(CommandLog(), is_fresh=True)
+        except UnreadableFinder:
+            return False
+        return True
+
+    try:
+        census = await count(log, is_fresh=is_fresh)
+    except UnreadableFinder as error:
+        suspect_worker(step, error.reason, counts_again)
+        raise
+    note_success(step)
+    return census
 
 
 class SandboxFinders(Finders):
@@ -121,7 +146,7 @@ class SandboxFinders(Finders):
         )
         ended = await commands.run(shell_script(finder.command), tree, seconds)
         if ended.failed_prerequisite is Prerequisite.SANDBOX:
-            raise Unavailable("Sandbox", f"the finder can't run: {ended.output}", ended.remedy)
+            raise NotStarted("Sandbox", f"the finder can't run: {ended.output}", ended.remedy)
         if ended.failed_prerequisite is Prerequisite.SERVICE:
             raise UnreadableFinder(ended.output, ended.remedy)
         if ended.failed_prerequisite is not None:

@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
 
+from codeconvoy.schemas.errors import CacheEmptied
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.checkouts.collecting import Collected, collect
 from codeconvoy.workers.checkouts.ignored_work import IgnoredFile, find_ignored
@@ -44,6 +45,7 @@ class Checkout:
             outdated: see `SnapshotTree.write`.
         """
         self.path = path
+        self._overlay = overlay
         self._work = CheckoutFiles(path, tree, overlay, git, outdated)
         self.commits = self._work.commits
         self._mover = Mover(self._work, newer)
@@ -84,8 +86,12 @@ class Checkout:
 
         Raises:
             AgentError: the program has made too many files.
+            CacheEmptied: the files beneath the checkout are gone, so its edits can't be trusted.
         """
-        return await collect(self._work, limit)
+        collected = await collect(self._work, limit)
+        if self._overlay is not None and not self._overlay.layer.is_on_disk:
+            raise CacheEmptied
+        return collected
 
     def find_ignored(self, collected: Collected) -> list[IgnoredFile]:
         """Return the program's files that git ignores, without caches and build output. Reads files."""

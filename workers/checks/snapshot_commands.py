@@ -207,6 +207,10 @@ class SnapshotCommands:
             ending = _describe_ending(outcome)
             return outcome
 
+    def for_self_test(self) -> "SnapshotCommands":
+        """Return the same commands without their job, which may have ended."""
+        return SnapshotCommands(self.preparations, self.setup, CommandLog(), is_fresh=self.is_fresh)
+
     def passes_of(self, command: str, name: str, tree: SnapshotTree) -> CommandPasses:
         """Return the remembered passes of a check's command. This blocks."""
         setup = self.setup

@@ -41,6 +41,12 @@ async def run_check(
     return _combine_directories(await _side_by_side(runs))
 
 
+async def passes_again(commands: SnapshotCommands, tree: SnapshotTree, seconds: float) -> bool:
+    """Run a check as a worker's self-test. One that runs until its time limit has all that it needs."""
+    outcome = await run_check(commands.for_self_test(), tree, seconds, Reuse.NONE)
+    return outcome.has_passed or outcome.timed_out
+
+
 async def _run_in_directory(
     commands: SnapshotCommands, tree: SnapshotTree, seconds: float, reuse: Reuse
 ) -> CommandOutcome:

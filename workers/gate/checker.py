@@ -8,7 +8,7 @@ from typing import Protocol
 
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import NotStarted
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.branch.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
@@ -115,7 +115,7 @@ class SandboxChecker(Checker):
         else:
             outcome = await run_check(commands, tree, request.seconds, request.reuse)
         if outcome.failed_prerequisite is Prerequisite.SANDBOX:
-            raise Unavailable("Sandbox", outcome.output, outcome.remedy)
+            raise NotStarted("Sandbox", outcome.output, outcome.remedy)
         junit = outcome.junit if outcome.junit and outcome.junit.tests else None
         failed = junit.failed if junit else ()
         files = _paths_from_every_folder(tree) if failed else set()

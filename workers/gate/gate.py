@@ -50,7 +50,8 @@ from codeconvoy.workers.gate.search import LandBatch, Postpone, RunChecks, SendB
 from codeconvoy.workers.gate.stack import Stack
 from codeconvoy.workers.gate.stacking import stack_queue
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.result.last_check import ReadControl, run_last_check
+from codeconvoy.workers.relocation import has_failed_elsewhere, note_success, suspect_worker
+from codeconvoy.workers.result.last_check import ReadControl, may_be_workers_fault, run_last_check
 from codeconvoy.workers.result.passes import has_ever_passed
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, WorkspaceView
 from codeconvoy.workers.sandbox.command_log import CommandLog
@@ -225,9 +226,32 @@ class Gate:
             return runs[-1]
 
         checked = await run_last_check(run, head.changes, seconds, control, is_flaky=head.gate.flaky > 0)
+        if checked.passed:
+            note_success(_check_step(head))
+        elif may_be_workers_fault(checked):
+            self._suspect_runner(head, runs[-1])
         is_excused = work.may_excuse and checked.effect is Effect.NO_WORSE
         await self._record_head(head, runs[-1], is_excused=is_excused)
         return msgspec.structs.replace(checked, needs_pass=green is not None and not is_excused)
+
+    def _suspect_runner(self, head: WorkspaceView, run: CheckRun) -> None:
+        """Let another runner try before the head counts as red, unless that failure was to be expected."""
+        settings = _settings(head)
+        has_turned_red = has_ever_passed(head) and head.gate.red is None
+        lacks_report = bool(settings.check_report) and run.junit is None
+        if not (has_turned_red or lacks_report or run.status is CheckOutcome.NOT_STARTED):
+            return
+        stack = Stack.on(self._workspaces, head)
+        request = CheckRequest(stack, 0, settings.seconds, is_fresh=run.provenance.is_fresh)
+
+        async def passes_again() -> bool:
+            return (await self._checks.checker.run(request)).has_passed
+
+        try:
+            suspect_worker(_check_step(head), run.cause, passes_again)
+        except Unavailable:
+            self._memories.pop(head.name, None)  # its failed runs must not count against a change later
+            raise
 
     async def record_preflight(self, head: WorkspaceView, checked: Checked) -> None:
         """Record that a snapshot has passed or failed a preflight, and remember how long that took."""
@@ -265,6 +289,12 @@ class Gate:
         await self._move_to(stack, memory)
         if len(chosen) > 1 and any(memory.backlog.is_slow(item.entry) for item in stack.items):
             return  # a slow change has come again, and the next step leaves it for later
+        # Only the same files show whether the other runner is at fault: a change may repair the head.
+        if has_failed_elsewhere(_check_step(head)):
+            if not await self._run_while_current(stack, memory, RunChecks((0,))):
+                return
+            if memory.runs_on(0)[-1].has_passed:
+                note_success(_check_step(head))
         await self._search(stack, memory)
 
     async def _recall_durations(self, head: WorkspaceView, job_id: str, memory: CheckMemory) -> None:
@@ -283,6 +313,8 @@ class Gate:
         while True:
             evidence = await self._evidence(stack, head, memory)
             is_green = evidence.is_green
+            if is_green is False:
+                self._suspect_runner(head, evidence.head)
             if is_green is not None:
                 await self._record_head(head, evidence.head)
                 gate = after_check(
@@ -507,6 +539,10 @@ class Gate:
 
     def _step_id(self, head: WorkspaceView) -> str:
         return ids.derived("step", head.name, head.changes, self._writer.source, self._writer.now())
+
+
+def _check_step(head: WorkspaceView) -> str:
+    return f"the check of snapshot {head.changes}"
 
 
 def _now() -> float:

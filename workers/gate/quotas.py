@@ -22,7 +22,7 @@ from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.campaigns import early_stops
 from codeconvoy.workers.campaigns.census import Census
-from codeconvoy.workers.campaigns.runner import Finders
+from codeconvoy.workers.campaigns.runner import Finders, count_or_relocate
 from codeconvoy.workers.campaigns.verdicts import (
     ClaimedChange,
     Miss,
@@ -137,15 +137,25 @@ class QuotaRule:
     async def _count(
         self, stack: Stack, prefix: int, finder: Finder, *, is_fresh: bool = False
     ) -> Census | UnreadableFinder:
-        return await self._run(stack, finder, await self._tree(stack, prefix), is_fresh=is_fresh)
+        return await self._run(
+            stack, finder, await self._tree(stack, prefix), is_fresh=is_fresh, is_head=prefix == 0
+        )
 
     async def _run(
-        self, stack: Stack, finder: Finder, tree: SnapshotTree, *, is_fresh: bool = False
+        self,
+        stack: Stack,
+        finder: Finder,
+        tree: SnapshotTree,
+        *,
+        is_fresh: bool = False,
+        is_head: bool = False,
     ) -> Census | UnreadableFinder:
         assert stack.head.base.gate is not None, "only a workspace with a gate has a stack"
         log = self.outputs.counting_installs(task_for(stack, 0)) if self.outputs else CommandLog()
         try:
             seconds = stack.head.base.gate.seconds
+            if is_head:
+                return await count_or_relocate(self.finders, finder, tree, seconds, log, is_fresh=is_fresh)
             return await self.finders.count(finder, tree, seconds, log, is_fresh=is_fresh)
         except UnreadableFinder as error:
             return error

@@ -13,8 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from codeconvoy.schemas.errors import BadInput, Exhausted, NoAnswer, Unavailable
-from codeconvoy.workers.disk_space import NO_ROOM_MESSAGE
+from codeconvoy.schemas.errors import BadInput, Exhausted, GitUnavailable, NoAnswer
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 DEADLINE_SECONDS = 600.0
@@ -65,7 +64,7 @@ _HARMLESS = {
 }
 
 
-_FULL = re.compile(rf"(?m)^(?!remote:).*({NO_ROOM_MESSAGE.pattern})")
+_FULL = re.compile(r"(?m)^(?!remote:).*(No space left on device|Disk quota exceeded)")
 """Matches git's messages about a full disk, except those of a remote, which has another disk."""
 
 
@@ -159,9 +158,9 @@ def git(
         reason = f"`git {arguments[0]}` took over {deadline:.0f} seconds"
         if arguments[0] in _CONNECTING:
             raise NoAnswer("git remote", reason, "Check the network and the server") from late
-        raise Unavailable("git", reason, "Try again, or see why") from late
+        raise GitUnavailable("git", reason, "Try again, or see why") from late
     except OSError as error:
-        raise Unavailable("git", f"it can't be started: {error}", "Install git") from error
+        raise GitUnavailable("git", f"it can't be started: {error}", "Install git") from error
     if done.status != 0:
         raise_if_full(done.errors)
         raise _failure(done.errors)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 import pygit2
 
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.ids import blob_id
@@ -120,7 +120,9 @@ def write_commits(
             return recommit(repo, scratch, objects, parent, tip.strip(), identity or Identity())
     except (GitFailed, pygit2.GitError, OSError) as error:
         raise_if_full(str(error))
-        raise Unavailable("git", f"{repo.path} can't be written: {error}", "Check its permissions") from error
+        raise GitUnavailable(
+            "git", f"{repo.path} can't be written: {error}", "Check its permissions"
+        ) from error
 
 
 @dataclass(slots=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pygit2
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import GitUnavailable
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.proposals import IN_GIT
 from codeconvoy.schemas.workspace.state import Base
@@ -102,5 +102,5 @@ def read_blob(repo: pygit2.Repository, blob: str) -> bytes:
     stored = repo.get(blob)
     if not isinstance(stored, pygit2.Blob):
         remedy = "Fetch it: a partial or shallow clone lacks objects"
-        raise Unavailable("git repository", f"{repo.path} has no blob {blob}", remedy)
+        raise GitUnavailable("git repository", f"{repo.path} has no blob {blob}", remedy)
     return stored.data

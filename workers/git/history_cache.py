@@ -18,7 +18,7 @@ from tempfile import TemporaryDirectory
 
 import pygit2
 
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, NotStarted
 from codeconvoy.workers.git.command import GitFailed, git, raise_if_full
 from codeconvoy.workers.git.linked_worktrees import common_directory
 
@@ -60,7 +60,7 @@ def keep_history(repo: pygit2.Repository, commit: str, cache: Path) -> Path:
         raise BadInput("repository", reason, "Check it with `git fsck`, or give a full clone") from failed
     except OSError as error:
         raise_if_full(str(error))
-        raise Unavailable("cache", str(error), "Set CONVOY_CACHE to a writable directory") from error
+        raise NotStarted("cache", str(error), "Set CONVOY_CACHE to a writable directory") from error
     return kept
 
 

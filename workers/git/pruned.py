@@ -11,7 +11,7 @@ from pathlib import Path
 import pygit2
 from pygit2.enums import FileMode
 
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, GitUnavailable, Unavailable
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.command import raise_if_full
 from codeconvoy.workers.git.history_cache import find_history, keep_history, shallow_commits
@@ -69,7 +69,7 @@ def restore(source: Source, commits: Iterable[str], cache: Path) -> None:
         except (pygit2.GitError, OSError) as error:
             raise_if_full(str(error))
             reason = f"{source.repo.path} can't be written: {error}"
-            raise Unavailable("git", reason, "Check its permissions") from error
+            raise GitUnavailable("git", reason, "Check its permissions") from error
 
 
 def _lacking(copy: pygit2.Repository, commit: str, objects: pygit2.Odb) -> Iterator[pygit2.Oid]:

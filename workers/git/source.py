@@ -22,7 +22,7 @@ import filelock
 import pygit2
 from pygit2.enums import RepositoryOpenFlag
 
-from codeconvoy.schemas.errors import AccessDenied, BadInput, Unavailable, Unreachable
+from codeconvoy.schemas.errors import AccessDenied, BadInput, GitUnavailable, Unavailable, Unreachable
 from codeconvoy.workers.git.command import (
     DEADLINE_SECONDS,
     GitFailed,
@@ -440,7 +440,7 @@ def _locked(path: Path) -> Iterator[None]:
     try:
         held = filelock.FileLock(path, mode=0o600).acquire(DEADLINE_SECONDS)
     except filelock.Timeout as error:
-        raise Unavailable("git mirror", f"{path} stays locked", "See which process holds it") from error
+        raise GitUnavailable("git mirror", f"{path} stays locked", "See which process holds it") from error
     with held:
         yield
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import pygit2
 
-from codeconvoy.schemas.errors import BadInput, Unavailable, Unreachable
+from codeconvoy.schemas.errors import BadInput, GitUnavailable, Unreachable
 from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
 from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.linked_worktrees import common_directory
@@ -98,7 +98,7 @@ class GitServer:
         if tip not in source.repo:
             self._git(source, "reading", ["fetch", *FETCH, "--", self.url, f"refs/heads/{branch}"])
         if tip not in source.repo:
-            raise Unavailable("git remote", f"{branch!a} was rewritten while it was read", "Try again")
+            raise GitUnavailable("git remote", f"{branch!a} was rewritten while it was read", "Try again")
         if is_partial(common_directory(source.repo.path)):
             self._fetch_files(source, tip)
 

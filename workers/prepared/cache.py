@@ -43,6 +43,7 @@ class PreparedCache:
 
     def add(self, key: str, manifest: Manifest, write: Callable[[Path], None]) -> Prepared:
         """Store the result that `write` puts into an empty directory. Others see it whole or not at all."""
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)  # the cache may have been emptied
         self._make_room(manifest.size)
         scratch = ScratchDirectory(self._directory)
         try:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.results import Checked, Effect
 from codeconvoy.workers.checks.blame import Blame, judge_head
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
@@ -66,6 +66,11 @@ async def _compare(
     is_ref_red = verdict.control is not None and not verdict.control.has_passed
     checked = _as_checked(last, snapshot)
     return replace(checked, effect=verdict.effect, is_ref_red=is_ref_red, reason=verdict.cause)
+
+
+def may_be_workers_fault(checked: Checked) -> bool:
+    """Return whether a last check has failed, and no control run has passed beside it."""
+    return not checked.passed and (checked.effect is Effect.NONE or checked.is_ref_red)
 
 
 def _as_checked(outcome: CommandOutcome, snapshot: int) -> Checked:

@@ -136,6 +136,7 @@ class Handlers:
             reader=self._reader,
             folders=fleet.settings.folders,
             is_broker_down=self._is_broker_down,
+            cache=fleet.settings.cache,
         )
 
     def _access(self) -> WorkspaceAccess:

@@ -18,11 +18,11 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError, UnreadableFinder
 from codeconvoy.schemas.job.reviews.test_paths import fill_test_command
 from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Result, Tested
+from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Checked, Result, Tested
 from codeconvoy.schemas.tasks import CheckWork, FindWork, RunWork, Task, TrialWork
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.campaigns.examples import holds_example
-from codeconvoy.workers.campaigns.runner import Finders
+from codeconvoy.workers.campaigns.runner import Finders, count_or_relocate
 from codeconvoy.workers.campaigns.task_split import answer_demand
 from codeconvoy.workers.checkouts.checkouts import file_change
 from codeconvoy.workers.checks.blame import Blame, investigate
@@ -34,9 +34,16 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.checks.whole_check import run_check
+from codeconvoy.workers.checks.whole_check import passes_again, run_check
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.result.last_check import Control, ReadControl, run_last_check
+from codeconvoy.workers.relocation import (
+    WHOLE_TASK,
+    current_relocation,
+    note_success,
+    suspect_worker,
+    with_workers,
+)
+from codeconvoy.workers.result.last_check import Control, ReadControl, may_be_workers_fault, run_last_check
 from codeconvoy.workers.result.passes import has_ever_passed
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.sandbox.command_log import CommandLog
@@ -47,6 +54,7 @@ from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 
 _TRUE_SECONDS = 60.0
+_CHECK_STEP = "the check"
 
 
 class SandboxTasks:
@@ -146,6 +154,13 @@ class SandboxTasks:
             commands = self._check_commands(task, work, log)
             # A group starts no agent on a red target, so it needs the verdict.
             checked = await run_preflight(commands, tree, seconds if task.terms.group else trial_seconds)
+            if checked.is_red or not checked.executed:
+                suspect_worker(
+                    _CHECK_STEP, checked.reason, partial(passes_again, commands, tree, trial_seconds)
+                )
+                checked = msgspec.structs.replace(checked, reason=with_workers(checked.reason))
+            else:
+                note_success(_CHECK_STEP)
             checked = await with_hook_trial(checked, HookRunner(task.hooks, commands, trial_seconds), tree)
         return self.propose(task, tree.number, checked)
 
@@ -153,10 +168,24 @@ class SandboxTasks:
         """Run a job's last check with its own settings. Only with `head` can there be a control run."""
         tree = await self._snapshots.read(task.workspace, await self._head(task))
         async with self.recording(task) as log:
-            run = partial(run_check, self._check_commands(task, work, log), tree)
+            commands = self._check_commands(task, work, log)
+            seconds = task.deadline_seconds * 2 / 3
             control = self.control(task, work, head, log) if head else None
-            checked = await run_last_check(run, tree.number, task.deadline_seconds * 2 / 3, control)
+            checked = await run_last_check(partial(run_check, commands, tree), tree.number, seconds, control)
+            if checked.passed:
+                note_success(_CHECK_STEP)
+            elif await self._is_unexplained(task, checked, commands):
+                suspect_worker(_CHECK_STEP, checked.reason, partial(passes_again, commands, tree, seconds))
         return self.propose(task, tree.number, checked)
+
+    async def _is_unexplained(self, task: Task, checked: Checked, commands: SnapshotCommands) -> bool:
+        """Return whether no control run has passed here. One is made if that may save moving the task."""
+        if not may_be_workers_fault(checked):
+            return False
+        if checked.is_ref_red or not current_relocation().is_possible:
+            return True
+        base = await self._snapshots.read(task.workspace, 0)
+        return not await passes_again(commands, base, task.deadline_seconds / 6)
 
     def control(
         self, task: Task, work: CheckWork, head: WorkspaceView, log: CommandLog
@@ -186,7 +215,9 @@ class SandboxTasks:
         seconds = task.deadline_seconds * 2 / 3
         async with self.recording(task) as log:
             try:
-                census = await self._finders.count(work.finder, tree, seconds, log, is_fresh=is_last)
+                census = await count_or_relocate(
+                    self._finders, work.finder, tree, seconds, log, is_fresh=is_last
+                )
             except UnreadableFinder as error:
                 raise AgentError(f"the finder failed: {error}", retryable=True) from error
         result = await asyncio.to_thread(answer_demand, census, work.demand, tree.number)
@@ -245,6 +276,8 @@ async def _compare(
 
     blame = await investigate(fails_on_tree, passes_on_baseline)
     outcome = outcomes[-1]
+    if blame is Blame.BASELINE or not outcome.has_verdict:
+        suspect_worker(WHOLE_TASK, outcome.cause)
     if blame is Blame.NONE:
         verdict = "passed" if outcome.has_passed else "not_executed"
     elif blame is Blame.BASELINE and outcome.failed_prerequisite is not None:

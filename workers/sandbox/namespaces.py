@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import NotStarted
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 from codeconvoy.workers.sandbox.launcher.child import counts_processes_by_namespace
 from codeconvoy.workers.sandbox.launcher.places import NOBODY, SOCKETS, write_setting
@@ -51,7 +51,7 @@ class Namespaces:
             try:
                 done = run_program(argv, OPEN_SECONDS, environment={}, descriptors=passed)
             except ProgramTimeout as error:
-                raise Unavailable("Sandbox", "mounting its shared files has timed out", _REMEDY) from error
+                raise NotStarted("Sandbox", "mounting its shared files has timed out", _REMEDY) from error
             if done.status != 0:
                 logger.info("copying files, since an overlay is unavailable: %r", done.stderr)
                 return False
@@ -98,7 +98,7 @@ async def open_namespaces(disk_bytes: int, files: int) -> Namespaces:
             _, complaint = await process.communicate()
     if opened is None:
         reason = complaint.decode(errors="replace").strip()[-500:] or "its process has ended"
-        raise Unavailable("Sandbox", reason, _REMEDY)
+        raise NotStarted("Sandbox", reason, _REMEDY)
     return opened
 
 
@@ -111,7 +111,7 @@ def _answer(opener: socket.socket, pid: int) -> Namespaces | None:
         opener.send(b"!")
         _, descriptors, _, _ = socket.recv_fds(opener, 1, _DESCRIPTORS, socket.MSG_CMSG_CLOEXEC)
     except OSError as error:
-        raise Unavailable("Sandbox", f"its namespaces can't be made: {error}", _REMEDY) from error
+        raise NotStarted("Sandbox", f"its namespaces can't be made: {error}", _REMEDY) from error
     if len(descriptors) != _DESCRIPTORS:
         return None
     root, *listening = descriptors[3:]

@@ -23,7 +23,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar, TypeVarTuple
 
-from codeconvoy.schemas.errors import NoSandbox, Unavailable, Unlimited
+from codeconvoy.schemas.errors import NoSandbox, NotStarted, Unavailable, Unlimited
 from codeconvoy.workers.operating_system import LIBRARY_INSIDE, require_linux
 from codeconvoy.workers.sandbox import cgroups, seccomp
 from codeconvoy.workers.sandbox.bubblewrap import (
@@ -67,14 +67,12 @@ def bubblewrap() -> str:
     require_linux("Sandbox")
     program = shutil.which("bwrap")
     if program is None:
-        raise Unavailable("Sandbox", "bubblewrap is not installed", "Run `apt-get install bubblewrap`")
+        raise NotStarted("Sandbox", "bubblewrap is not installed", "Run `apt-get install bubblewrap`")
     program = os.path.realpath(program)  # a link to it may be in a directory that only this user can enter
     if platform.machine() not in seccomp.MACHINES:
-        raise Unavailable("Sandbox", f"there is no system call filter for {platform.machine()}", _REMEDY)
+        raise NotStarted("Sandbox", f"there is no system call filter for {platform.machine()}", _REMEDY)
     if reason := asyncio.run(_probe(program)):
-        raise Unavailable(
-            "Sandbox", f"bubblewrap can't be used here: {reason}", _apparmor_remedy() or _REMEDY
-        )
+        raise NotStarted("Sandbox", f"bubblewrap can't be used here: {reason}", _apparmor_remedy() or _REMEDY)
     return program
 
 
@@ -386,7 +384,7 @@ class Sandbox:
         if not report:
             await session.kill()
             printed = session.errors() + b"".join([chunk async for chunk in session.chunks()])
-            raise Unavailable(
+            raise NotStarted(
                 "Sandbox", printed.decode(errors="replace")[-500:], "See docs/design/security.md"
             )
         session.unset_limits = tuple(report.decode().split())
@@ -434,7 +432,7 @@ class Sandbox:
             return socket.create_server(("127.0.0.1", 0))
         if not self._made.listeners:
             reason = f"it can forward at most {places.SOCKETS} ports"
-            raise Unavailable("Sandbox", reason, "Use fewer mirrors on localhost")
+            raise NotStarted("Sandbox", reason, "Use fewer mirrors on localhost")
         listener = self._made.listeners.pop()
         listener.bind(("127.0.0.1", port))
         return listener

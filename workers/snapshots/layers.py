@@ -67,6 +67,11 @@ class Layer:
         for folder in {parent for paths in self.by_folder.values() for parent in parents_of(paths[0])}:
             self._subfolders[folder.rpartition("/")[0]].append(folder)
 
+    @property
+    def is_on_disk(self) -> bool:
+        """False after the cache was emptied."""
+        return self.path.is_dir()
+
     @cached_property
     def ranked_folders(self) -> list[str]:
         """The folders that hold files, beginning with those in which an agent is most likely to read."""
@@ -102,6 +107,7 @@ class Layers:
     ) -> Layer:
         """Return a layer that differs little from these files. The arguments are those of `Layer`."""
         async with self._lock:
+            self._kept = [layer for layer in self._kept if layer.is_on_disk]
             for layer in self._kept:
                 if len(files.since(layer.files)) <= _MAX_DIFFERENCE * len(files):
                     return layer

@@ -32,6 +32,8 @@ from codeconvoy.workers.snapshots.submodules import (
     read_declared,
 )
 
+CHECKOUTS_FOLDER = "checkouts"
+"""The folder of the cache with the files that running tasks use."""
 MAX_TREE_BYTES = 2 * 1024**3
 MAX_TREE_FILES = 200_000
 _LAYERS = weakref.WeakValueDictionary[tuple[Path, str], Layers]()
@@ -82,7 +84,7 @@ class WorkspaceRepositories:
         self._cache = cache
         self._hosts = hosts
         # In the cache, since hard links need one file system.
-        parent = cache.resolve() / "checkouts"
+        parent = cache.resolve() / CHECKOUTS_FOLDER
         parent.mkdir(parents=True, exist_ok=True)
         remove_left_over([parent])
         scratch = ScratchDirectory(parent)
@@ -97,6 +99,11 @@ class WorkspaceRepositories:
         self.lfs = LfsContents()
         self._ref_branch = _branch_of(source, ref)
         self._submodules: dict[tuple[str, str], Submodule] = {}
+
+    @property
+    def is_on_disk(self) -> bool:
+        """False after the cache was emptied."""
+        return self.store.directory.is_dir() and Path(self.source.repo.path).is_dir()
 
     def new_contents(self) -> ContentFile:
         return ContentFile(self.size, self._lengths, self.store.read)

@@ -274,13 +274,15 @@ class Snapshots:
             raise AgentError(f"workspace {workspace!r} is not open", retryable=True)
         forgotten_at = await self._files.workspaces.forgotten_at(workspace)
         known = self._known.pop(workspace, None)
+        if known is not None and not known.repositories.is_on_disk:
+            known = None
         if known is None or known.commit != view.base.commit or known.forgotten_at != forgotten_at:
             base = view.base
             cache = self._files.cache
 
             def begin() -> _Known:
                 repository = self._in_use.get((workspace, base.commit))
-                if repository is None:
+                if repository is None or not repository.is_on_disk:
                     source = open_base(base, cache)
                     repository = WorkspaceRepositories(
                         source, base.ref, cache, self._files.submodule_hosts, workspace

@@ -5,7 +5,7 @@ import asyncio
 from cachetools import LRUCache
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AgentError, Outage, Unavailable
+from codeconvoy.schemas.errors import AgentError, NotStarted, Outage
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import Task
@@ -38,7 +38,7 @@ class OutageLimit(Executor):
             return await self._executor.execute(task)
         except Outage as outage:
             if not (kind_of(task.work).may_pause and await may_wait(self._jobs, task)):
-                raise Unavailable(outage.service, outage.reason, outage.remedy) from outage
+                raise NotStarted(outage.service, outage.reason, outage.remedy) from outage
             now = asyncio.get_running_loop().time()
             waited = now - self._since.setdefault((task.task_id, task.round, outage.service), now)
             if waited < outage.patience:

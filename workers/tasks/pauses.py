@@ -9,7 +9,7 @@ from codeconvoy.schemas.errors import DiskFull, Paused
 from codeconvoy.schemas.job.state import GIT_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.disk_space import NO_ROOM_MESSAGE, find_full_disk, is_reserve_used_up
+from codeconvoy.workers.disk_space import NO_ROOM, find_full_disk, is_reserve_used_up
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -49,13 +49,13 @@ class Pauses:
         if task.role not in SERVICE_ROLES and (full := find_full_disk(self._folders)):
             raise full
 
-    def check_failure(self, task: Task, reason: str) -> None:
+    def check_failure(self, task: Task, error: OSError | None = None) -> None:
         """Raise `DiskFull` if a task's failure may be that of a disk, which must not cost it a round."""
         if full := find_full_disk(self._folders):
             raise full
         # The repository may be on another disk. A sandbox's own room is a limit that no waiting lifts.
-        if task.role == GIT_ROLE and NO_ROOM_MESSAGE.search(reason):
-            raise DiskFull(f"the disk of the repository is full: {reason}")
+        if task.role == GIT_ROLE and error is not None and error.errno in NO_ROOM:
+            raise DiskFull(f"the disk of the repository is full: {error}")
 
     async def is_paused(self, task: Task) -> bool:
         """Return whether a running task's clock is paused, since the task may be unable to finish."""

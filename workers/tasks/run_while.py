@@ -5,9 +5,9 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
-from tenacity import AsyncRetrying, retry_if_exception_type, wait_exponential
+from tenacity import AsyncRetrying, retry_if_exception_type, retry_if_not_exception_type, wait_exponential
 
-from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.errors import AgentError, CacheEmptied, Unavailable
 from codeconvoy.workers.backoff import sleep_unless, until_tick
 
 LOOK_SECONDS = 1.0
@@ -80,7 +80,7 @@ async def retry_while_unavailable(
         return await work()
 
     return await AsyncRetrying(
-        retry=retry_if_exception_type(Unavailable),
+        retry=retry_if_exception_type(Unavailable) & retry_if_not_exception_type(CacheEmptied),
         wait=wait_exponential(*pauses),
         before_sleep=lambda state: logger.warning(
             "retrying %s in %.1f s: %s",

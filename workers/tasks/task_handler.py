@@ -35,6 +35,7 @@ from codeconvoy.schemas.errors import (
     OverBudget,
     Paused,
     Refused,
+    Relocated,
     TooLarge,
     Unavailable,
     Undecodable,
@@ -58,11 +59,20 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+from codeconvoy.workers.relocation import (
+    WHOLE_TASK,
+    current_relocation,
+    note_success,
+    suspect_worker,
+    with_workers,
+)
 from codeconvoy.workers.runtime.bus.forgotten import is_before
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler
 from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
+from codeconvoy.workers.tasks.cache_watch import watching_cache
+from codeconvoy.workers.tasks.failure_owner import FailureOwner, owners_of
 from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 from codeconvoy.workers.tasks.queue_reports import QueueReports
@@ -104,7 +114,7 @@ class Executor(Protocol):
 
         Raises:
             AgentError, BadInput: the task can't be done; its round ends with the reason.
-            Unavailable: a service can't be reached. The task waits, or its round ends: see `should_wait`.
+            Unavailable: a service can't be reached. See `owners_of` for what becomes of the task.
         """
         ...
 
@@ -126,6 +136,7 @@ class TaskHandler(Handler):
         reader: Reader | None = None,
         folders: Sequence[Path] = (),
         is_broker_down: Callable[[], bool] = lambda: False,
+        cache: Path | None = None,
     ) -> None:
         """`reader` is closed with the handler. No agent starts while a disk of the `folders` is full."""
         self._pauses = Pauses(writer, redact, folders, is_broker_down)
@@ -139,6 +150,7 @@ class TaskHandler(Handler):
         self._redact = redact
         self._tracing = tracing
         self._reader = reader
+        self._cache = cache
         self._last = FIFOCache[str, Record](MAX_REMEMBERED)
         """The last task that was answered under each record key."""
         self._delays = FIFOCache[tuple[str, int, int, str], int](MAX_DELAYS)
@@ -170,20 +182,31 @@ class TaskHandler(Handler):
         task = self._codec.decode(record.value, Task)
         self._tracing.describe(task)
         try:
-            with self._queue_reports.running(record, task):
-                if await self._is_forgotten(record, task):
-                    return ()
-                if kind_of(task.work).is_shared:
-                    await self._execute_shared(task)
-                    return ()
-                return await self._handle(record, task)
-        except GateQueueFull:  # it is no delay, which would cost the round at its deadline
+            with self._queue_reports.running(record, task), watching_cache(self._cache) as check_cache:
+                current_relocation().check_cache = check_cache
+                return await self._handle_or_relocate(record, task)
+        except (GateQueueFull, Relocated):  # neither is a delay, which would cost the round at its deadline
             raise
         except Paused as pause:
             await self._pauses.report(task, pause)
             raise
         except OUTAGE_ERRORS as away:
             await self._report_delay(task, self._redact(str(away)))
+            raise
+
+    async def _handle_or_relocate(self, record: Record, task: Task) -> Sequence[Outgoing]:
+        """Handle a task. Before an error delays it or makes it a dead letter, another worker may try."""
+        try:
+            if await self._is_forgotten(record, task):
+                return ()
+            if kind_of(task.work).is_shared:
+                await self._executor.execute(task)
+                note_success(WHOLE_TASK)
+                return ()
+            return await self._handle(record, task)
+        except Exception as error:
+            if _settle_owner(task, error) is FailureOwner.SERVICE and not isinstance(error, Unavailable):
+                raise Unavailable(task.role, str(error), "It is retried") from error
             raise
 
     async def _is_forgotten(self, record: Record, task: Task) -> bool:
@@ -212,17 +235,6 @@ class TaskHandler(Handler):
         if not kind.follows_close:  # a closed job's rounds are forgotten, so nobody can wait for one
             self._last[record.key] = record
         return (self._writer.outgoing(stored),)
-
-    async def _execute_shared(self, task: Task) -> None:
-        """Do work that serves a whole workspace.
-
-        Raises:
-            Unavailable: it has failed, which is no fault of the task's round.
-        """
-        try:
-            await self._executor.execute(task)
-        except (AgentError, BadInput, OSError) as error:
-            raise Unavailable(task.role, str(error), "It is retried") from error
 
     async def _wait_for_room(self, record: Record, task: Task) -> bool:
         """Hold back a new task while its job fills the gate's queue. Return whether it is still awaited.
@@ -335,11 +347,11 @@ class TaskHandler(Handler):
         except BadInput as invalid:
             payload = failure(task, str(invalid), refusal=Refusal.of(invalid))
         except Unavailable as unavailable:
-            if should_wait(task, unavailable):
+            if _settle_owner(task, unavailable) is FailureOwner.SERVICE:
                 raise
             payload = failure(task, str(unavailable), is_retryable=True)
         except OSError as error:
-            self._pauses.check_failure(task, str(error))
+            self._pauses.check_failure(task, error)
             if error.errno not in _EXHAUSTED:
                 raise
             raise Exhausted(error.strerror or type(error).__name__) from error
@@ -351,8 +363,12 @@ class TaskHandler(Handler):
         """Return the record of a task's outcome, and store it if the work was costly."""
         payload = await self._within_limits(task, payload)
         if isinstance(payload, Void | Unmerged):
-            self._pauses.check_failure(task, payload.reason)
+            current_relocation().check_cache()
+            self._pauses.check_failure(task)
             self._tracing.fail(type(payload).__name__)
+            payload = msgspec.structs.replace(payload, reason=with_workers(payload.reason))
+        else:
+            note_success(WHOLE_TASK)
         record = self._record(task, payload)
         try:
             self._writer.outgoing(record)
@@ -405,12 +421,18 @@ class TaskHandler(Handler):
             logger.warning("the result of task %s is not stored: %s", record.task_id, refused)
 
 
-def should_wait(task: Task, unavailable: Unavailable) -> bool:
-    """Return whether a task waits out an outage. Failures of git and the sandbox may be permanent."""
-    kind = kind_of(task.work)
-    if isinstance(unavailable, Paused) or kind.continues_round or unavailable.service in kind.waits_for:
-        return True
-    return not unavailable.service.startswith(("git", "Sandbox"))
+def _settle_owner(task: Task, error: Exception) -> FailureOwner:
+    """Return whether a failure is the work's or a service's.
+
+    Raises:
+        Relocated, CacheEmptied: it may be this worker's.
+    """
+    owners = owners_of(error, kind_of(task.work))
+    if owners.first is FailureOwner.WORKER:
+        suspect_worker(WHOLE_TASK, str(error))
+    elif owners.first is FailureOwner.WORK:
+        current_relocation().check_cache()
+    return owners.last
 
 
 async def is_awaited(workspaces: Workspaces, task: Task) -> bool:

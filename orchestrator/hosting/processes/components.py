@@ -7,10 +7,11 @@ lost.
 
 import asyncio
 import logging
+import math
 import os
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
@@ -37,6 +38,7 @@ from codeconvoy.workers.backoff import pause_after, sleep_unless
 from codeconvoy.workers.coding.programs.subscriptions import check_subscription
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.detector.gate_metrics import GateMetrics
+from codeconvoy.workers.disk_space import find_full_disk
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
@@ -245,13 +247,15 @@ class ComponentMaker:
         context = self._context(role, f"worker.{role}", health)
         attempts = RedisAttempts(fleet.redis, fleet.redis_prefix, context.group)
         leases = RedisLeases(fleet.redis, fleet.redis_prefix, context.group)
-        # A workspace stays with its service worker, which has its caches and the gate's runs.
-        loans = None if role in SERVICE_SLOTS else RedisLoans(fleet.redis, fleet.redis_prefix, context.group)
+        loans = RedisLoans(fleet.redis, fleet.redis_prefix, context.group)
         topic = fleet.topics.tasks(role)
         grace = fleet.settings.grace_seconds
         # On its user's own machine the whole fleet stops, and that user waits for it.
         pause_seconds = 0.0 if fleet.settings.own_machine else min(grace, MAX_PAUSE_SECONDS)
         limits = PoolLimits(slots=slots, grace_seconds=grace, pause_seconds=pause_seconds)
+        if role in SERVICE_ROLES:
+            # Unless it fails there, a workspace stays with its worker, which has caches and the gate's runs.
+            limits = replace(limits, slow_seconds=math.inf)
 
         def make() -> PoolEngine:
             return PoolEngine(
@@ -265,6 +269,7 @@ class ComponentMaker:
                 self._skip_grace,
                 pause.hold,
                 loans,
+                partial(find_full_disk, fleet.settings.written_folders),
             )
 
         return partial(_restarting, role, make, health, fleet.redact)

@@ -1,11 +1,20 @@
 """The pool engine's stores in memory."""
 
+import asyncio
 from collections.abc import Collection, Mapping, Sequence
 
 from typing_extensions import override
 
 from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, At, Attempt, Attempts
 from codeconvoy.workers.runtime.engine.leases import RELEASED, Lease, Leases
+from codeconvoy.workers.runtime.engine.loans import (
+    VALID_SECONDS,
+    Loan,
+    Loans,
+    Message,
+    SharingNews,
+    WorkerStatus,
+)
 
 
 class MemoryAttempts(Attempts):
@@ -75,3 +84,36 @@ class NoLeases(MemoryLeases):
     @override
     async def claim(self, partition: int, holder: str, keys: Collection[str], if_owner: str = "") -> bool:
         return False
+
+
+class MemoryLoans(Loans):
+    """Loans in memory. A worker gets one at a time."""
+
+    def __init__(self) -> None:
+        self._reports: dict[str, tuple[float, int, WorkerStatus | None]] = {}
+        self._messages: dict[str, list[Message]] = {}
+
+    def _others(self, worker: str) -> list[tuple[str, int, WorkerStatus | None]]:
+        since = asyncio.get_running_loop().time() - VALID_SECONDS
+        reports = self._reports.items()
+        return [(name, free, status) for name, (at, free, status) in reports if name != worker and at > since]
+
+    @override
+    async def exchange(self, worker: str, free: int, status: WorkerStatus | None = None) -> SharingNews:
+        self._reports[worker] = asyncio.get_running_loop().time(), free, status
+        others = self._others(worker)
+        statuses = {name: other for name, _, other in others if other}
+        return SharingNews(sum(slots for _, slots, _ in others), self._messages.pop(worker, []), statuses)
+
+    @override
+    async def lend(self, loan: Loan, among: Sequence[str] = ()) -> bool:
+        for name, free, status in self._others(loan.lender):
+            has_room = (name in among and status and status.room) if among else free
+            if has_room and name not in self._messages:
+                await self.send(name, loan)
+                return True
+        return False
+
+    @override
+    async def send(self, worker: str, message: Message) -> None:
+        self._messages.setdefault(worker, []).append(message)

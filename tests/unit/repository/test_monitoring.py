@@ -30,6 +30,7 @@ from tests.support.servers.prometheus import RULES, alerts, promtool
 PAGE = ROOT / "docs" / "reference" / "metrics.md"
 RUNBOOK = ROOT / "docs" / "guides" / "runbook.md"
 HEALTHY = {
+    'convoy_worker_sick{role="runner",host="build-1"}': "1x9 0x50",
     'convoy_healthy{component="orchestrator"}': "1x60",
     'convoy_healthy{component="projector"}': "1x60",
     'convoy_healthy{component="detector"}': "1x60",
@@ -63,6 +64,7 @@ FAULTS: Mapping[str, Mapping[str, str]] = {
         "convoy_oldest_undecided_proposal_seconds": "0+60x60",
         'convoy_proposals_total{outcome="landed"}': "7x60",
     },
+    "ConvoyWorkerSick": {'convoy_worker_sick{role="runner",host="build-2"}': "0x40 1 1 0x17"},
     "ConvoyGateStalled": {"convoy_gate_wait_seconds": "3000+60x60"},
     "ConvoyPartitionStopped": {'convoy_stopped_partitions{engine="detector"}': "1x60"},
     "ConvoyComponentMissing": {'convoy_healthy{component="detector"}': "1 1 stale"},
@@ -163,6 +165,9 @@ def test_each_alert_fires_for_its_fault_and_is_silent_without_one(tmp_path: Path
     cases += [case(name, fault, firing=[name]) for name, fault in FAULTS.items()]
     cases.append(case("a hanging component", HANGING, firing=["ConvoyComponentMissing"]))
     cases.append(case("an old release", OLD_RELEASE, firing=["ConvoyMixedVersions"]))
+    named = {"expr": "count by (host) (ALERTS)", "eval_time": "45m"}
+    host = {**named, "exp_samples": [{"labels": '{host="build-2"}', "value": 1}]}
+    cases.append(case("the sick host", FAULTS["ConvoyWorkerSick"], firing=[]) | {"promql_expr_test": [host]})
     file = tmp_path / "alerts.yml"
     file.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "tests": cases}))
     promtool("test", "rules", str(file))

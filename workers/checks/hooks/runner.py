@@ -30,11 +30,13 @@ from codeconvoy.workers.checks.runs.preparation import PrepareFailed, outcome_of
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.prepared.inputs import digest, select_inputs
 from codeconvoy.workers.prepared.prepared import Prepared
+from codeconvoy.workers.relocation import note_success, suspect_worker
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange
 
+HOOKS_STEP = "the trial of the hooks"
 MAX_SAMPLES = 30
 """The most files on which the hooks are tried before a job."""
 _EDITS = ".convoy-hook-edits"
@@ -118,12 +120,20 @@ class HookRunner:
 
     async def describe(self, tree: SnapshotTree) -> str:
         """Try the hooks on one file of each type, and return a line for the user on whether they run."""
+        if problem := await self._find_problem(tree):
+            suspect_worker(HOOKS_STEP, problem, partial(self._runs_again, tree))
+            return f"Warning: {self.warning(problem)}"
+        note_success(HOOKS_STEP)
+        return f"Hooks: {self.hooks!r} runs on each agent's changed files"
+
+    async def _find_problem(self, tree: SnapshotTree) -> str:
         before = tree.changed(dict.fromkeys(_samples(tree.committed.keys() & tree.files.keys())))
         result = await self._run(before, tree)
         problem = result.problem or _missing_tool(result)
-        if problem := problem or (result.refusal and await self._problem_without_change(tree)):
-            return f"Warning: {self.warning(problem)}"
-        return f"Hooks: {self.hooks!r} runs on each agent's changed files"
+        return problem or (result.refusal and await self._problem_without_change(tree))
+
+    async def _runs_again(self, tree: SnapshotTree) -> bool:
+        return not await replace(self, commands=self.commands.for_self_test())._find_problem(tree)
 
     def warning(self, problem: str) -> str:
         return f"the hooks can't run, so changes land without {self.hooks!r}: {problem}"

@@ -8,18 +8,21 @@ from functools import partial
 from msgspec.structs import replace
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, NotStarted
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Planned, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PlanWork, ReviewWork, Task, TestWork
 from codeconvoy.workers.agents.contract import Plan
+from codeconvoy.workers.coding.programs.self_test import does_program_start
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns, Tools
 from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
 from codeconvoy.workers.coding.rounds.editing import edit
 from codeconvoy.workers.coding.rounds.reviewing import add_tests, review
 from codeconvoy.workers.coding.turns.activities import Activity
+from codeconvoy.workers.coding.turns.agent_run import START_STEP
 from codeconvoy.workers.coding.wording.plan_format import parse_plan, plan_message
 from codeconvoy.workers.llm.provider import CallFailed, Failure, Origin
+from codeconvoy.workers.relocation import suspect_worker
 from codeconvoy.workers.tasks.agent_work.executor import TaskAgent
 from codeconvoy.workers.tasks.agent_work.proposals import proposal_of
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
@@ -73,6 +76,10 @@ class CodingAgent(TaskAgent):
                 began = time.monotonic()
                 proposed = await _with_warnings(do, AgentRuns(self._tools, task, log))
                 return replace(proposed, seconds=time.monotonic() - began)
+        except NotStarted as error:
+            self_test = partial(does_program_start, self._tools.program, self._tools.preparations.policy)
+            suspect_worker(START_STEP, str(error), self_test)
+            raise
         except CallFailed as failed:
             if failed.failure is Failure.QUOTA:
                 self._unpaid.append((task.job_id, failed.reason))

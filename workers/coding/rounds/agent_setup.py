@@ -21,11 +21,12 @@ from codeconvoy.workers.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.checkouts.sandboxed_git import SandboxedGit
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checks.check_setup import CheckSetup
-from codeconvoy.workers.checks.hooks.runner import HookRunner
-from codeconvoy.workers.checks.preflight.preflight import check_directory
+from codeconvoy.workers.checks.hooks.runner import HOOKS_STEP, HookRunner
+from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, check_directory
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.checks.whole_check import passes_again
 from codeconvoy.workers.coding.programs.managed_settings import install_managed_settings
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
@@ -45,6 +46,12 @@ from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+from codeconvoy.workers.relocation import (
+    current_relocation,
+    has_failed_elsewhere,
+    note_success,
+    suspect_worker,
+)
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.forwarding import Forwarding
@@ -57,6 +64,8 @@ from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 HOOKS_SHARE = 6
 """The time limit for a run of the hooks is the task's time limit divided by this number."""
+PREPARE_STEP = "prepare"
+SERVICES_STEP = "the start of the services"
 MAX_MEASURED = 256
 """The number of jobs for which a worker remembers the durations of the check."""
 
@@ -84,6 +93,8 @@ class Tools:
     folders: tuple[Path, ...] = ()
     job_checks: LRUCache[str, JobChecks] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
     """What is known of each job's check, by the job's id."""
+    tried_hooks: LRUCache[str, None] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
+    """The ids of the jobs whose hooks were tried on this worker."""
 
     @property
     def held(self) -> HeldProposals:
@@ -122,7 +133,8 @@ class AgentRuns:
         tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)
         check_directory(tree, task.directory)
         # This reference must outlive the sandbox: it holds the lock that prevents eviction from the cache.
-        prepared = await self._run_prepare(tree)
+        prepared = await self._prepare_or_relocate(tree)
+        await self._try_hooks(tree)
         warm = await tools.preparations.warm_start(task.prepare, tree, prepared, directory=task.directory)
         prepared = warm.files
         opening = sandbox_for(tree, tools.preparations.policy, self._limits(), self.commands.log, prepared)
@@ -264,7 +276,10 @@ class AgentRuns:
             await project.start_services(self.task.services, self.task.directory)
         except ServiceFailed as failed:
             if not has_edits:
+                suspect_worker(SERVICES_STEP, failed.cause)
                 raise AgentError(f"no agent was started, because {failed.reason}", retryable=True) from failed
+        else:
+            note_success(SERVICES_STEP)
 
     def _limits(self) -> Limits:
         program = self.tools.program
@@ -277,6 +292,30 @@ class AgentRuns:
             processes=program.processes,
             file_bytes=program.memory_bytes,
         )
+
+    async def _try_hooks(self, tree: SnapshotTree) -> None:
+        """Try a job's hooks once, if the task could move. After the agent's turn, it would be too late."""
+        task = self.task
+        if not (task.hooks and kind_of(task.work).is_authored):
+            return
+        is_due = task.job_id not in self.tools.tried_hooks and current_relocation().is_possible
+        if is_due or has_failed_elsewhere(HOOKS_STEP):
+            try:
+                await HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE).describe(
+                    tree
+                )
+            finally:
+                self.tools.tried_hooks[task.job_id] = None
+
+    async def _prepare_or_relocate(self, tree: SnapshotTree) -> Prepared | None:
+        try:
+            prepared = await self._run_prepare(tree)
+        except AgentError as error:
+            commands = self.commands.with_setup(check="", check_report="")
+            suspect_worker(PREPARE_STEP, error.reason, partial(passes_again, commands, tree, CHECK_SECONDS))
+            raise
+        note_success(PREPARE_STEP)
+        return prepared
 
     async def _run_prepare(self, tree: SnapshotTree) -> Prepared | None:
         """Run `prepare` for an agent. If a landed change has broken it, the agent gets the base's result."""

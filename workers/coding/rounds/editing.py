@@ -20,7 +20,7 @@ from functools import partial
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, Outage, Refused, TooLarge, Unavailable
+from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.proposals import LeftOut, Proposed, ScriptRun, StoredResult
 from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.tasks import EditWork
@@ -222,9 +222,10 @@ class EditRound:
         return outcome
 
     async def _judge_turn(self, ended: Ended) -> Reconciled | Asked | Objection:
+        self._is_unjudged = False
         try:
             return await self._judge.judge(ended)
-        except Outage:
+        except (Unavailable, OSError):  # the task waits or moves
             self._is_unjudged = True
             raise
 

@@ -20,6 +20,7 @@ from codeconvoy.workers.coding.programs.instructions import install_instructions
 from codeconvoy.workers.coding.programs.presets import PresetValues, start_of
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.programs.program import AgentProgram
+from codeconvoy.workers.coding.programs.self_test import does_program_start
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from codeconvoy.workers.coding.turns.agent_conversation import AgentConversation
 from codeconvoy.workers.coding.turns.failures import ObjectedTurns, Objection, failure_of
@@ -33,11 +34,15 @@ from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs
 from codeconvoy.workers.disk_space import find_full_disk, retry_with_room
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
+from codeconvoy.workers.relocation import current_relocation, note_success, suspect_worker
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 MAX_TURNS = 3
 """A round ends after this many failed turns."""
+START_SECONDS = 20.0
+"""A program that fails within this time, and before any model call, may be broken on this worker."""
+START_STEP = "the start of the agent"
 PLACEHOLDER_KEY = "convoy"
 _SLASH_COMMAND = re.compile(r"/[\w:.-]+(?:\s|$)")
 
@@ -116,11 +121,17 @@ class AgentRun:
         preset = self.program.preset
         turns = ObjectedTurns()
         while turns.failed < MAX_TURNS:
+            usage = self.usage
+            began = time.monotonic()
+            is_first_turn = not self.has_started
             ended = await self._run_turn(description, message, news)
             if failure := failure_of(preset, ended):
                 if self.calls.cut_by:
                     raise AgentError(f"{self.calls.cut_by}. {failure.reason}", retryable=True)
+                if self.usage == usage and time.monotonic() - began < START_SECONDS:
+                    self._suspect_program(failure.reason, is_first_turn=is_first_turn)
                 raise failure
+            note_success(START_STEP)
             verdict = await retry_with_room(partial(judge, ended), self.folders)
             if not isinstance(verdict, Objection):
                 return verdict
@@ -130,6 +141,11 @@ class AgentRun:
             fault = objection.phrase if objection.is_fault or objection.check_cause else ""
             await self.reporter.show_fault(fault)
         raise turns.error_for(objection, ended, preset.title, self.task.task_id)
+
+    def _suspect_program(self, reason: str, *, is_first_turn: bool) -> None:
+        if is_first_turn and current_relocation().is_possible:
+            self.has_started = False  # with a draft, the next agent would be told to continue earlier work
+        suspect_worker(START_STEP, reason, partial(does_program_start, self.program, self.sandbox.policy))
 
     @property
     def usage(self) -> Usage | None:
@@ -277,6 +293,8 @@ class AgentRun:
         """
         if self.calls.failure is not None:
             raise self.calls.failure
+        if self.calls.spent:
+            note_success(START_STEP)
         self.conversation.note_session(progress)
         collected = await self.checkout.collect()
         self._loops.edits = {edit.path: edit.after for edit in collected.edits}

@@ -17,7 +17,15 @@ from gidgethub.sansio import format_url
 from typing_extensions import override
 
 from codeconvoy.schemas import decoding
-from codeconvoy.schemas.errors import BadInput, NoAnswer, Outage, RateLimited, Unavailable, Unreachable
+from codeconvoy.schemas.errors import (
+    BadInput,
+    GitUnavailable,
+    NoAnswer,
+    Outage,
+    RateLimited,
+    Unavailable,
+    Unreachable,
+)
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.workers.git.forge.hosts import ForgeHost, ForgeKind
 from codeconvoy.workers.redact import PATTERN_REDACTOR
@@ -179,7 +187,9 @@ class ForgeApi(GitHubAPI):
         try:
             return await self.host.token.get_async(refused)
         except Unavailable as error:  # a watch waits for it as for the forge
-            raise Unavailable(SERVICE, f"{self.host.token_source}: {error.reason}", error.remedy) from error
+            raise GitUnavailable(
+                SERVICE, f"{self.host.token_source}: {error.reason}", error.remedy
+            ) from error
 
     def _authorization(self, token: str) -> dict[str, str]:
         # GitLab's own header, PRIVATE-TOKEN, would follow a redirect to another host.

@@ -11,7 +11,7 @@ from urllib.parse import quote
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import ReviewState
 from codeconvoy.workers.git.forge.actions_log import up_to_last_error
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal, missing_log, skipping
@@ -134,7 +134,7 @@ class GiteaForge(RestForge):
         while (await self._api.read(self._path, _Content)).empty:
             if (seconds := next(pauses, None)) is None:
                 reason = f"{self.url} is empty, or Gitea has not processed its first push yet"
-                raise Unavailable(SERVICE, reason, f"Push {base}, or try again later")
+                raise GitUnavailable(SERVICE, reason, f"Push {base}, or try again later")
             await self._api.sleep(seconds)
         await super().check_access(base)
 

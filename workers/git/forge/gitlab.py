@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewState
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
@@ -286,7 +286,7 @@ class GitLabForge(Forge):
                     raise
                 if (seconds := next(waits, None)) is None:
                     reason = f"{head} does not show the branch {branch} {sum(_BRANCH_WAITS)} s after its push"
-                    raise Unavailable(SERVICE, reason, "Wait until GitLab shows it") from refusal
+                    raise GitUnavailable(SERVICE, reason, "Wait until GitLab shows it") from refusal
             await self._api.sleep(seconds)
 
     @override

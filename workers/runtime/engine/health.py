@@ -37,6 +37,8 @@ class Health:
     interruption: str = ""
     """The cause of the last restart, until the engine makes progress."""
     interrupted_at: float = 0.0
+    sickness: str = ""
+    """Why the worker has left its consumer group. It is not ready, and a restart would not help."""
 
     def __post_init__(self) -> None:
         self.turned_at = self.clock()
@@ -76,7 +78,8 @@ class Health:
 
     def problems(self) -> tuple[str, ...]:
         stopped = (f"{at.topic}/{at.partition} is stopped: {why}" for at, why in self.stopped.items())
-        return (*stopped, *self.stall_reasons())
+        sickness = (self.sickness,) if self.sickness else ()
+        return (*stopped, *sickness, *self.stall_reasons())
 
     def stall_reasons(self) -> tuple[str, ...]:
         """Return why the engine as a whole makes no progress. While one partition is stopped, the others go

@@ -3,7 +3,7 @@
 A lane is idle, ready, blocked until a time (a retry: its key waits, no slot does), or running. A
 lane whose partition is taken away keeps its running task as a tombstone until that has really
 ended, so that a partition that comes back does not run a key twice at once. A lane whose key another
-worker has leased is not ready until that is released.
+worker has leased is not ready until that is released. Nor is one whose task has to move to another worker.
 """
 
 import asyncio
@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.topics import JOB_HEADER, OWNER_HEADER, PRIORITY_HEADER
+from codeconvoy.workers.relocation import FailedTry
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, Attempt
 from codeconvoy.workers.runtime.engine.done_offsets import Offsets
@@ -20,6 +21,8 @@ from codeconvoy.workers.runtime.engine.turns import SlotShare, Turns
 
 Key = tuple[int, str]
 """Partition and record key."""
+RESERVE_SLOTS = 1
+"""Further slots for tasks that have failed elsewhere. A busy worker would otherwise never try one."""
 _OVERHEAD_BYTES = 2_000
 """About the memory that a waiting task takes besides its record's value."""
 
@@ -60,6 +63,9 @@ class Delivery:
     """The task's outputs are on the log."""
     is_lent: bool = False
     """The task was lent, and has no receipt. It may have killed its borrower, so it is not lent again."""
+    failed_tries: tuple[FailedTry, ...] = ()
+    must_move: bool = False
+    """The task has failed here, and waits for another worker."""
 
     @property
     def at(self) -> tuple[int, int]:
@@ -115,6 +121,7 @@ class Lanes:
         self._lanes: dict[Key, Lane] = {}
         self._ready = Turns[Lane]()
         self._suspects: deque[Lane] = deque()
+        self._moving: dict[Key, Lane] = {}
         self._blocked: list[tuple[float, int, Lane]] = []
         self._pushed = 0
         self.running = 0
@@ -202,10 +209,11 @@ class Lanes:
         lent = None
         while lent is None and self.running >= self._slots and (lane := self._ready.next()) is not None:
             lane.is_queued = False
-            if lane.waiting[0].is_lent or lane.waiting[0].outputs is not None:
+            first = lane.waiting[0]
+            if first.is_lent or first.failed_tries or first.outputs is not None:
                 kept.append(lane)
             else:
-                lent = lane.waiting[0]
+                lent = first
                 lent.is_lent = True
                 self._ready.move_back(lent.share)
         for lane in reversed(kept):
@@ -229,17 +237,47 @@ class Lanes:
 
     def borrow(self, delivery: Delivery) -> Lane | None:
         """Give another worker's task a spare slot, if there is one. It counts as running from then on."""
-        if not self.spare_slots or delivery.key in self._lanes:
+        room = self.room_for_failed if delivery.failed_tries else self.spare_slots
+        if not room or delivery.key in self._lanes:
             return None
         self.add(delivery)
-        return self.next()
+        lane = self._lanes[delivery.key]
+        self._ready.discard(lane)
+        return self._begin(lane)
+
+    def relocate(self, lane: Lane) -> None:
+        """Free the slot of a task that has failed here, and keep the task for another worker."""
+        delivery = self._release(lane)
+        delivery.must_move = True
+        self._put_back(lane, delivery)
+
+    def to_relocate(self) -> list[Delivery]:
+        """Return the tasks that must move, unless they are leased or wait for a retry."""
+        self._moving = {
+            key: lane for key, lane in self._moving.items() if lane.waiting and lane.waiting[0].must_move
+        }
+        due = (lane.waiting[0] for lane in self._moving.values() if lane.blocked_until is None)
+        return [delivery for delivery in due if delivery.assignment.is_free(delivery.record.key)]
+
+    def keep(self, delivery: Delivery) -> None:
+        """Let a task that had to move run here after all."""
+        delivery.must_move = False
+        if lane := self._lanes.get(delivery.key):
+            self._queue(lane, is_first=True)
+
+    @property
+    def room_for_failed(self) -> int:
+        """The number of tasks that may start now because they have failed on another worker."""
+        if self._suspects or self._is_alone:
+            return 0
+        return max(0, self._slots + RESERVE_SLOTS - self.running)
 
     @property
     def spare_slots(self) -> int:
         """The free slots that no task of this engine waits for."""
         if self._ready or self._suspects or self._is_alone:
             return 0
-        return self._slots - self.running
+        return max(0, self._slots - self.running)
 
     @property
     def unblocks_at(self) -> float | None:
@@ -326,6 +364,8 @@ class Lanes:
             return
         if not lane.waiting:
             self._sweep(lane)
+        elif lane.waiting[0].must_move:
+            self._moving[lane.key] = lane
         elif lane.waiting[0].assignment.is_free(lane.key[1]):
             lane.is_queued = True
             if lane.waiting[0].attempt.is_suspect:

@@ -1,13 +1,14 @@
 """Carries lent tasks and their receipts between the workers of a role. A lost message only costs time."""
 
-from collections.abc import Sequence
-from typing import Protocol
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, Protocol
 
 import msgspec
 from redis.asyncio import Redis
 from typing_extensions import override
 
 from codeconvoy.schemas import decoding
+from codeconvoy.workers.relocation import FailedTry
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 VALID_SECONDS = 6
@@ -28,6 +29,7 @@ class Loan(msgspec.Struct, frozen=True, tag=True):
     key: bytes
     value: bytes
     headers: dict[str, bytes]
+    failed_tries: tuple[FailedTry, ...] = ()
 
 
 class Receipt(msgspec.Struct, frozen=True, tag=True):
@@ -36,23 +38,52 @@ class Receipt(msgspec.Struct, frozen=True, tag=True):
     holder: str
     is_done: bool
     """The task's outputs are on the log."""
+    failed_tries: tuple[FailedTry, ...] = ()
+
+
+class StepSucceeded(msgspec.Struct, frozen=True, tag=True):
+    """The step for which a task has left the recipient has succeeded on another worker."""
+
+    partition: int
+    offset: int
+    instance: str
+
+
+Message = Loan | Receipt | StepSucceeded
+
+
+class WorkerStatus(msgspec.Struct, frozen=True):
+    """The report of a worker that takes failed tasks. One that stops, or runs an older version, has none."""
+
+    instance: str
+    is_sick: bool
+    room: int
+    """The number of failed tasks that it can start now."""
+
+
+class SharingNews(NamedTuple):
+    """The free slots of all other workers, a worker's messages, and the others' statuses by name."""
+
+    free: int
+    messages: Sequence[Message]
+    others: Mapping[str, WorkerStatus]
 
 
 class Loans(Protocol):
     """The free slots and the messages of a role's workers. Every call may raise Unavailable."""
 
-    async def exchange(self, worker: str, free: int) -> tuple[int, Sequence[Loan | Receipt]]:
+    async def exchange(self, worker: str, free: int, status: WorkerStatus | None = None) -> SharingNews:
         """Report a worker's free slots. Return those of all others, and take its messages."""
         ...
 
-    async def lend(self, loan: Loan) -> bool:
-        """Send a task to a worker with a free slot. Return False if there is none."""
+    async def lend(self, loan: Loan, among: Sequence[str] = ()) -> bool:
+        """Send a task to a worker with a free slot, or to one with room `among` these. False: none has."""
         ...
 
-    async def send_receipt(self, lender: str, receipt: Receipt) -> None: ...
+    async def send(self, worker: str, message: Message) -> None: ...
 
 
-# A hash holds a JSON object for each worker: its free slots, its messages, and the server's time.
+# A hash holds a JSON object for each worker: its free slots, status and messages, and the server's time.
 _READ = """
 local now, all, workers = tonumber(redis.call('TIME')[1]), redis.call('HGETALL', KEYS[1]), {}
 for i = 1, #all, 2 do
@@ -69,16 +100,33 @@ local function send(name, message)
 end
 """
 _EXCHANGE = """
-local messages, others = {}, 0
+local messages, others, statuses = {}, 0, {}
 for name, worker in pairs(workers) do
-  if name == ARGV[2] then messages = worker.messages else others = others + worker.free end
+  if name == ARGV[2] then
+    messages = worker.messages
+  else
+    others = others + worker.free
+    statuses[name] = worker.status
+  end
 end
 local free = math.max(0, ARGV[3] - #messages)
-redis.call('HSET', KEYS[1], ARGV[2], cjson.encode({time = now, free = free, messages = {}}))
+local status = ARGV[4] ~= 'null' and cjson.decode(ARGV[4]) or nil
+if status then status.room = math.max(0, status.room - #messages) end
+redis.call('HSET', KEYS[1], ARGV[2], cjson.encode({time = now, free = free, status = status, messages = {}}))
 redis.call('EXPIRE', KEYS[1], ARGV[1])
-return {others, messages}
+return {others, messages, cjson.encode(statuses)}
 """
 _LEND = """
+for i = 4, #ARGV do
+  local worker = workers[ARGV[i]]
+  if worker and worker.status and worker.status.room > 0 then
+    worker.status.room = worker.status.room - 1
+    worker.free = math.max(0, worker.free - 1)
+    send(ARGV[i], ARGV[3])
+    return 1
+  end
+end
+if #ARGV > 3 then return 0 end
 for name, worker in pairs(workers) do
   if name ~= ARGV[2] and worker.free > 0 then
     worker.free = worker.free - 1
@@ -101,18 +149,24 @@ class RedisLoans(Loans):
         self._send = redis.register_script(_READ + _SEND)
 
     @override
-    async def exchange(self, worker: str, free: int) -> tuple[int, Sequence[Loan | Receipt]]:
+    async def exchange(self, worker: str, free: int, status: WorkerStatus | None = None) -> SharingNews:
         with unavailable_on_error():
-            others, messages = await self._exchange(keys=self._keys, args=[VALID_SECONDS, worker, free])
-        return others, decoding.from_json(b"[%s]" % b",".join(messages), type=list[Loan | Receipt])
+            others, messages, statuses = await self._exchange(
+                keys=self._keys, args=[VALID_SECONDS, worker, free, msgspec.json.encode(status)]
+            )
+        return SharingNews(
+            others,
+            decoding.from_json(b"[%s]" % b",".join(messages), type=list[Message]),
+            decoding.from_json(statuses, type=dict[str, WorkerStatus]),
+        )
 
     @override
-    async def lend(self, loan: Loan) -> bool:
+    async def lend(self, loan: Loan, among: Sequence[str] = ()) -> bool:
         message = msgspec.json.encode(loan)
         with unavailable_on_error():
-            return bool(await self._lend(keys=self._keys, args=[VALID_SECONDS, loan.lender, message]))
+            return bool(await self._lend(keys=self._keys, args=[VALID_SECONDS, loan.lender, message, *among]))
 
     @override
-    async def send_receipt(self, lender: str, receipt: Receipt) -> None:
+    async def send(self, worker: str, message: Message) -> None:
         with unavailable_on_error():
-            await self._send(keys=self._keys, args=[VALID_SECONDS, lender, msgspec.json.encode(receipt)])
+            await self._send(keys=self._keys, args=[VALID_SECONDS, worker, msgspec.json.encode(message)])

@@ -1,5 +1,6 @@
 """Prometheus metrics of the engines of a process. No job id or path is a label."""
 
+import socket
 from functools import cached_property
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
@@ -40,6 +41,12 @@ class Families:
             ["role", "state"],
             registry=registry,
         )
+        self.sick = Gauge(
+            "convoy_worker_sick",
+            "1 while a worker has a full disk, or fails where another one succeeds, else 0",
+            ["role", "host"],
+            registry=registry,
+        )
         self.task_seconds = Histogram(
             "convoy_task_seconds",
             "Seconds that an agent worked on a task",
@@ -78,6 +85,13 @@ class EngineMetrics:
             self._families.agents.labels(self._name, state) for state in ("working", "waiting", "stuck")
         )
         return working, waiting, stuck
+
+    @cached_property
+    def _sick(self) -> Gauge:
+        return self._families.sick.labels(self._name, socket.gethostname())
+
+    def show_sickness(self, *, is_sick: bool) -> None:
+        self._sick.set(float(is_sick))
 
     def show_agents(self, working: int, waiting: int, stuck: int) -> None:
         for gauge, count in zip(self._agents, (working, waiting, stuck), strict=True):

@@ -11,7 +11,7 @@ side by side:
 Tasks that finish out of order are in the commit's metadata (see `done_offsets`), so a crash repeats only the
 tasks in flight. A task that kills its process is found and given up (see `crash_counts`). Partitions come and
 go in `pool_rebalances`; running tasks outlast a stop in `grace_period`. A full engine lends tasks
-to free ones in `sharing`.
+to free ones in `sharing`. A sick one stays out of its consumer group while another is well (see `sickness`).
 """
 
 import asyncio
@@ -22,6 +22,7 @@ from functools import partial
 from typing import Any
 
 from codeconvoy.schemas.errors import BusError
+from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
@@ -40,9 +41,11 @@ from codeconvoy.workers.runtime.engine.handovers import AwaitedLeases, HeldLease
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lanes
 from codeconvoy.workers.runtime.engine.leases import Leases
 from codeconvoy.workers.runtime.engine.loans import Loans
+from codeconvoy.workers.runtime.engine.peers import Peers
 from codeconvoy.workers.runtime.engine.pool_rebalances import PoolRebalances
 from codeconvoy.workers.runtime.engine.pool_tasks import PoolTasks
 from codeconvoy.workers.runtime.engine.sharing import Sharing
+from codeconvoy.workers.runtime.engine.sickness import Sickness
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
 from codeconvoy.workers.runtime.engine.wakeup import woken_by
 
@@ -64,8 +67,12 @@ class PoolEngine:
         hurry: asyncio.Event | None = None,
         pause: Callable[[], bool] = lambda: True,
         loans: Loans | None = None,
+        find_fault: Callable[[], object] = lambda: None,
     ) -> None:
-        """`hurry` and `pause` are those of the `GracePeriod`. Without `loans`, it shares no tasks."""
+        """`hurry` and `pause` are those of the `GracePeriod`. Without `loans`, it shares no tasks.
+
+        `find_fault` is that of `Sickness`.
+        """
         self._handler = handler
         self._context = context
         self._topic = topic
@@ -78,6 +85,8 @@ class PoolEngine:
         self._lanes = Lanes(limits.slots)
         self._stops = Stops(context.bus, context.dead_letters, context.health, context.metrics)
         self._committer = Committer(self._assigned, attempts, limits.beat_seconds, self._commit)
+        self._held = HeldLeases(leases, context.instance, limits, self._committer.forget_starts)
+        self._peers = Peers(self._held.owner, context.instance, Sickness(find_fault), redact)
         tasks = PoolTasks(
             handler=handler,
             context=context,
@@ -87,12 +96,12 @@ class PoolEngine:
             attempts=attempts,
             committer=self._committer,
             stops=self._stops,
+            peers=self._peers,
             redact=redact,
             produce=self._produce,
             on_end=self._use_free_slot,
         )
         self._starter = tasks.starter
-        self._held = HeldLeases(leases, context.instance, limits, self._committer.forget_starts)
         self._awaited = AwaitedLeases(leases, self._held.owner, limits, self._assigned, self._start_freed)
         self._rebalances = PoolRebalances(
             context=context,
@@ -118,6 +127,7 @@ class PoolEngine:
             limits=limits,
             lanes=self._lanes,
             tasks=tasks,
+            peers=self._peers,
             held=self._held,
             awaited=self._awaited,
         )
@@ -136,11 +146,8 @@ class PoolEngine:
             stack.push_async_callback(self._handler.close)
             self._producer = context.bus.producer(f"{context.group}.{context.instance}")
             stack.push_async_callback(self._producer.close)
-            # Agents keep working while the broker is down, and their results are kept.
-            self._consumer = context.bus.consumer(
-                context.group, [self._topic], self._rebalances, context.instance, outlasts_outages=True
-            )
-            stack.push_async_callback(self._consumer.close)
+            self._join()
+            stack.push_async_callback(self._close_consumer)
             stack.push_async_callback(self._held.update)
             self._run_beside(stack, self._held.run())
             # An engine that is restarted in this process must not meet a task that has not ended yet.
@@ -151,9 +158,41 @@ class PoolEngine:
             self._run_beside(stack, self._report_waiting())
             if self._sharing:
                 self._run_beside(stack, self._sharing.run(partial(self._may_borrow, stop)))
-            with woken_by(stop, self._consumer):
-                await self._turn(stop.is_set, self._consumer)
+                self._run_beside(stack, self._peers.sickness.run())
+            await self._consume(stop)
             await self._finish()
+
+    def _join(self) -> None:
+        context = self._context
+        # Agents keep working while the broker is down, and their results are kept.
+        self._consumer = context.bus.consumer(
+            context.group, [self._topic], self._rebalances, context.instance, outlasts_outages=True
+        )
+
+    async def _close_consumer(self) -> None:
+        await self._consumer.close()
+
+    async def _consume(self, stop: asyncio.Event) -> None:
+        while not stop.is_set():
+            with woken_by(stop, self._consumer):
+                await self._turn(lambda: stop.is_set() or self._peers.should_leave, self._consumer)
+            if not stop.is_set():
+                await self._stay_out(stop)
+
+    async def _stay_out(self, stop: asyncio.Event) -> None:
+        """Leave the group until this worker is well, or no other is. Its running tasks keep their leases."""
+        instance = self._context.instance
+        logger.error("%s is sick, and leaves its consumer group: %s", instance, self._peers.own_fault)
+        await self._leave()
+        await self._rebalances.lost([assignment.at for assignment in self._assigned.values()])
+        self._metrics.lag.set(0)
+        while self._peers.should_leave and not stop.is_set():
+            self._check_helpers()
+            self._report_health(progressed=True)
+            await sleep_unless(stop, self._limits.idle_poll_seconds)
+        if not stop.is_set():
+            logger.warning("%s rejoins its consumer group", instance)
+            self._join()
 
     def _may_borrow(self, stop: asyncio.Event) -> bool:
         """A worker that is cut off from the broker has free slots, but can finish no task."""
@@ -286,6 +325,11 @@ class PoolEngine:
     def _report_health(self, *, progressed: bool) -> None:
         lanes = self._lanes
         self._metrics.show_agents(lanes.running, lanes.waiting - lanes.blocked, lanes.blocked)
+        peers = self._peers
+        self._metrics.show_sickness(is_sick=bool(peers.own_fault))
+        self._context.health.sickness = (
+            f"{peers.instance} is sick, and takes no tasks: {peers.own_fault}" if peers.should_leave else ""
+        )
         # A model may take minutes: a task in flight has a deadline of its own.
         is_at_work = lanes.running > 0 or any(assignment.leased for assignment in self._assigned.values())
         self._context.health.turned(progressed=progressed or is_at_work, behind=len(lanes) > 0)

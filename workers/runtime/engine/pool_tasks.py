@@ -5,9 +5,18 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
-from codeconvoy.schemas.errors import GateQueueFull, Paused, Refused, TooLarge, Unavailable, Undecodable
+from codeconvoy.schemas.errors import (
+    GateQueueFull,
+    Paused,
+    Refused,
+    Relocated,
+    TooLarge,
+    Unavailable,
+    Undecodable,
+)
 from codeconvoy.workers.backoff import pause_after
 from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.relocation import relocatable
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.bus.record_limits import check_limits
 from codeconvoy.workers.runtime.bus.tracing import carried, context_in
@@ -16,6 +25,7 @@ from codeconvoy.workers.runtime.engine.context import EngineContext
 from codeconvoy.workers.runtime.engine.crash_counts import Attempt, Attempts
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler, PoolLimits
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lane, Lanes
+from codeconvoy.workers.runtime.engine.peers import Peers
 from codeconvoy.workers.runtime.engine.starter import Starter
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
 
@@ -36,6 +46,7 @@ class PoolTasks:
         attempts: Attempts,
         committer: Committer,
         stops: Stops,
+        peers: Peers,
         redact: Redact,
         produce: Callable[[Sequence[Outgoing]], Awaitable[None]],
         on_end: Callable[[Delivery], None],
@@ -49,6 +60,7 @@ class PoolTasks:
         self._attempts = attempts
         self._committer = committer
         self._stops = stops
+        self._peers = peers
         self._redact = redact
         self._produce = produce
         self._on_end = on_end
@@ -81,12 +93,25 @@ class PoolTasks:
         task = lane.task
         assert delivery is not None, "begun by `begin`"
         assert task is not None, "begun by `begin`"
+        relocation = self._peers.relocation_for(delivery)
+        clock = asyncio.get_running_loop().time
+        began = clock()
         try:
             if delivery.outputs is None:
-                delivery.outputs = await self._run_traced(delivery)
+                with relocatable(relocation):
+                    delivery.outputs = await self._run_traced(delivery)
+                if delivery.outputs and not relocation.has_failed:
+                    self._peers.sickness.note_success_here()
                 await self._note_end(delivery)
             await self._write(delivery, delivery.outputs)
+        except Relocated:
+            assert relocation.suspicion is not None, "`suspect_worker` has raised it"
+            self._peers.note_failure(delivery, relocation.suspicion, clock() - began)
+            await self._note_end(delivery)
+            if not delivery.assignment.is_ending:  # otherwise its lender or its new owner has it
+                self._lanes.relocate(lane)
         except OUTAGE_ERRORS as unavailable:
+            delivery.failed_tries = ()  # after a wait, every worker may do better
             await self._note_end(delivery)
             self._try_later(lane, unavailable)
         except Undecodable as undecodable:

@@ -4,16 +4,20 @@ The lender leases a task's key, and sends the record. The borrower runs it like 
 moved away (see `handovers`), and sends a receipt, for which the lender commits the offset. If either dies
 or a message is lost, the partition's owner gets the task once the lease has ended. Only slow tasks are lent.
 
+A task whose failure may be its worker's fault is lent in the same way, to a worker on which it has not
+failed yet (see `relocation`).
+
 Kafka's share groups would hand out single records, but in no order of keys, and librdkafka 2.16 can't renew
 the lock of a record whose task takes an hour.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import pause_after, sleep_unless
+from codeconvoy.workers.relocation import untried
 from codeconvoy.workers.runtime.bus.protocol import Record
 from codeconvoy.workers.runtime.bus.record_limits import key_bytes, key_text
 from codeconvoy.workers.runtime.engine.done_offsets import Offsets
@@ -21,7 +25,15 @@ from codeconvoy.workers.runtime.engine.handler import PoolLimits
 from codeconvoy.workers.runtime.engine.handovers import AwaitedLeases, HeldLeases
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lanes
 from codeconvoy.workers.runtime.engine.leases import Leases
-from codeconvoy.workers.runtime.engine.loans import Loan, Loans, Receipt
+from codeconvoy.workers.runtime.engine.loans import (
+    VALID_SECONDS,
+    Loan,
+    Loans,
+    Receipt,
+    StepSucceeded,
+    WorkerStatus,
+)
+from codeconvoy.workers.runtime.engine.peers import Peers
 from codeconvoy.workers.runtime.engine.pool_tasks import PoolTasks
 
 logger = logging.getLogger(__name__)
@@ -40,6 +52,7 @@ class Sharing:
         tasks: PoolTasks,
         held: HeldLeases,
         awaited: AwaitedLeases,
+        peers: Peers,
     ) -> None:
         self._loans = loans
         self._leases = leases
@@ -48,11 +61,12 @@ class Sharing:
         self._tasks = tasks
         self._held = held
         self._awaited = awaited
+        self._peers = peers
         self._lent: dict[str, Delivery] = {}
         """The tasks without a receipt, by the holder of their lease."""
         self._borrowed: dict[Delivery, Loan] = {}
-        self._receipts: list[tuple[str, Receipt]] = []
-        """The receipts to send, each with its lender."""
+        self._overdue: dict[Delivery, float] = {}
+        """When each moved task was first seen with neither a lease nor a receipt."""
         self._running: dict[Delivery, float] = {}
         """When each running task was first seen."""
         self._are_slow = False
@@ -61,8 +75,9 @@ class Sharing:
     def note_end(self, delivery: Delivery) -> None:
         """Report a free slot at once, and the end of a borrowed task."""
         if loan := self._borrowed.pop(delivery, None):
-            self._receipts.append((loan.lender, Receipt(loan.holder, delivery.is_written)))
-        if loan or (self._are_slow and self._lanes.spare_slots):
+            receipt = Receipt(loan.holder, delivery.is_written, delivery.failed_tries)
+            self._peers.outbox.append((loan.lender, receipt))
+        if loan or delivery.must_move or (self._are_slow and self._lanes.spare_slots):
             self._task_ended.set()
 
     async def run(self, may_borrow: Callable[[], bool]) -> None:
@@ -79,22 +94,50 @@ class Sharing:
             await sleep_unless(self._task_ended, pause)
 
     async def _share(self, may_borrow: Callable[[], bool]) -> None:
-        spare = self._lanes.spare_slots if may_borrow() else 0
-        free, messages = await self._loans.exchange(self._held.owner, spare)
+        peers = self._peers
+        fault = peers.sickness.reason
+        spare = self._lanes.spare_slots if may_borrow() and not fault else 0
+        status = WorkerStatus(peers.instance, bool(fault), self._lanes.room_for_failed)
+        free, messages, others = await self._loans.exchange(
+            self._held.owner, spare, status if may_borrow() else None
+        )
+        peers.update(others, fault)
         for message in messages:
             if isinstance(message, Receipt):
                 self._take_back(message)
+            elif isinstance(message, StepSucceeded):
+                peers.sickness.note_success_elsewhere((message.partition, message.offset), message.instance)
             else:
                 await self._borrow(message, may_borrow)
-        while self._receipts:
-            await self._loans.send_receipt(*self._receipts[0])
-            del self._receipts[0]
+        while peers.outbox:
+            await self._loans.send(*peers.outbox[0])
+            del peers.outbox[0]
+        await self._relocate()
         self._lent = {holder: lent for holder, lent in self._lent.items() if self._lanes.is_waiting(lent)}
         for _ in range(free if self._are_slow else 0):
             if (delivery := self._lanes.lend()) is None or not await self._lend(delivery):
                 break
 
-    async def _lend(self, delivery: Delivery) -> bool:
+    async def _relocate(self) -> None:
+        """Lend the tasks that have failed here. If no worker is left for one, it runs here again."""
+        now = asyncio.get_running_loop().time()
+        moving = self._lanes.to_relocate()
+        self._overdue = {lent: self._overdue.get(lent, now) for lent in moving if lent.is_lent}
+        full: set[str] = set()
+        for delivery in moving:
+            workers = untried(self._peers.candidates(), delivery.failed_tries)
+            if delivery.is_lent:
+                if now - self._overdue[delivery] > VALID_SECONDS:  # a receipt may follow the lease's end
+                    delivery.failed_tries = ()
+                    self._lanes.keep(delivery)
+            elif not workers:
+                self._lanes.keep(delivery)
+            elif not (full.issuperset(workers) or delivery.assignment.is_ending):
+                delivery.is_lent = True
+                if not await self._lend(delivery, workers):
+                    full.update(workers)
+
+    async def _lend(self, delivery: Delivery, among: Sequence[str] = ()) -> bool:
         record = delivery.record
         owner = self._held.owner
         holder = self._held.new_holder()
@@ -106,11 +149,12 @@ class Sharing:
             key_bytes(record.key),
             record.value,
             dict(record.headers),
+            delivery.failed_tries,
         )
         self._lent[holder] = delivery
         with self._awaited.leasing(delivery.assignment, record.key):
             is_leased = await self._leases.claim(record.partition, holder, [record.key], owner)
-            if is_leased and await self._loans.lend(loan):
+            if is_leased and await self._loans.lend(loan, among):
                 return True
             delivery.is_lent = False
             await self._leases.release(record.partition, holder, [record.key])
@@ -119,14 +163,17 @@ class Sharing:
     async def _borrow(self, loan: Loan, may_borrow: Callable[[], bool]) -> None:
         record = Record(loan.topic, loan.partition, loan.offset, key_text(loan.key), loan.value, loan.headers)
         delivery = Delivery(record, Assignment(record.at, Offsets(0), is_ending=True), is_leased=True)
+        delivery.failed_tries = loan.failed_tries
         has_expired = await self._leases.renew(record.partition, loan.holder, [record.key])
-        if not has_expired and may_borrow() and (lane := self._lanes.borrow(delivery)):
+        is_able = may_borrow() and not self._peers.should_leave
+        if not has_expired and is_able and (lane := self._lanes.borrow(delivery)):
             logger.info("borrowing the task at partition %s, offset %s from %s", *delivery.at, loan.lender)
             self._borrowed[delivery] = loan
             self._tasks.begin(lane)
             self._held.adopt(lane, loan.holder)
         else:
-            self._receipts.append((loan.lender, Receipt(loan.holder, is_done=False)))
+            receipt = Receipt(loan.holder, is_done=False, failed_tries=loan.failed_tries)
+            self._peers.outbox.append((loan.lender, receipt))
             await self._leases.release(record.partition, loan.holder, [record.key])
 
     def _take_back(self, receipt: Receipt) -> None:
@@ -134,9 +181,14 @@ class Sharing:
         delivery = self._lent.pop(receipt.holder, None)
         if delivery is None or not self._lanes.is_waiting(delivery):
             return
+        has_failed_there = len(receipt.failed_tries) > len(delivery.failed_tries)
+        delivery.failed_tries = receipt.failed_tries
+        delivery.must_move = any(failed.worker == self._held.owner for failed in receipt.failed_tries)
         if receipt.is_done:
             self._lanes.take_back(delivery, None)
             self._tasks.commit(delivery)
+        elif has_failed_there:
+            self._lanes.take_back(delivery, asyncio.get_running_loop().time())
         else:
             delivery.retries += 1
             delay = pause_after(

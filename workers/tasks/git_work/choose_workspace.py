@@ -15,7 +15,7 @@ from typing import NamedTuple
 import msgspec
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.job_spec import workspace_for, workspace_of_owner
 from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.proposals import WorkspaceAdopted
@@ -145,7 +145,9 @@ async def enter_last_or_next(
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
             kept = f", with the kept work of {last.base.branch}" if last and carries_from else ""
             return entered._replace(start=f"starts {branch} from {ref}{kept}: {reason}", commit=source.commit)
-    raise Unavailable("git", f"other jobs keep opening workspaces on {asked.ref!a}", "Submit the job again")
+    raise GitUnavailable(
+        "git", f"other jobs keep opening workspaces on {asked.ref!a}", "Submit the job again"
+    )
 
 
 async def _stay(

@@ -12,7 +12,7 @@ import pygit2
 from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
+from codeconvoy.schemas.errors import BadInput, CheckedOut, GitUnavailable, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.gate_records import GateConfigured, GateSettings
 from codeconvoy.schemas.job_spec import TASK_SECONDS
@@ -164,7 +164,7 @@ async def take_in_ref(
     at = f"{ref} at {source.commit[:12]}"
     branch = view.base.branch
     if conflict == STILL_MERGING:
-        raise Unavailable("git", f"{at} is still being merged", "Is `convoy worker merge` running?")
+        raise GitUnavailable("git", f"{at} is still being merged", "Is `convoy worker merge` running?")
     if conflict:
         remedy = (
             f"Merge {ref} into {branch} with git or `convoy conflicts`, or use a new workspace and branch"

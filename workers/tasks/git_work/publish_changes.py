@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import msgspec
 import pygit2
 
-from codeconvoy.schemas.errors import BadInput, CheckedOut, Outage, Unavailable
+from codeconvoy.schemas.errors import BadInput, CheckedOut, GitUnavailable, Outage, Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import Proposed
@@ -101,7 +101,7 @@ async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork
                 red_branch = await _publish_red(access, view, work, source, published)
                 published = msgspec.structs.replace(published, red_branch=red_branch)
             return Proposed(snapshot=view.changes, result=published, role=GIT_ROLE, summary=left_out)
-    raise Unavailable("git", f"branch {view.base.branch!a} keeps moving", "Publish again")
+    raise GitUnavailable("git", f"branch {view.base.branch!a} keeps moving", "Publish again")
 
 
 async def _open(access: WorkspaceAccess, view: WorkspaceView) -> Source:

@@ -8,7 +8,7 @@ import asyncio
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import GitUnavailable
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import entry_at
 from codeconvoy.workers.result.merges import restoration_id
@@ -43,4 +43,4 @@ async def take_out_removed_work(access: WorkspaceAccess, name: str, source: Sour
         proposed = replace(proposed, summary=summary, message=summary)
         if reason := await access.propose(name, restoration_id(name, commit, number), proposed):
             reason = f"work that was removed from {view.base.ref} is still in {view.base.branch}: {reason}"
-            raise Unavailable("git", reason, "Submit the job again")
+            raise GitUnavailable("git", reason, "Submit the job again")

@@ -7,7 +7,7 @@ import msgspec
 import pygit2
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Published
@@ -38,7 +38,7 @@ async def read_branch(access: WorkspaceAccess, name: str, source: Source) -> tup
         view = await access.view(name)
         if view.published == before.published:
             return view, tip
-    raise Unavailable("git", f"branch {view.base.branch!a} keeps moving", "Try again")
+    raise GitUnavailable("git", f"branch {view.base.branch!a} keeps moving", "Try again")
 
 
 async def take_in_branch(

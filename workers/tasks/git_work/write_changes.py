@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import GitUnavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.git.commits import Landed, Rules, write_commits
@@ -97,7 +97,7 @@ async def _write_batch(
             if change.commit and change.commit not in source.repo:
                 reason = f"commit {change.commit[:12]}, which change {change.number} has taken in, is gone"
                 remedy = f"Push it again, to any branch. {how_to_get(lineage.workspace, changes)}"
-                raise Unavailable("git repository", reason, remedy)
+                raise GitUnavailable("git repository", reason, remedy)
             differences = incoming(source.repo, change.commit, heads) if change.commit else None
             if differences is None:
                 landed.append(Landed(change, contents[change.number]))

@@ -28,6 +28,14 @@ groups:
           summary: "{{ $labels.engine }} can't read a record, and has stopped {{ $value }} partitions there"
           runbook: docs/guides/runbook.md#a-partition-has-stopped
 
+      - alert: ConvoyWorkerSick
+        # A worker without a self-test returns on trial, which must not resolve the alert.
+        expr: max by (host, role) (max_over_time(convoy_worker_sick[5m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.role }} worker on {{ $labels.host }} has a full disk, or fails where others succeed"
+          runbook: docs/guides/runbook.md#a-worker-is-sick
+
       - alert: ConvoyComponentMissing
         expr: >
           absent(convoy_healthy{component="orchestrator"})

@@ -1,12 +1,13 @@
 """A worker waits out full disks, usage limits and outages, which cost its tasks neither rounds nor time."""
 
 import asyncio
+import errno
 from pathlib import Path
 
 import msgspec
 import pytest
 
-from codeconvoy.schemas.errors import AgentError, DiskFull, Unavailable
+from codeconvoy.schemas.errors import AgentError, DiskFull, Exhausted, Unavailable
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.proposals import Void
 from codeconvoy.schemas.tasks import EditWork, PublishWork
@@ -122,13 +123,16 @@ def test_a_failure_on_a_disk_that_has_filled_up_costs_no_round(full):
     virtually(run)
 
 
-@pytest.mark.parametrize(("role", "waits"), [("git", True), ("runner", False)])
-def test_git_waits_for_room_in_the_repository_but_a_sandbox_that_is_full_fails(full, role, waits):
+@pytest.mark.parametrize(("role", "error"), [("git", DiskFull), ("runner", Exhausted)])
+def test_a_full_disk_is_known_by_its_error_number_and_not_by_words(full, role, error):
+    def write(task):
+        raise OSError(errno.ENOSPC, "kein Platz")
+
     async def run():
-        world = PausingWorker(lambda task: Void(reason="write error: No space left on device"))
         task = msgspec.structs.replace(a_task(PublishWork()), role=role)
-        [outcome] = await asyncio.gather(world.do(task), return_exceptions=True)
-        assert isinstance(outcome, DiskFull) if waits else len(outcome) == 1
+        with pytest.raises(error):
+            await PausingWorker(write).do(task)
+        assert await PausingWorker(lambda task: Void(reason="No space left on device")).do(task)
 
     virtually(run)
 

@@ -14,6 +14,7 @@ from codeconvoy.schemas.errors import (
     CheckStillFails,
     Exhausted,
     FilesNotMerged,
+    GitUnavailable,
     OverBudget,
     Refused,
     TooLarge,
@@ -292,7 +293,10 @@ def _raises(error: Exception) -> Callable[[Task], ProposalPayload]:
                 refusal=Refusal(field="path", reason="gone", remedy="Name another"),
             ),
         ),
-        (Unavailable("git remote", "away", "Wait"), Void(reason="git remote: away. Wait", is_retryable=True)),
+        (
+            GitUnavailable("git remote", "away", "Wait"),
+            Void(reason="git remote: away. Wait", is_retryable=True),
+        ),
     ],
 )
 def test_a_task_that_fails_ends_its_round_with_the_reason(error: Exception, void: Void) -> None:
@@ -350,10 +354,10 @@ MERGE = MergeWork(proposal=2, merge=FIRST, files=("a",))
 @pytest.mark.parametrize(
     ("work", "error"),
     [
-        (PublishWork(), Unavailable("git remote", "away", "Wait")),
+        (PublishWork(), GitUnavailable("git remote", "away", "Wait")),
         (PublishWork(), Exhausted("No space left on device")),
-        (MERGE, Unavailable("git remote", "away", "Wait")),
-        (MERGE, Unavailable("git", "`git cat-file` took over 60 seconds", "Try again")),
+        (MERGE, GitUnavailable("git remote", "away", "Wait")),
+        (MERGE, GitUnavailable("git", "`git cat-file` took over 60 seconds", "Try again")),
         (MERGE, Unavailable("ruff", "it did not end in 10 s", "Is the machine overloaded?")),
         (MERGE, OSError(errno.ENOSPC, "No space left on device")),
         (MERGE, CallFailed(Failure.CONNECTION, "openai: connection refused, 3 times")),

@@ -1,0 +1,132 @@
+"""Lets a running task move to another worker, if a failure may be the fault of this one.
+
+Nothing in a failure shows that: a script whose tool is missing exits with any status. So code that is about
+to blame the work calls `suspect_worker` first. That raises `Relocated` if another worker can be tried, and
+otherwise returns, so that the failure counts. If the same step succeeds there, `note_success` reports that
+to the workers on which it has failed.
+
+The pool engine sets a `Relocation` for each task. Outside a task, these functions do nothing.
+"""
+
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+
+import msgspec
+
+from codeconvoy.schemas.errors import Relocated
+
+WHOLE_TASK = "the task"
+"""The step of a failure that no narrower one describes."""
+MAX_WORKERS = 3
+"""The most workers on which a task fails before its failure counts."""
+QUICK_SECONDS = 10.0
+"""A third worker is tried only if the task has failed on the first within this time."""
+
+SelfTest = Callable[[], Awaitable[bool]]
+"""Repeats a failed step without any cost or effect for its job, and returns whether it succeeds."""
+
+
+class FailedTry(msgspec.Struct, frozen=True):
+    """A step of a task that has failed on one worker."""
+
+    worker: str
+    instance: str
+    """The name of the worker's process, by default its host and process id."""
+    step: str
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class Suspicion:
+    """A failure for which a task has left this worker."""
+
+    step: str
+    reason: str
+    self_test: SelfTest | None = None
+
+
+@dataclass(slots=True)
+class Relocation:
+    """The link between one run of a task and its engine."""
+
+    earlier: Sequence[FailedTry] = ()
+    other_workers: Callable[[], Collection[str]] = tuple
+    on_success: Callable[[FailedTry], None] = lambda failed: None
+    """Receives each earlier try whose step has succeeded here."""
+    check_cache: Callable[[], None] = lambda: None
+    """Raises `CacheEmptied` if that explains a failure, which then needs no other worker."""
+    instance: str = ""
+    """The name of this worker's process."""
+    suspicion: Suspicion | None = None
+    has_failed: bool = False
+    decided: set[str] = field(default_factory=set)
+    """The steps that have failed or succeeded here."""
+
+    @property
+    def is_possible(self) -> bool:
+        was_slow = any(failed.seconds > QUICK_SECONDS for failed in self.earlier)
+        if was_slow or len(self.earlier) + 1 >= MAX_WORKERS:
+            return False
+        return bool(untried(self.other_workers(), self.earlier))
+
+
+_CURRENT = ContextVar[Relocation | None]("relocation", default=None)
+
+
+def untried(workers: Collection[str], tries: Sequence[FailedTry]) -> list[str]:
+    return sorted(set(workers).difference(failed.worker for failed in tries))
+
+
+@contextmanager
+def relocatable(relocation: Relocation) -> Iterator[None]:
+    token = _CURRENT.set(relocation)
+    try:
+        yield
+    finally:
+        _CURRENT.reset(token)
+
+
+def current_relocation() -> Relocation:
+    return _CURRENT.get() or Relocation()
+
+
+def suspect_worker(step: str, reason: str, self_test: SelfTest | None = None) -> None:
+    """Move the running task to another worker. Return if the failure of this step has to count instead.
+
+    Raises:
+        Relocated: another worker gets the task.
+        CacheEmptied: the task is repeated.
+    """
+    relocation = current_relocation()
+    relocation.check_cache()
+    relocation.has_failed = True
+    relocation.decided |= {step, WHOLE_TASK}
+    if relocation.is_possible:
+        relocation.suspicion = Suspicion(step, reason, self_test)
+        raise Relocated(step, reason)
+
+
+def has_failed_elsewhere(step: str) -> bool:
+    """Return whether the running task has come here because of this step, and has not yet repeated it."""
+    relocation = current_relocation()
+    return step not in relocation.decided and any(failed.step == step for failed in relocation.earlier)
+
+
+def with_workers(reason: str) -> str:
+    """Add to the reason of a failure the workers on which the running task has failed, if it has moved."""
+    relocation = current_relocation()
+    if not (relocation.earlier and relocation.has_failed):
+        return reason
+    instances = dict.fromkeys((*(failed.instance for failed in relocation.earlier), relocation.instance))
+    return f"{reason}\nTried on: {', '.join(instances)}"
+
+
+def note_success(step: str) -> None:
+    if has_failed_elsewhere(step):
+        relocation = current_relocation()
+        relocation.decided.add(step)
+        for failed in relocation.earlier:
+            if failed.step == step:
+                relocation.on_success(failed)

@@ -1,0 +1,63 @@
+"""A worker's view of the others of its role: which may take its failed tasks, and whether it may leave."""
+
+import logging
+from collections.abc import Mapping
+from dataclasses import replace
+
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.schemas.topics import JOB_HEADER
+from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.relocation import FailedTry, Relocation, Suspicion
+from codeconvoy.workers.runtime.engine.lanes import Delivery
+from codeconvoy.workers.runtime.engine.loans import Message, StepSucceeded, WorkerStatus
+from codeconvoy.workers.runtime.engine.sickness import Sickness
+
+logger = logging.getLogger(__name__)
+
+
+class Peers:
+    """The other workers of a role, as `Sharing` last read them, and the messages for them."""
+
+    def __init__(self, worker: str, instance: str, sickness: Sickness, redact: Redact) -> None:
+        self._worker = worker
+        self._redact = redact
+        self._others: Mapping[str, WorkerStatus] = {}
+        self.instance = instance
+        self.sickness = sickness
+        self.own_fault = ""
+        """Why this worker has last reported that it is sick; empty if it is well."""
+        self.outbox: list[tuple[str, Message]] = []
+        """The messages to send, each with its recipient."""
+
+    def update(self, others: Mapping[str, WorkerStatus], own_fault: str) -> None:
+        # An engine that was restarted still finds its former self for some seconds.
+        self._others = {name: other for name, other in others.items() if other.instance != self.instance}
+        self.own_fault = own_fault
+
+    @property
+    def should_leave(self) -> bool:
+        """Whether this worker is sick and another is well. So the last one stays, or returns."""
+        return bool(self.own_fault and self._well())
+
+    def candidates(self) -> list[str]:
+        """Return the workers that may take a failed task. If all are sick, their faults may differ."""
+        if self.own_fault and not self._well():
+            return list(self._others)
+        return self._well()
+
+    def relocation_for(self, delivery: Delivery) -> Relocation:
+        def report(failed: FailedTry) -> None:
+            if failed.worker != self._worker:
+                self.outbox.append((failed.worker, StepSucceeded(*delivery.at, self.instance)))
+
+        return Relocation(delivery.failed_tries, self.candidates, report, instance=self.instance)
+
+    def note_failure(self, delivery: Delivery, suspicion: Suspicion, seconds: float) -> None:
+        reason = " ".join(self._redact(suspicion.reason).split())[:MAX_CAUSE_CHARS]
+        logger.warning("trying another worker: %s fails on %s: %s", suspicion.step, self.instance, reason)
+        delivery.failed_tries += (FailedTry(self._worker, self.instance, suspicion.step, seconds),)
+        job = delivery.record.headers.get(JOB_HEADER, b"")
+        self.sickness.note_failure(delivery.at, job, replace(suspicion, reason=reason))
+
+    def _well(self) -> list[str]:
+        return [name for name, other in self._others.items() if not other.is_sick]

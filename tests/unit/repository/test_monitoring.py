@@ -165,7 +165,7 @@ def test_each_alert_fires_for_its_fault_and_is_silent_without_one(tmp_path: Path
     cases += [case(name, fault, firing=[name]) for name, fault in FAULTS.items()]
     cases.append(case("a hanging component", HANGING, firing=["ConvoyComponentMissing"]))
     cases.append(case("an old release", OLD_RELEASE, firing=["ConvoyMixedVersions"]))
-    named = {"expr": "count by (host) (ALERTS)", "eval_time": "45m"}
+    named = {"expr": 'count by (host) (ALERTS{alertstate="firing"})', "eval_time": "45m"}
     host = {**named, "exp_samples": [{"labels": '{host="build-2"}', "value": 1}]}
     cases.append(case("the sick host", FAULTS["ConvoyWorkerSick"], firing=[]) | {"promql_expr_test": [host]})
     file = tmp_path / "alerts.yml"

@@ -269,7 +269,7 @@ class ComponentMaker:
                 self._skip_grace,
                 pause.hold,
                 loans,
-                partial(find_full_disk, fleet.settings.written_folders),
+                partial(find_full_disk, fleet.settings.folders),
             )
 
         return partial(_restarting, role, make, health, fleet.redact)

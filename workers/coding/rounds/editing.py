@@ -225,8 +225,8 @@ class EditRound:
         self._is_unjudged = False
         try:
             return await self._judge.judge(ended)
-        except (Unavailable, OSError):  # the task waits or moves
-            self._is_unjudged = True
+        except Exception as error:  # the task waits, moves or is repeated, unless its round ends
+            self._is_unjudged = not isinstance(error, AgentError)
             raise
 
     async def _judge_draft(self) -> Reconciled | Asked | Objection | None:

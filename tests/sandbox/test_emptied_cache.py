@@ -1,11 +1,11 @@
-"""A job survives that its workers' cache is emptied, and its agent runs once."""
+"""A job survives that its workers' cache is emptied, and no finished turn is repeated."""
 
 import shutil
 
 import pytest
 
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
-from codeconvoy.workers.coding.rounds.turn_judge import TurnJudge
+from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.turn import AgentTurn
 from codeconvoy.workers.gate.checker import SandboxChecker
@@ -18,7 +18,7 @@ from tests.support.worlds.hosted_fleet import HostedFleet
 @pytest.fixture(scope="module")
 def shared(redis_server, tmp_path_factory):
     cache = tmp_path_factory.mktemp("cache")
-    environment = {**KEYS, "CONVOY_CACHE": str(cache)}
+    environment = {**KEYS, "CONVOY_OVERLAY_FILES": "1", "CONVOY_CACHE": str(cache)}
     directory = tmp_path_factory.mktemp("fleet")
     with HostedFleet(redis_server, directory, roles=SED_ROLE, environment=environment) as fleet:
         fleet.share(*CORE, "sed")
@@ -26,10 +26,15 @@ def shared(redis_server, tmp_path_factory):
 
 
 @pytest.mark.parametrize(
-    ("owner", "method"),
-    [(ProjectSandbox, "run"), (AgentRun, "_pending_messages"), (TurnJudge, "judge"), (SandboxChecker, "run")],
+    ("owner", "method", "starts"),
+    [
+        (ProjectSandbox, "run", 1),
+        (AgentRun, "_pending_messages", 2),  # the running agent has lost its files
+        (AgentCheck, "failure", 1),
+        (SandboxChecker, "run", 1),
+    ],
 )
-def test_it_costs_neither_a_round_nor_a_turn(shared, tmp_path, monkeypatch, owner, method):
+def test_it_costs_no_round(shared, tmp_path, monkeypatch, owner, method, starts):
     fleet, cache = shared
     emptied = []
     turns = []
@@ -56,4 +61,4 @@ def test_it_costs_neither_a_round_nor_a_turn(shared, tmp_path, monkeypatch, owne
         sed("sleep 2; echo '# more' >> calc.py"), check="git log -1", prepare="git log -1", max_rounds=1
     )
     assert files == {**FILES, "calc.py": FILES["calc.py"] + b"# more\n"}
-    assert (emptied, turns) == ([cache], ["turn"])
+    assert (emptied, turns) == ([cache], ["turn"] * starts)

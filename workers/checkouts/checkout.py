@@ -46,6 +46,8 @@ class Checkout:
         """
         self.path = path
         self._overlay = overlay
+        self.last_collected: Collected | None = None
+        """The latest result of `collect` since the last move."""
         self._work = CheckoutFiles(path, tree, overlay, git, outdated)
         self.commits = self._work.commits
         self._mover = Mover(self._work, newer)
@@ -91,6 +93,7 @@ class Checkout:
         collected = await collect(self._work, limit)
         if self._overlay is not None and not self._overlay.layer.is_on_disk:
             raise CacheEmptied
+        self.last_collected = collected
         return collected
 
     def find_ignored(self, collected: Collected) -> list[IgnoredFile]:
@@ -113,6 +116,7 @@ class Checkout:
             AgentError: the program has made too many files, or has filled its disk.
             Unavailable: the snapshot can't be read.
         """
+        self.last_collected = None
         moved = await self._mover.move_to(number, with_markers=with_markers, all_rules=all_rules)
         self.to_confirm = moved.to_confirm
         self.refusals = moved.refusals

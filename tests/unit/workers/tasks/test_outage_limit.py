@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.schemas.errors import Outage, Unavailable, Unreachable
+from codeconvoy.schemas.errors import NotStarted, Outage, Unavailable, Unreachable
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import ImportWork, PublishWork
 from codeconvoy.workers.git.source import mirror_of
@@ -70,4 +70,4 @@ def test_only_work_that_a_running_job_needs_is_paused(task, is_cancelled):
     jobs = SimpleNamespace(job=AsyncMock(return_value=SimpleNamespace(is_cancel_requested=is_cancelled)))
     with pytest.raises(Unavailable) as raised:
         asyncio.run(OutageLimit(failing, jobs).execute(task))
-    assert raised.type is Unavailable
+    assert raised.type is NotStarted

@@ -293,7 +293,7 @@ class EditRound:
             return await collect_unfinished(self.checkout)
         except CacheEmptied:
             collected = self.checkout.last_collected
-            if not self._is_unjudged or collected is None or collected.refused:
+            if not self._is_unjudged or collected is None or collected.left_out:
                 raise
             return collected, ()
 

@@ -75,7 +75,7 @@ def test_only_a_group_waits_for_the_verdict_of_a_slow_check(monkeypatch, group):
     job = spec(group=group, files=(), until="mypy .", check="make", task_deadline_seconds=900)
     world.say(submitted(job), JobAdmitted())
     world.imports()
-    preflight = AsyncMock()
+    preflight = AsyncMock(return_value=Checked(passed=True, executed=True, exit_code=0))
     monkeypatch.setattr(sandbox_tasks, "run_preflight", preflight)
     monkeypatch.setattr(sandbox_tasks, "with_hook_trial", AsyncMock())
     runner = MagicMock(_snapshots=AsyncMock(), _head=AsyncMock())

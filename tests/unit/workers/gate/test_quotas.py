@@ -176,7 +176,7 @@ def test_a_syntax_error_that_the_finder_hides_is_no_common_cause(tmp_path, edit,
                 return base.with_file("a.py", edit)
             return base
 
-        async def _run(self, stack, finder, tree, is_fresh=False):
+        async def _run(self, stack, finder, tree, is_fresh=False, is_head=False):
             if tree is base:
                 return world.count(files)
             return census_of([])

@@ -156,7 +156,9 @@ class SandboxTasks:
             checked = await run_preflight(commands, tree, seconds if task.terms.group else trial_seconds)
             if checked.is_red or not checked.executed:
                 suspect_worker(
-                    _CHECK_STEP, checked.reason, partial(passes_again, commands, tree, trial_seconds)
+                    _CHECK_STEP,
+                    checked.cause or checked.reason,
+                    partial(passes_again, commands, tree, trial_seconds),
                 )
                 checked = msgspec.structs.replace(checked, reason=with_workers(checked.reason))
             else:

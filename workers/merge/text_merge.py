@@ -7,7 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Literal, NamedTuple
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import GitUnavailable
 from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
@@ -68,11 +68,11 @@ def mark_text(sides: Sides, style: Style = "", labels: tuple[str, str] = LABELS)
         try:
             done = run_program(command, DEADLINE_SECONDS)
         except FileNotFoundError as missing:
-            raise Unavailable("git", "there is no such command", "Install git") from missing
+            raise GitUnavailable("git", "there is no such command", "Install git") from missing
         except ProgramTimeout as late:
-            raise Unavailable("git", str(late), "Is the machine overloaded?") from late
+            raise GitUnavailable("git", str(late), "Is the machine overloaded?") from late
     if done.status < 0:  # its output is incomplete
-        raise Unavailable("git", f"it was killed by signal {-done.status}", "Is there enough memory?")
+        raise GitUnavailable("git", f"it was killed by signal {-done.status}", "Is there enough memory?")
     if done.status > _MAX_CONFLICTS:
         return None
     return MarkedText(done.stdout, done.status)

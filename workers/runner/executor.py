@@ -13,6 +13,7 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, FindWork, FollowWork, GateWork, RunWork, Task, TrialWork
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.preflight.preflight import after_earlier_pass
+from codeconvoy.workers.checks.runs.cores import OWNER
 from codeconvoy.workers.gate.gate import Gate
 from codeconvoy.workers.runner.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
@@ -35,6 +36,7 @@ class RunnerTasks(Executor):
 
     @override
     async def execute(self, task: Task) -> Proposed | None:
+        OWNER.set(task.owner)
         match work := task.work:
             case GateWork():
                 await self.gate.serve(task.workspace, work.proposal)

@@ -86,3 +86,5 @@ class PoolLimits:
     """Tasks are lent to a free worker only if they take longer than this."""
     report_seconds: float = 5.0
     """The interval at which the handler is shown the waiting tasks."""
+    reserve_slots: int = 0
+    """Further slots, one for each owner who has no task in flight while all `slots` are taken."""

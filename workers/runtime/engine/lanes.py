@@ -116,8 +116,9 @@ def tasks_of(lanes: Iterable[Lane]) -> list["asyncio.Task[None]"]:
 class Lanes:
     """All keys of one engine."""
 
-    def __init__(self, slots: int) -> None:
+    def __init__(self, slots: int, reserve_slots: int = 0) -> None:
         self._slots = slots
+        self._reserve_slots = reserve_slots
         self._lanes: dict[Key, Lane] = {}
         self._ready = Turns[Lane]()
         self._suspects: deque[Lane] = deque()
@@ -161,6 +162,9 @@ class Lanes:
         if self._is_alone:
             return None
         if self.running < self._slots and (lane := self._ready.next()) is not None:
+            return self._begin(lane)
+        has_reserve = self.running < self._slots + self._reserve_slots
+        if has_reserve and (lane := self._ready.next_of_unserved_owner()) is not None:
             return self._begin(lane)
         return None
 

@@ -82,7 +82,7 @@ class PoolEngine:
         self._consumer: Consumer
         self._producer: Producer
         self._assigned: dict[int, Assignment] = {}
-        self._lanes = Lanes(limits.slots)
+        self._lanes = Lanes(limits.slots, limits.reserve_slots)
         self._stops = Stops(context.bus, context.dead_letters, context.health, context.metrics)
         self._committer = Committer(self._assigned, attempts, limits.beat_seconds, self._commit)
         self._held = HeldLeases(leases, context.instance, limits, self._committer.forget_starts)

@@ -121,11 +121,20 @@ class Turns(Generic[T]):
     def next(self) -> T | None:
         """Remove and return the item whose turn it is."""
         for without in (self._put_off, ()):
-            for priority in sorted(self._lines, reverse=True):
-                if (item := self._lines[priority].first(self._running, without)) is not None:
-                    self.discard(item)
-                    return item
+            if (item := self._take(without)) is not None:
+                return item
         self._put_off.clear()
+        return None
+
+    def next_of_unserved_owner(self) -> T | None:
+        """Remove and return the next item among the owners that have no slot."""
+        return self._take(self._running)
+
+    def _take(self, without: Container[_Group]) -> T | None:
+        for priority in sorted(self._lines, reverse=True):
+            if (item := self._lines[priority].first(self._running, without)) is not None:
+                self.discard(item)
+                return item
         return None
 
     def take_slot(self, share: SlotShare) -> None:

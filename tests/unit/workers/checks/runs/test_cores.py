@@ -4,7 +4,7 @@ import asyncio
 import os
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 
-from codeconvoy.workers.checks.runs.cores import Cores
+from codeconvoy.workers.checks.runs.cores import OWNER, Cores
 from tests.support.waits import WAIT_SECONDS
 
 
@@ -33,6 +33,27 @@ def test_a_third_check_waits_until_one_of_two_cores_is_free(tmp_path, monkeypatc
 
     asyncio.run(work())
     assert events == ["second ends", "third runs"]
+
+
+def test_an_owner_without_a_core_runs_one_command_at_a_time(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "sched_getaffinity", lambda pid: {0})
+    cores = Cores(tmp_path)
+    events = []
+
+    async def check():
+        OWNER.set("bob")
+        async with cores.reserve(nullcontext()):
+            events.append("starts")
+            await asyncio.sleep(0)
+            events.append("ends")
+
+    async def work():
+        OWNER.set("ann")
+        async with asyncio.timeout(WAIT_SECONDS), cores.reserve(nullcontext()):
+            await asyncio.gather(check(), check())
+
+    asyncio.run(work())
+    assert events == ["starts", "ends", "starts", "ends"]
 
 
 def test_a_check_with_a_deadline_stops_waiting_for_a_core(tmp_path, monkeypatch):

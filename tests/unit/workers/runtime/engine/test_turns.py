@@ -59,6 +59,18 @@ def test_long_tasks_win_no_more_slots_than_short_ones():
         assert job_of(lane) == "short"
 
 
+def test_one_owner_gets_all_slots_and_each_other_owner_one_of_the_reserve():
+    lanes = Lanes(4, reserve_slots=2)
+    queue(lanes, "a", "slow", 9, priority=5)
+    assert len(fill(lanes)) == 4
+    for owner in "bcd":
+        queue(lanes, owner, owner, 3)
+    begun = fill(lanes)
+    assert list(map(job_of, begun)) == ["b", "c"]
+    lanes.give_back(begun[0])
+    assert list(map(job_of, fill(lanes))) == ["d"]
+
+
 def test_priority_comes_before_fairness():
     lanes = Lanes(4)
     queue(lanes, "a", "plain", 9)

@@ -11,7 +11,7 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 
 OPERATOR = "operator"
-"""The principal of the person who runs `convoy` commands."""
+"""The principal of the person who runs `convoy` commands. Only Kafka's administrator deletes topics."""
 
 
 class Resource(StrEnum):
@@ -64,7 +64,7 @@ def rights_by_process(
     """Return the least rights with which each process can work, by the names of `access_by_process` and
     `operator`.
     """
-    operations = (Operation.READ, Operation.WRITE, Operation.CREATE, Operation.DELETE)
+    operations = (Operation.READ, Operation.WRITE, Operation.CREATE)
     return {
         **{
             name: _rights(topics, access)
@@ -72,7 +72,7 @@ def rights_by_process(
         },
         OPERATOR: (
             *_on_all(topics, Resource.TOPIC, *operations, Operation.DESCRIBE_CONFIGS),
-            *_on_all(topics, Resource.GROUP, Operation.DESCRIBE, Operation.DELETE),
+            *_on_all(topics, Resource.GROUP, Operation.DESCRIBE),
         ),
     }
 

@@ -88,6 +88,11 @@ def test_programs_that_submit_may_do_nothing_else() -> None:
     }
 
 
+def test_nobody_may_delete() -> None:
+    granted = {right.operation for rights in rights_by_process(TOPICS, ROLES).values() for right in rights}
+    assert Operation.DELETE not in granted
+
+
 def test_only_orchestrator_and_operators_may_create_topics() -> None:
     def creates(rights: tuple[Right, ...]) -> bool:
         return any(right.operation is Operation.CREATE for right in rights)

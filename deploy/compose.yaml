@@ -6,6 +6,9 @@
 # Repositories go into CONVOY_REPOSITORIES on the host (./repositories beside this file by default) and
 # are named as /repositories/NAME in a job. CONVOY_UID must own them: git refuses other people's.
 #   docker compose -f deploy/compose.yaml run --rm convoy run /repositories/job.yaml
+# Before you share the fleet, set its bounds (docs/guides/shared-fleet.md):
+#   export CONVOY_ALLOW_REPOSITORIES='/repositories/*' CONVOY_ALLOW_BRANCHES='convoy/*'
+#   export CONVOY_MAX_PRIORITY=10 CONVOY_MAX_OPEN_JOBS=20
 name: codeconvoy
 
 x-process: &process
@@ -22,6 +25,10 @@ x-process: &process
     CONVOY_CEILING_OWNER_DAY_USD: ${CONVOY_CEILING_OWNER_DAY_USD:-0}
     CONVOY_CEILING_FLEET_DAY_USD: ${CONVOY_CEILING_FLEET_DAY_USD:-0}
     CONVOY_ALLOW_CI: ${CONVOY_ALLOW_CI:-true}
+    CONVOY_ALLOW_REPOSITORIES: ${CONVOY_ALLOW_REPOSITORIES:-}
+    CONVOY_ALLOW_BRANCHES: ${CONVOY_ALLOW_BRANCHES:-}
+    CONVOY_MAX_PRIORITY: ${CONVOY_MAX_PRIORITY:-}
+    CONVOY_MAX_OPEN_JOBS: ${CONVOY_MAX_OPEN_JOBS:-}
     CONVOY_ROLES: /etc/codeconvoy/roles.toml
     CONVOY_CACHE: /var/cache/codeconvoy
     # Running agents get this long to finish when their container is stopped.

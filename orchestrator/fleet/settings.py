@@ -18,13 +18,15 @@ from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes
 from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import MAX_PARALLEL
+from codeconvoy.schemas.job_spec import MAX_PARALLEL, MAX_PRIORITY
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
+from codeconvoy.workers.git.allowed import AllowedPlaces, check_repository_pattern
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.linked_worktrees import main_worktree
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
+from codeconvoy.workers.roles.bounds import JobBounds
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
@@ -137,6 +139,7 @@ _SharedFile = Annotated[str, AfterValidator(_check_shared_file)]
 _Variable = Annotated[str, Field(pattern=r"\A[A-Za-z_]\w*(=.*)?\z")]
 _Dollars = Annotated[float, Field(ge=0, le=MAX_CEILING_USD, allow_inf_nan=False)]
 _Host = Annotated[str, AfterValidator(_check_host)]
+_Repository = Annotated[str, AfterValidator(check_repository_pattern)]
 _Url = Annotated[str, AfterValidator(_check_url)]
 
 
@@ -165,7 +168,7 @@ class Settings(BaseSettings):
     roles: Path | None = None
     """A TOML file with roles of one's own."""
     parallel: Annotated[int, Field(ge=0, le=MAX_PARALLEL)] = 0
-    """Agents that each worker runs at once, if that is more than its role's `concurrency`."""
+    """Tasks that each worker runs at once, if that is more than its role's `concurrency`."""
     data: Path = Field(default_factory=lambda: find_data())
     """The directory of `convoy up`: logs, a local broker's data, and fleet.json, which holds the addresses of
     broker and Redis if CONVOY_KAFKA and CONVOY_REDIS are not set."""
@@ -254,6 +257,14 @@ class Settings(BaseSettings):
     """The most that the jobs of one owner may spend in a day of UTC; 0: no ceiling."""
     ceiling_fleet_day_usd: _Dollars = 0
     """The most that all jobs may spend in a day of UTC; 0: no ceiling."""
+    allow_repositories: Annotated[tuple[_Repository, ...], NoDecode, _split_at(",")] = Field((), repr=False)
+    """Patterns of the repositories that jobs may use; empty: all."""
+    allow_branches: Annotated[tuple[str, ...], NoDecode, _split_at(", ")] = ()
+    """Patterns of the branches that jobs may write; empty: all."""
+    max_priority: Annotated[int, Field(ge=0, le=MAX_PRIORITY)] = MAX_PRIORITY
+    """The highest priority of a job or a task."""
+    max_open_jobs: Annotated[int, Field(ge=0)] = 0
+    """The most open jobs of one owner; 0: no limit."""
 
     def for_workers(self, kafka: str = "", redis: str = "") -> WorkerSettings:
         """Return the settings that workers get. `kafka` and `redis` replace the addresses that are set."""
@@ -269,6 +280,8 @@ class Settings(BaseSettings):
             gate_checks=self.gate_checks,
             grace_seconds=self.grace_seconds,
             ceilings=self.ceilings,
+            bounds=self.bounds,
+            parallel=self.parallel,
         )
 
     @property
@@ -284,6 +297,11 @@ class Settings(BaseSettings):
             owner_day_usd=self.ceiling_owner_day_usd,
             fleet_day_usd=self.ceiling_fleet_day_usd,
         )
+
+    @property
+    def bounds(self) -> JobBounds:
+        places = AllowedPlaces(repositories=self.allow_repositories, branches=self.allow_branches)
+        return JobBounds(places=places, priority=self.max_priority, open_jobs=self.max_open_jobs)
 
     @property
     def identity(self) -> IdentitySettings:

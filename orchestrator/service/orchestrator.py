@@ -29,7 +29,7 @@ from codeconvoy.schemas.job_facts import (
     JobSubmitted,
     Submission,
 )
-from codeconvoy.schemas.job_spec import JobMode, JobSpec
+from codeconvoy.schemas.job_spec import MAX_PRIORITY, JobMode, JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics
@@ -47,9 +47,12 @@ class Orchestrator(JobConsumer):
 
     name = NAME
 
-    def __init__(self, codec: Codec, topics: Topics, *, has_ceilings: bool = False) -> None:
+    def __init__(
+        self, codec: Codec, topics: Topics, *, has_ceilings: bool = False, max_priority: int = MAX_PRIORITY
+    ) -> None:
         super().__init__(codec, topics)
         self._has_ceilings = has_ceilings
+        self._max_priority = max_priority
 
     @override
     def wait(self, state: JobState) -> int | None:
@@ -116,7 +119,8 @@ class Orchestrator(JobConsumer):
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:
         """Return the record that queues a task, or that gives it up if it is too large for a record."""
         terms = msgspec.structs.replace(command.task.terms, has_ceilings=self._has_ceilings)
-        task = msgspec.structs.replace(command.task, terms=terms)
+        priority = min(command.task.priority, self._max_priority)
+        task = msgspec.structs.replace(command.task, terms=terms, priority=priority)
         partition = partition_for(job, task, self._topics.partitions)
         try:
             return outgoing_task(self._codec, self._topics, task, partition)

@@ -5,7 +5,7 @@ exists, and whether a job can begin is known once its repository has been read.
 """
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 from typing_extensions import override
@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.job_file.loading import check, check_absolute
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.job_file.task_commands import read_command
+from codeconvoy.orchestrator.service.open_jobs import OpenJobs
 from codeconvoy.orchestrator.service.spread import TurnCounter
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
@@ -27,6 +28,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.roles.bounds import UNBOUNDED, JobBounds
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.record_limits import key_bytes
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
@@ -87,12 +89,21 @@ class Submissions(FoldConsumer[int]):
     name = SUBMISSIONS
 
     def __init__(
-        self, codec: Codec, topics: Topics, roles: Mapping[str, Role], *, allows_ci: bool = True
+        self,
+        codec: Codec,
+        topics: Topics,
+        roles: Mapping[str, Role],
+        *,
+        allows_ci: bool = True,
+        bounds: JobBounds = UNBOUNDED,
+        open_jobs: OpenJobs | None = None,
     ) -> None:
         self._codec = codec
         self._topics = topics
         self._roles = roles
         self._allows_ci = allows_ci
+        self._bounds = bounds
+        self._open_jobs = open_jobs
         self.topic = topics.submissions
         self._turns = TurnCounter()
 
@@ -102,6 +113,9 @@ class Submissions(FoldConsumer[int]):
 
     @override
     async def load(self, wanted: Mapping[str, Wanted[int]], read: ReadFields) -> Mapping[str, int]:
+        if self._open_jobs is not None:
+            records = (record for request in wanted.values() for record in request.records)
+            await self._open_jobs.read(list(self._valid_facts(records)))
         return dict.fromkeys(not_loaded(wanted), 0)
 
     @override
@@ -122,7 +136,7 @@ class Submissions(FoldConsumer[int]):
 
     @override
     def step(self, state: int, record: Record, now: int) -> tuple[int, Sequence[Outgoing]]:
-        submission = Submission(key=key_bytes(record.key), partition=record.partition, offset=record.offset)
+        submission = _submission_of(record)
         try:
             return state + 1, (self._submitted(submission, record.value, now),)
         except BadInput as error:
@@ -135,28 +149,46 @@ class Submissions(FoldConsumer[int]):
         answer = answer_to(submission, refusal)
         return state + 1, (Outgoing(self._topics.submission_answers, record.key, answer),)
 
-    def _submitted(self, submission: Submission, value: bytes, now: int) -> Outgoing:
-        """Return the record that passes a job or a command on to the job's log."""
+    def _valid_facts(self, records: Iterable[Record]) -> Iterator[JobFact]:
+        for record in records:
+            try:
+                yield self._read(_submission_of(record), record.value, record.timestamp)
+            except Exception:  # `step` meets the same error, and answers it
+                logger.debug("submission %s/%s is invalid", record.partition, record.offset, exc_info=True)
+
+    def _read(self, submission: Submission, value: bytes, now: int) -> JobFact:
+        """Check a job or a command, and return it as a fact of the job's log."""
         if len(submission.key) > MAX_KEY_BYTES:
             reason = f"it has {len(submission.key):,} bytes, more than {MAX_KEY_BYTES:,}"
             raise BadInput("key", reason, "Use a shorter one")
         fields = decode_submission(value)
-        headers: Mapping[str, bytes] = {}
         if isinstance(fields, dict) and "command" in fields:
             command = read_command(fields)
-            job_id = command.job_id
             action = action_of(command)
             digest = ids.sha256(msgspec.json.encode(action))[:16]
             submitted = CommandSubmitted(submission=submission, action=action, digest=digest)
-            fact = _fact(job_id, submitted, now)
-        else:
-            job_id = ids.job_id(submission.key, submission.partition, submission.offset)
-            spec = read_job(value, self._roles)
-            check_ci_allowed(spec.pull_request.ci if spec.pull_request else None, allows_ci=self._allows_ci)
-            fact = submitted_job(job_id, spec, submission, now)
-            headers = self._turns.header_for(job_id, spec, self._topics.partitions)
+            return _fact(command.job_id, submitted, now)
+        job_id = ids.job_id(submission.key, submission.partition, submission.offset)
+        spec = read_job(value, self._roles)
+        check_ci_allowed(spec.pull_request.ci if spec.pull_request else None, allows_ci=self._allows_ci)
+        self._bounds.check(spec)
+        return submitted_job(job_id, spec, submission, now)
+
+    def _submitted(self, submission: Submission, value: bytes, now: int) -> Outgoing:
+        """Return the record that passes a job or a command on to the job's log."""
+        fact = self._read(submission, value, now)
         try:
-            return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact), headers)
+            encoded = self._codec.encode(fact)
         except Unencodable as error:
             reason = f"it does not fit into a record: {error}"
             raise BadInput("job", reason, "Shorten or correct its texts") from error
+        if self._open_jobs is not None:
+            self._open_jobs.count(fact)
+        headers: Mapping[str, bytes] = {}
+        if isinstance(fact.payload, JobSubmitted):
+            headers = self._turns.header_for(fact.job_id, fact.payload.spec, self._topics.partitions)
+        return Outgoing(self._topics.jobs, fact.job_id, encoded, headers)
+
+
+def _submission_of(record: Record) -> Submission:
+    return Submission(key=key_bytes(record.key), partition=record.partition, offset=record.offset)

@@ -6,12 +6,13 @@ from dataclasses import replace
 from decimal import Decimal
 
 import msgspec
+import pytest
 from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.actions.groups.admissions import Admissions
 from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.client.groups import GroupSteering
-from codeconvoy.schemas.errors import OverBudget, Unavailable
+from codeconvoy.schemas.errors import BadInput, OverBudget, Unavailable
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.llm.metrics import ModelMetrics
@@ -90,5 +91,27 @@ def test_workers_that_race_keep_each_owners_limits_although_redis_is_lost(kafka,
         assert "convoy retry same --budget" in refusals[0]
 
     with ProcessFleet(kafka, redis_url, prefix, tmp_path, roles=ROLES) as processes:
+        processes.share("orchestrator", "projector")
+        processes.ask(scenario)
+
+
+def test_groups_wait_for_room_among_the_open_jobs_of_their_owner(kafka, redis_url, prefix, tmp_path):
+    single = JobSpec(repository="/shop", tasks=(TaskSpec(role="script", goal="Edit"),), owner="ann")
+
+    async def scenario(fleet):
+        groups = [GroupSteering(fleet, "ann", name) for name in ("one", "two")]
+        for number, name in enumerate(("one", "one", "two", "two")):
+            member = msgspec.structs.replace(single, repository=f"/{number}", group=GroupSpec(name=name))
+            await submit(fleet, member)
+        for group in groups:
+            await group.read()
+            await asyncio.gather(*(Admissions(fleet).update() for _ in range(2)))
+        working = [member.is_working for group in groups for member in (await group.read()).members]
+        assert sorted(working) == [False, True, True, True]
+        with pytest.raises(BadInput, match="CONVOY_MAX_OPEN_JOBS"):
+            await submit(fleet, single)
+
+    bounds = {"CONVOY_MAX_OPEN_JOBS": "3"}
+    with ProcessFleet(kafka, redis_url, prefix, tmp_path, roles=ROLES, environment=bounds) as processes:
         processes.share("orchestrator", "projector")
         processes.ask(scenario)

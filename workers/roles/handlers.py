@@ -143,7 +143,13 @@ class Handlers:
         fleet = self._fleet
         settings = self._fleet.settings
         return WorkspaceAccess(
-            self.workspaces, self.writer, settings.cache, fleet.tracing, settings.identity, fleet.jobs()
+            self.workspaces,
+            self.writer,
+            settings.cache,
+            fleet.tracing,
+            settings.identity,
+            fleet.jobs(),
+            settings.bounds.places,
         )
 
     def _git_tasks(self, describe: Describe) -> Executor:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.workers.git.identity_settings import IdentitySettings
+from codeconvoy.workers.roles.bounds import UNBOUNDED, JobBounds
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
 
@@ -50,3 +51,6 @@ class WorkerSettings:
     grace_seconds: float = GRACE_SECONDS
     """How long a worker that stops lets its running tasks finish."""
     ceilings: Ceilings = field(default_factory=Ceilings)
+    bounds: JobBounds = UNBOUNDED
+    parallel: int = 0
+    """The slots of a worker, if that is more than its role has."""

@@ -49,6 +49,11 @@ defaults:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 2Gi }
   # NAME: value, or NAME: { secretKeyRef: { name: …, key: … } }. See docs/reference/settings.md.
+  # Set the bounds of a shared fleet here (docs/guides/shared-fleet.md):
+  #   CONVOY_ALLOW_REPOSITORIES: "https://github.com/acme/*"
+  #   CONVOY_ALLOW_BRANCHES: "convoy/*"
+  #   CONVOY_MAX_PRIORITY: "10"
+  #   CONVOY_MAX_OPEN_JOBS: "20"
   env: {}
   # Secrets whose keys all become variables.
   envFromSecrets: []

@@ -23,7 +23,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError, TooLarge, Unencodable
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup
 from codeconvoy.schemas.group_records import StartCause
-from codeconvoy.schemas.job_facts import JobSubmitted, Submission
+from codeconvoy.schemas.job_facts import JobAdmitted, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.runtime.bus.protocol import Producer
@@ -87,7 +87,7 @@ class _LoggedGroup(GroupFleet):
 
     @cached_property
     def _lock(self) -> Lock:
-        key = f"{{{self.fleet.redis_prefix}:admission}}:{self.name}:{self.owner}"
+        key = f"{{{self.fleet.redis_prefix}:admission}}:{self.owner}"  # an owner's groups share one limit
         return self.fleet.redis.lock(key, timeout=LOCK_SECONDS, thread_local=False)
 
     @override
@@ -117,6 +117,11 @@ class _LoggedGroup(GroupFleet):
 
     @override
     async def write(self, facts: Sequence[AddressedFact]) -> None:
+        if most := self.fleet.settings.bounds.open_jobs:
+            # An admission that is left out is planned again, like one that was lost.
+            room = max(0, most - len(await self.jobs.open_jobs(self.owner)))
+            admissions = [(job_id, fact) for job_id, fact in facts if isinstance(fact, JobAdmitted)]
+            facts = [fact for fact in facts if fact not in admissions[room:]]
         await self._lock.reacquire()  # raises if the lock has expired, or was lost with Redis
         await self._append(facts, self.fleet.now())
 
@@ -124,6 +129,7 @@ class _LoggedGroup(GroupFleet):
     async def start(self, group: JobGroup, target: GroupTarget, cause: StartCause) -> bool:
         await self._lock.reacquire()
         settings = self.fleet.settings
+        settings.bounds.places.check_repository((await self.spec(target.latest.job_id)).repository)
         next_job = NextJob(self.fleet, group, target, settings.identity.follows_user)
         if (spec := await next_job.plan(cause)) is None:
             return False

@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import PullReported, Submission
 from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
 from codeconvoy.schemas.pull_records import PullReport
@@ -102,6 +102,7 @@ class FleetPullWork(PolledFleet):
             raise BadInput(
                 "pull_request", f"its workspace {record.workspace!a} is gone", "See `convoy doctor`"
             )
+        fleet.settings.bounds.places.check_repository(view.base.repository)
         return await asyncio.to_thread(
             fetch_tips,
             view.base,
@@ -137,6 +138,11 @@ class FleetPullWork(PolledFleet):
         latest = await self.current(record.workspace)
         if latest is None or latest.revision != record.revision:
             return  # a user has acted while the forge was read, so the next visit decides again
+        bounds = self._fleet.settings.bounds
+        bounds.check(spec)
+        if spec.group is None and not bounds.has_room(await self._jobs.open_jobs(spec.owner)):
+            reason = f"{spec.owner!r} has reached CONVOY_MAX_OPEN_JOBS"
+            raise Unavailable("fleet", reason, "The fix starts when one of those jobs has ended")
         spec = replace(
             record.with_rest(upkeep, spec),
             pull_request=replace(

@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.fleet.connection import (
     credentials_of,
     find_connection,
     find_redactor,
+    read_connection,
     redactor_of,
     roles_of,
 )
@@ -116,6 +117,7 @@ async def examine(
         findings.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
         findings += [finding async for finding in diagnose_broker(settings, connection, processes)]
         findings.append(await diagnose_redis(connection.redis, connection.prefix))
+        findings += diagnose_bounds(settings)
     findings += [finding async for finding in _roles(settings, environment, connection, calls_models)]
     findings += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
     findings += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
@@ -124,6 +126,25 @@ async def examine(
     return [
         replace(finding, says=redact(finding.says), remedy=redact(finding.remedy)) for finding in findings
     ]
+
+
+def diagnose_bounds(settings: Settings) -> Iterator[Finding]:
+    """Warn of the bounds that the operator of a shared fleet has not set."""
+    local = read_connection(settings.data)
+    is_local = not settings.kafka or (local is not None and local.kafka == settings.kafka)
+    if is_local or settings.own_machine:
+        return
+    risks = {
+        "allow_repositories": "use any repository that the fleet can reach",
+        "allow_branches": "push to any branch, also main",
+        "max_priority": "go ahead of all others",
+        "max_open_jobs": "start any number of jobs",
+    }
+    for name, risk in risks.items():
+        if name not in settings.model_fields_set:
+            text = f"CONVOY_{name.upper()} is not set here. Without it, a submitter can {risk}"
+            remedy = "Set it for orchestrators and git workers: docs/guides/shared-fleet.md"
+            yield Finding("bounds", Grade.NOTE, text, remedy)
 
 
 def _no_fleet() -> Finding:

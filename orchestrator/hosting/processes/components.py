@@ -25,6 +25,7 @@ from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WOR
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics, CeilingWatch
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
+from codeconvoy.orchestrator.service.open_jobs import OpenJobs
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.output_writer import OutputWriter
@@ -44,6 +45,7 @@ from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.engine.context import EngineContext
 from codeconvoy.workers.runtime.engine.crash_counts import RedisAttempts
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Observer
@@ -214,7 +216,7 @@ class ComponentMaker:
                 return handlers.for_service(role, WorkspaceReport)
             return handlers.for_agent(declared, chain, pause)
 
-        slots = declared.concurrency if declared is not None else SERVICE_SLOTS[role]
+        slots = declared.concurrency if declared is not None else service_slots(role, fleet.settings)
         pool = self._pool(role, handler, slots, health, pause)
         loops: list[Engine] = [pool, chain.watch, partial(announce, fleet, role)]
         if role == GIT_ROLE:
@@ -252,7 +254,10 @@ class ComponentMaker:
         grace = fleet.settings.grace_seconds
         # On its user's own machine the whole fleet stops, and that user waits for it.
         pause_seconds = 0.0 if fleet.settings.own_machine else min(grace, MAX_PAUSE_SECONDS)
-        limits = PoolLimits(slots=slots, grace_seconds=grace, pause_seconds=pause_seconds)
+        reserve = slots if role in SERVICE_SLOTS else 0
+        limits = PoolLimits(
+            slots=slots, reserve_slots=reserve, grace_seconds=grace, pause_seconds=pause_seconds
+        )
         if role in SERVICE_ROLES:
             # Unless it fails there, a workspace stays with its worker, which has caches and the gate's runs.
             limits = replace(limits, slow_seconds=math.inf)
@@ -289,13 +294,27 @@ class ComponentMaker:
         )
 
 
+def service_slots(role: str, settings: WorkerSettings) -> int:
+    if settings.own_machine:  # `--parallel` asks for more agents, not for more checks on the same cores
+        return SERVICE_SLOTS[role]
+    return max(SERVICE_SLOTS[role], settings.parallel)
+
+
 def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
     """Return the folds of a component's engines, by the name in their metrics."""
     codec = fleet.codec
     topics = fleet.topics
     if kind == "orchestrator":
-        submissions = Submissions(codec, topics, fleet.roles, allows_ci=fleet.settings.allow_ci)
-        orchestrator = Orchestrator(codec, topics, has_ceilings=fleet.settings.ceilings.has_any)
+        bounds = fleet.settings.bounds
+        open_jobs = None
+        if bounds.open_jobs:
+            open_jobs = OpenJobs(bounds, fleet.jobs(), fleet.job_log_ends(fleet.bus.reader()).of_all)
+        submissions = Submissions(
+            codec, topics, fleet.roles, allows_ci=fleet.settings.allow_ci, bounds=bounds, open_jobs=open_jobs
+        )
+        orchestrator = Orchestrator(
+            codec, topics, has_ceilings=fleet.settings.ceilings.has_any, max_priority=bounds.priority
+        )
         return {kind: orchestrator, f"{kind}.{submissions.name}": submissions}
     if kind == "detector":
         return {kind: Detector(codec, topics)}

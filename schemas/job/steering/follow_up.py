@@ -24,7 +24,7 @@ def follow_up(
     follow-ups that could not begin. `jobs` are those of `with_free_choice`.
     """
     assert job.spec is not None, "a job with tasks has a spec"
-    key = ids.derived("follow-up", attempt, *sorted(state.task.task_id for state in states))
+    key = follow_up_key([state.task.task_id for state in states], attempt)
     states = (*states, *_unblocked(job, states))
     names = {state.task.task_id: state.name for state in states if state.task.job_id == job.job_id}
     tasks = []
@@ -61,6 +61,10 @@ def follow_up(
         tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states), rules=job.rule_texts
     )
     return with_free_choice(job, on_account_of(job, with_tasks(job.spec, tasks, retry)), jobs)
+
+
+def follow_up_key(task_ids: Sequence[str], attempt: int = 0) -> str:
+    return ids.derived("follow-up", attempt, *sorted(task_ids))
 
 
 def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState]:

@@ -10,6 +10,7 @@ import msgspec
 
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
 from codeconvoy.orchestrator.admin.audit.report import Report
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -41,6 +42,12 @@ class DailyJobs:
 
     def stop(self) -> None:
         self.wait(self._running.aclose())
+
+    def set_bounds(self, **settings: Any) -> None:
+        """Restart the fleet with an operator's bounds."""
+        self.stop()
+        self.fleet.bounds = load_settings(**settings).bounds
+        self.start()
 
     def lose_states(self) -> None:
         """Restart the fleet as with an empty Redis."""

@@ -12,8 +12,7 @@ from typing import Any
 from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.fleet.fleet import now_ms
-from codeconvoy.orchestrator.service.orchestrator import Orchestrator
-from codeconvoy.orchestrator.service.submissions import Submissions
+from codeconvoy.orchestrator.hosting.processes.components import folds_of
 from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.encoding.codec import Codec
@@ -25,6 +24,7 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
+from codeconvoy.workers.roles.bounds import UNBOUNDED, JobBounds
 from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
@@ -115,6 +115,7 @@ class MemoryFleet:
     waiters: ChangeWaiters = field(default_factory=ChangeWaiters)
     registry: CollectorRegistry = field(default_factory=CollectorRegistry)
     """Of what is counted about calls whose files have changed."""
+    bounds: JobBounds = UNBOUNDED
     moved: MovedCalls = field(init=False)
 
     def __post_init__(self) -> None:
@@ -167,8 +168,7 @@ class MemoryFleet:
 
     def _folds(self) -> list[FoldConsumer[Any]]:
         return [
-            Submissions(CODEC, self.topics, self.roles),
-            Orchestrator(CODEC, self.topics),
+            *folds_of("orchestrator", replace(self.connect(), roles=self.roles)).values(),
             WorkspaceProjector(CODEC, self.topics),
             ResultIndex(CODEC, self.topics),
             JobProjector(CODEC, self.topics),
@@ -202,7 +202,7 @@ class MemoryFleet:
             bus=self.bus.another(),
             codec=CODEC,
             topics=self.topics,
-            settings=WorkerSettings(cache=self.cache),
+            settings=WorkerSettings(cache=self.cache, bounds=self.bounds),
             tracing=self.tracing,
             store_of=self.store,
             workspaces_on=lambda reader: self.workspaces(),

@@ -10,6 +10,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.workers.git.allowed import AllowedPlaces
 from codeconvoy.workers.git.forge.hosts import find_host
 from codeconvoy.workers.git.remote_access import read_transport
 from codeconvoy.workers.git.remotes import default_remote, find_remotes, find_target, without_login
@@ -41,7 +42,12 @@ class FetchedBase:
 
 
 def fetch_base(
-    source: Source, wanted: PullRequestSpec, environment: Mapping[str, str], *, follows_user: bool
+    source: Source,
+    wanted: PullRequestSpec,
+    environment: Mapping[str, str],
+    *,
+    follows_user: bool,
+    allowed: AllowedPlaces | None = None,
 ) -> FetchedBase:
     """Fetch the branch that `wanted` names, or else the server's default branch. No ref is written.
 
@@ -54,6 +60,8 @@ def fetch_base(
 
     def server_of(named: PullRequestSpec) -> GitServer:
         url = find_target(source, "HEAD", named).base_url
+        if allowed is not None:
+            allowed.check_repository(url, "pull_request.remote")
         try:
             host = find_host(url, environment, host_name)
         except BadInput:  # on a standing fleet, only the git worker may have the token

@@ -9,6 +9,7 @@
     ~m:ACCOUNT JOB          it shares the ceiling of this earlier job
     ~g:NAME OWNER JOB       it is in this group; holds its `GroupMember`
     ~q:NAME OWNER JOB       it waits for its turn in this group, or the fleet has yet to look at its change
+    ~r:OWNER JOB            it is open, and does not wait in a group
     ~p:WORKSPACE JOB        it has worked for the workspace's pull request; holds its `PullJob`
     ~o:WORKSPACE JOB        it has not heard of the end of that pull request
 
@@ -82,6 +83,10 @@ def by_group(owner: str, name: str) -> str:
     return f"{INDEX}g:{name}{_END}{owner}{_END}"
 
 
+def open_of(owner: str) -> str:
+    return f"{INDEX}r:{owner}{_END}"
+
+
 def by_pull_request(workspace: str) -> str:
     return f"{INDEX}p:{workspace}{_END}"
 
@@ -142,8 +147,8 @@ def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
     if was.spec is None or was.spec is not after.spec:
         old = _of_job(was)
         new = _of_job(after)
-    old |= _of_member(was) | _of_pull_request(was)
-    new |= _of_member(after) | _of_pull_request(after)
+    old |= _of_member(was) | _of_pull_request(was) | _of_open(was)
+    new |= _of_member(after) | _of_pull_request(after) | _of_open(after)
     for earlier, state in after.tasks.changed_since(was.tasks).values():
         old |= dict.fromkeys(_of_task(was, earlier), b"")
         new |= dict.fromkeys(_of_task(after, state), b"")
@@ -168,6 +173,12 @@ def _of_job(job: JobState) -> dict[str, bytes]:
     return {SUMMARY + job.job_id: msgspec.msgpack.encode(summary)} | {
         term + job.job_id: b"" for term in terms
     }
+
+
+def _of_open(job: JobState) -> dict[str, bytes]:
+    if job.spec is None or job.ended or job.membership.is_waiting:
+        return {}
+    return {open_of(job.owner) + job.job_id: b""}
 
 
 def _of_member(job: JobState) -> dict[str, bytes]:

@@ -80,6 +80,11 @@ class StoredJobs(Jobs):
         return None
 
     @override
+    async def open_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
+        await self._reach(ends)
+        return await self.find([job_index.open_of(owner)])
+
+    @override
     async def account(self, first_job: str, ends: Sequence[int]) -> Ledger:
         await self._reach(ends)
         return account_ledger(await self.on_account(first_job))

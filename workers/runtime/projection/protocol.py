@@ -280,6 +280,10 @@ class Jobs(Protocol):
         """Return a group from the index, once that has reached these offsets of the partitions of `jobs`."""
         ...
 
+    async def open_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
+        """Return the ids of an owner's open jobs that don't wait in a group. `ends` is as for `group`."""
+        ...
+
     async def account(self, first_job: str, ends: Sequence[int]) -> Ledger:
         """Return the spending of a job and all that continue it, as of these offsets of `jobs` or later."""
         ...

@@ -56,7 +56,12 @@ async def open_target(
         if (known := await access.workspaces.view(task.workspace)) is not None:
             return source, known.base.ref
     base = await asyncio.to_thread(
-        fetch_base, source, wanted, environment, follows_user=access.identity.follows_user
+        fetch_base,
+        source,
+        wanted,
+        environment,
+        follows_user=access.identity.follows_user,
+        allowed=access.allowed,
     )
     return base.source, base.wanted.base
 

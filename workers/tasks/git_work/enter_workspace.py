@@ -80,6 +80,7 @@ async def enter_workspace(
     await access.workspaces.catch_up(name)
     before = await access.follow(name)
     if before is not None:
+        access.allowed.check_branch(before.base.branch)
         await asyncio.to_thread(check_job, before, work, source)
     if before is None or before.base.missing:  # the worker that began to open it may have died
         opened = await open_workspace(access, name, before.base if before else asked, source)
@@ -174,6 +175,7 @@ async def take_in_ref(
 
 async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source: Source) -> WorkspaceView:
     """Write the tree that the workspace begins with. If another job is first, its workspace counts."""
+    access.allowed.check_branch(base.branch)
     await asyncio.to_thread(_check_new_branch, source, name, base)
     files = await asyncio.to_thread(files_of, source.repo, base.commit)
     for opened in await list_tree(access.workspaces, name, base, files):

@@ -57,6 +57,7 @@ class GitTasks(Executor):
 
     @override
     async def execute(self, task: Task) -> ProposalPayload | None:
+        await self._check_allowed(task)
         match work := task.work:
             case ImportWork():
                 return await self._import(task, work)
@@ -72,6 +73,17 @@ class GitTasks(Executor):
                 with await self._obeying_host(task, work, view.base.repository if view else ""):
                     return await self._publish(task, work)
         raise AgentError(f"role git can't do {type(work).__name__}")
+
+    async def _check_allowed(self, task: Task) -> None:
+        """Refuse a task before it reads or changes anything. Its workspace may be older than the bounds."""
+        allowed = self._access.allowed
+        if not (allowed.repositories or allowed.branches):
+            return
+        await self._access.workspaces.catch_up(task.workspace)
+        if (view := await self._access.workspaces.view(task.workspace)) is not None:
+            allowed.check_repository(view.base.repository)
+            if not isinstance(task.work, ImportWork):  # which may choose another workspace
+                allowed.check_branch(view.base.branch)
 
     async def _import(self, task: Task, work: ImportWork) -> ProposalPayload:
         route = work.repository, work.pull_request is not None

@@ -100,6 +100,7 @@ async def import_files(
         work = redirect(work, earlier.base)
     if work.is_again and not work.chooses_workspace:  # `HEAD` may name another branch by now
         work = msgspec.structs.replace(work, ref=(await access.view(task.workspace)).base.ref)
+    access.allowed.check_repository(work.repository)
     if task.terms.group and work.pull_request is not None:
         source, ref = await open_target(access, task, work, environment or {})
     else:

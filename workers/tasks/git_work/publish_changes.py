@@ -223,6 +223,7 @@ class _BranchWriter:
             if tip is not None and contains(source.repo, tip, start):
                 return tip
             return start
+        access.allowed.check_branch(branch)
         check_not_checked_out(source, branch)
         paths = {path for change in changes for path, _, _ in change.files}
         sizes = {"convoy.publish.files": len(paths), "convoy.publish.commits": len(changes)}

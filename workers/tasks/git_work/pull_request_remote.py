@@ -15,7 +15,7 @@ from codeconvoy.workers.git.forge.servers import PullRequestServers, open_server
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import check_outgoing
 from codeconvoy.workers.git.publish import branch_tip, move_branch
-from codeconvoy.workers.git.remotes import branch_on_server
+from codeconvoy.workers.git.remotes import branch_on_server, find_target
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
@@ -155,6 +155,7 @@ class PullRequestRemote(PullRequestServers):
             if now.get(branch) != theirs:
                 return
         if ours is not None and (ours == last or contains(source.repo, theirs, ours)):
+            self.access.allowed.check_branch(branch)
             with suppress(CheckedOut):
                 if await asyncio.to_thread(move_branch, source, branch, ours, theirs):
                     return
@@ -212,6 +213,9 @@ async def open_remote(
         BadInput: a remote or the base branch does not exist, or there is no access to it.
         Unavailable: a server can't be reached.
     """
+    target = find_target(source, ref, wanted)
+    access.allowed.check_repository(target.base_url, "pull_request.remote")
+    access.allowed.check_repository(target.head_url, "pull_request.fork")
     follows_user = access.identity.follows_user
     async with open_servers(source, ref, wanted, environment, follows_user=follows_user) as servers:
         upstream = servers.upstream

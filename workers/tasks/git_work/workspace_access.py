@@ -26,6 +26,7 @@ from codeconvoy.schemas.proposals import (
     WorkspaceMoved,
 )
 from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.git.allowed import AllowedPlaces
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.contents import fill, is_in_git, read_blob, read_blobs
 from codeconvoy.workers.git.identity_settings import IdentitySettings
@@ -62,6 +63,7 @@ class WorkspaceAccess:
     identity: IdentitySettings = field(default_factory=IdentitySettings)
     jobs: Jobs | None = None
     """The source of the authors of changes."""
+    allowed: AllowedPlaces = field(default_factory=AllowedPlaces)
 
     async def view(self, workspace: str) -> WorkspaceView:
         """Read a workspace that has been opened.

@@ -26,13 +26,19 @@ from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.telemetry import Traced
 from codeconvoy.orchestrator.hosting.processes.access import prepare_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
-from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker, Engine, run_all
+from codeconvoy.orchestrator.hosting.processes.components import (
+    ComponentMaker,
+    Engine,
+    run_all,
+    service_slots,
+)
 from codeconvoy.orchestrator.hosting.processes.drain import begin_drain, begin_graceful_drain
 from codeconvoy.orchestrator.hosting.processes.host import Host
 from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.hosting.processes.stop_signals import call_at_end_of_input, handling_signals
 from codeconvoy.orchestrator.ui.cli.arguments import SupervisedOption
 from codeconvoy.orchestrator.ui.cli.common import not_empty
+from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE
 from codeconvoy.workers.running_time import run_in_running_time
 
 NO_METRICS = -1
@@ -194,7 +200,11 @@ async def _serve(
     with suppress(ValueError, OSError):  # a kernel may refuse an unlimited one
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     # The threads that the components would have in processes of their own: none waits for another's.
-    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS * len(wanted), "work"))
+    threads = THREADS * len(wanted)
+    for role in {role for _, role in wanted} & {GIT_ROLE, RUNNER_ROLE}:
+        # A silent git host blocks a thread for each slot, also for those in reserve.
+        threads += 2 * service_slots(role, settings.for_workers())
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(threads, "work"))
     async with connect(settings, os.environ, title, name) as fleet:
         disable_created_metrics()  # type: ignore[no-untyped-call]  # a second series for each counter
         registry = CollectorRegistry()

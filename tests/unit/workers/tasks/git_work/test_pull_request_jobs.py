@@ -147,6 +147,17 @@ def test_a_branch_that_others_have_on_the_remote_is_never_overwritten(jobs, serv
     assert jobs.seen == []
 
 
+def test_the_remotes_of_a_clone_must_be_allowed_too(jobs, github):
+    git(jobs.repo, "remote", "add", "other", f"{github.url}/other/shop.git")
+    jobs.set_bounds(allow_repositories=f"{jobs.repo},{github.url}/acme/*")
+    for field in ("remote", "fork"):
+        reason = jobs.fail("a.txt", pull_request=PullRequestSpec(**{field: "other"}))
+        assert f"pull_request.{field}: CONVOY_ALLOW_REPOSITORIES" in reason
+    assert not github.requests
+    jobs.run("a.txt", **PR)
+    assert len(github.pulls) == 1
+
+
 def test_an_earlier_commit_that_would_close_an_issue_costs_nothing(jobs, github):
     jobs.run("a.txt", "fixes #3")
     assert "mentions a person or an issue" in jobs.fail("b.txt", **PR)

@@ -1,0 +1,81 @@
+"""Counts each owner's open jobs, so that submissions beyond CONVOY_MAX_OPEN_JOBS are refused.
+
+Before each batch of submissions, the counts are read from an index that has reached the end of `jobs`. They
+therefore include all earlier batches, and only the jobs of this batch are counted in memory.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.steering.follow_up import follow_up_key
+from codeconvoy.schemas.job.steering.task_commands import takes_messages
+from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, MessageSent
+from codeconvoy.workers.roles.bounds import JobBounds
+from codeconvoy.workers.runtime.projection import job_index
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+
+
+class _NewJob(NamedTuple):
+    job_id: str
+    owner: str
+
+
+class OpenJobs:
+    """The counts of one consumer of `submissions`."""
+
+    def __init__(self, bounds: JobBounds, jobs: Jobs, ends: Callable[[], Awaitable[Sequence[int]]]) -> None:
+        """`ends` reads the end offsets of `jobs`."""
+        self._bounds = bounds
+        self._jobs = jobs
+        self._ends = ends
+        self._new: dict[str, _NewJob] = {}
+        """The jobs that the batch would start, by the id of the fact."""
+        self._open: dict[str, set[str]] = {}
+        self._is_used = False
+
+    async def read(self, facts: Sequence[JobFact]) -> None:
+        """Read what `count` needs for these facts. All partitions of a batch are read before it is counted.
+
+        Raises:
+            Unavailable: the broker can't be reached, or the projection is too far behind.
+        """
+        if self._is_used:
+            self._new.clear()
+            self._open.clear()
+            self._is_used = False
+        started = {fact.fact_id: job for fact in facts if (job := await self._job_started_by(fact))}
+        if not started:
+            return
+        ends = await self._ends()
+        for owner in {job.owner for job in started.values()}:
+            self._open[owner] = set(await self._jobs.open_jobs(owner, ends))
+        self._new.update(await self._without_existing(started))
+
+    def count(self, fact: JobFact) -> None:
+        """Count the job that a fact starts, if any. Raise `BadInput` if its owner has no room for it."""
+        self._is_used = True
+        if (job := self._new.get(fact.fact_id)) is None:
+            return
+        others = self._open[job.owner] - {job.job_id}
+        if not self._bounds.has_room(others):
+            reason = f"{job.owner!r} has reached CONVOY_MAX_OPEN_JOBS, which is {self._bounds.open_jobs}"
+            raise BadInput("owner", reason, "Submit it again when a job has ended; the key is still free")
+        self._open[job.owner].add(job.job_id)
+
+    async def _without_existing(self, started: Mapping[str, _NewJob]) -> dict[str, _NewJob]:
+        """Leave out repeated submissions, which get the first one's answer."""
+        existing = set(await self._jobs.find([job_index.SUMMARY + job.job_id for job in started.values()]))
+        return {fact_id: job for fact_id, job in started.items() if job.job_id not in existing}
+
+    async def _job_started_by(self, fact: JobFact) -> _NewJob | None:
+        """The jobs of a group are left out, because `Admissions` lets them wait for room."""
+        match fact.payload:
+            case JobSubmitted(spec=spec) if spec.group is None:
+                return _NewJob(fact.job_id, spec.owner)
+            case CommandSubmitted(action=MessageSent(task_id=task_id)):
+                job = await self._jobs.job(fact.job_id)
+                if job and job.membership.group is None and not takes_messages(job) and task_id in job.tasks:
+                    return _NewJob(ids.job_id(follow_up_key([task_id]).encode(), 0, 0), job.owner)
+        return None

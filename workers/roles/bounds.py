@@ -1,0 +1,43 @@
+"""The bounds that a fleet's operator sets for all jobs."""
+
+from collections.abc import Sized
+from dataclasses import dataclass, field
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import MAX_PRIORITY, JobSpec
+from codeconvoy.workers.git.allowed import AllowedPlaces
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JobBounds:
+    """The defaults allow every job."""
+
+    places: AllowedPlaces = field(default_factory=AllowedPlaces)
+    priority: int = MAX_PRIORITY
+    open_jobs: int = 0
+    """The most open jobs of one owner, without those that wait in a group; 0: no limit."""
+
+    def check(self, spec: JobSpec) -> None:
+        """Raise `BadInput` if a job names anything outside the bounds.
+
+        Only the git worker knows the remotes of a clone, and the branch of a job that names none.
+        """
+        self.places.check_repository(spec.repository)
+        if spec.branch:
+            self.places.check_branch(spec.branch)
+        if spec.pull_request and ":" in spec.pull_request.remote:  # a remote's name has no colon
+            self.places.check_repository(spec.pull_request.remote, "pull_request.remote")
+        if spec.retry.job or spec.retry.follow_up:
+            return  # its user can't change an inherited priority, so the orchestrator lowers it
+        priorities = {f"tasks[{i}].priority": task.priority or 0 for i, task in enumerate(spec.tasks)}
+        for name, priority in {"priority": spec.priority, **priorities}.items():
+            if priority > self.priority:
+                reason = f"CONVOY_MAX_PRIORITY does not allow {priority}"
+                raise BadInput(name, reason, f"Give at most {self.priority}")
+
+    def has_room(self, open_jobs: Sized) -> bool:
+        """Return whether an owner with these open jobs may start another."""
+        return not self.open_jobs or len(open_jobs) < self.open_jobs
+
+
+UNBOUNDED = JobBounds()

@@ -256,12 +256,12 @@ def test_a_broker_has_a_long_session_unless_it_must_wait_for_that_of_a_killed_on
 
     kafka.start()
     try:
-        assert session_ms() == 600_000
+        assert session_ms() == 604_800_000
         kafka.restart(lambda: False)
         assert session_ms() == 4_000
         kafka.stop()
         kafka.start()  # it would not get ready if its old session had remained
-        assert session_ms() == 600_000
+        assert session_ms() == 604_800_000
     finally:
         kafka.kill()
 

@@ -18,11 +18,11 @@ from tests.soak.disk import Disk, mount_privately
 from tests.soak.report import Report
 from tests.support.processes.own_fleet import Agent, OwnFleet, Run, own_fleet
 
-STOP_SECONDS = 240
+STOP_SECONDS = 180
 FULL_SECONDS = 30
 SLEEP_SECONDS = 9 * 3_600
-SHORT_DEADLINES = {"task_deadline_seconds": 200, "deadline_seconds": 235}
-"""The stopped job's deadlines. Each is shorter than the stop, and longer than a slow recovery from it."""
+SHORT_DEADLINES = {"task_deadline_seconds": 140, "deadline_seconds": 175}
+"""The stopped job's deadlines. Each is shorter than the stop."""
 DISK_MEGABYTES = 400
 DISK_FULL = "disk full"
 STOPPED = "fleet stopped"

@@ -83,8 +83,9 @@ group.coordinator.threads=1
 log.cleaner.dedupe.buffer.size=16777216
 """
 _SESSION = "broker.session.timeout.ms"
-_LONG_SESSION_MS = 600_000
-"""A broker that misses its heartbeats for a session is fenced, although no other could take its place."""
+_LONG_SESSION_MS = 7 * 24 * 3_600_000
+"""A broker that misses its heartbeats for a session is fenced, although no other could take its place.
+Its clients then forget it, so a session must outlast a freeze of the machine."""
 _SHORT_SESSION_MS = 4_000
 """A broker that was killed can't register again until a whole session has passed since its new start."""
 _STOPPED = "stopped"

@@ -268,7 +268,9 @@ class FoldEngine(Generic[S]):
             for partition in self._partitions.values()
             if partition.is_marked or partition.position > partition.live_from
         }
-        if live != self._committed:
+        if not live:  # a member that has lost its broker would wait for the confirmation of nothing
+            self._committed = live
+        elif live != self._committed:
             with suppress(Fenced, Unavailable):
                 await consumer.commit(live)
                 self._committed = live

@@ -50,6 +50,8 @@ _IDLE_SHARE = 0.04
 _IDLE_POLL_SECONDS = 2.0
 """A poll timeout of at least this many seconds means that the caller has no task in flight."""
 _LEAVE_SECONDS = 5.0
+_STRANDED_LEAVE_SECONDS = 0.5
+"""A client without a broker gets no answer, and only has to run its callbacks."""
 _LEFT_OVER = 1_000
 """Records that are fetched and dropped at a time while the member leaves."""
 _COMMIT_SECONDS = 10.0
@@ -226,7 +228,8 @@ class KafkaConsumer(Consumer):
             return
         # Tasks in flight survive an outage only if it is noticed before the session ends.
         has_tasks = self._outlasts_outages and timeout < _IDLE_POLL_SECONDS
-        failure = self._check.find_failure(self._consumer, has_tasks or self.disconnects > 0)
+        was_disturbed = self.disconnects > 0 or self._state.losses > 0
+        failure = self._check.find_failure(self._consumer, has_tasks or was_disturbed)
         if failure is not None and self._outlasts_outages:
             logger.warning("replacing a client that no longer reaches the broker: %s", failure.str())
             self._replace_client()
@@ -352,7 +355,8 @@ class KafkaConsumer(Consumer):
     def _leave(self) -> None:
         """Leave the group before the client is closed. One that is closed during a rebalance answers no
         question of its callbacks, and may then wait for ever (librdkafka 2.16, its issue 4884)."""
-        deadline = time.monotonic() + _LEAVE_SECONDS
+        seconds = _STRANDED_LEAVE_SECONDS if self._check.is_stranded else _LEAVE_SECONDS
+        deadline = time.monotonic() + seconds
         self._consumer.unsubscribe()  # at the end of a rebalance
         while self._is_member() and time.monotonic() < deadline:
             self._consumer.consume(_LEFT_OVER, _SLICE_SECONDS)

@@ -130,6 +130,24 @@ def test_a_member_that_never_finds_its_broker_again_is_given_up(clock, broker):
     asyncio.run(go())
 
 
+@pytest.mark.parametrize(
+    ("answers", "is_replaced"),
+    [
+        ([KafkaError._TRANSPORT, None, KafkaError._TRANSPORT], True),
+        ([KafkaError._TRANSPORT, None, None], False),  # it was about to reconnect
+        ([KafkaError._TIMED_OUT, None], False),  # the broker is slow
+    ],
+)
+def test_one_check_finds_a_client_that_makes_no_connection(clock, broker, answers, is_replaced):
+    """The second answer is that to a new client."""
+    settings = consumer_settings({"bootstrap.servers": f"127.0.0.1:{broker.port}"}, "group", "member")
+    check = broker_check.BrokerCheck(settings, "t")
+    errors = (code and KafkaError(code) for code in answers)
+    check.ask = lambda *_: next(errors)
+    clock.advance(2 * broker_check.ASK_SECONDS)
+    assert (check.find_failure(None, is_urgent=True) is not None) == is_replaced
+
+
 def test_a_connection_that_drops_during_the_sasl_handshake_is_no_refusal(broker: Broker) -> None:
     given = {
         "bootstrap.servers": f"127.0.0.1:{broker.port}",

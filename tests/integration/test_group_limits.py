@@ -22,6 +22,7 @@ from codeconvoy.workers.llm.safeguards.budget import BudgetedProvider, Budgets
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.safeguards.chain import budget_states
 from codeconvoy.workers.llm.safeguards.metered import MeteredProvider
+from codeconvoy.workers.roles.bounds import JobBounds
 from tests.support.models.scripted_provider import USAGE, request
 from tests.support.processes.fleets import ProcessFleet
 from tests.support.waits import WAIT_SECONDS
@@ -99,6 +100,7 @@ def test_groups_wait_for_room_among_the_open_jobs_of_their_owner(kafka, redis_ur
     single = JobSpec(repository="/shop", tasks=(TaskSpec(role="script", goal="Edit"),), owner="ann")
 
     async def scenario(fleet):
+        fleet = replace(fleet, settings=replace(fleet.settings, bounds=JobBounds(open_jobs=3)))
         groups = [GroupSteering(fleet, "ann", name) for name in ("one", "two")]
         for number, name in enumerate(("one", "one", "two", "two")):
             member = msgspec.structs.replace(single, repository=f"/{number}", group=GroupSpec(name=name))

@@ -92,14 +92,18 @@ def test_jobs_and_follow_ups_beyond_the_limit_are_refused_and_keep_their_keys(tm
             await released.wait()
             return write(context)
 
-        def send(values):
+        def send(values, *, is_one_batch=False):
             records = (Outgoing(TOPICS.submissions, key, msgspec.json.encode(values[key])) for key in values)
+            if is_one_batch:
+                jobs.stop()
             jobs.wait(jobs.fleet.write(*records))
+            if is_one_batch:
+                jobs.start()
             return jobs.wait(refused_keys(jobs.fleet))
 
         jobs.write = write_later
         burst = {key: msgspec.structs.replace(ended.spec, workspace=key) for key in "vwxyz"}
-        refused = send(burst)
+        refused = send(burst, is_one_batch=True)
         assert len(refused) == 3
         jobs.submit("a.txt", key="ended", owner="ann")
         jobs.submit("a.txt", owner="bob")

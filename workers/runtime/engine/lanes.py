@@ -21,7 +21,7 @@ from codeconvoy.workers.runtime.engine.turns import SlotShare, Turns
 
 Key = tuple[int, str]
 """Partition and record key."""
-RESERVE_SLOTS = 1
+SLOTS_FOR_MOVED = 1
 """Further slots for tasks that have failed elsewhere. A busy worker would otherwise never try one."""
 _OVERHEAD_BYTES = 2_000
 """About the memory that a waiting task takes besides its record's value."""
@@ -274,7 +274,7 @@ class Lanes:
         """The number of tasks that may start now because they have failed on another worker."""
         if self._suspects or self._is_alone:
             return 0
-        return max(0, self._slots + RESERVE_SLOTS - self.running)
+        return max(0, self._slots + self._reserve_slots + SLOTS_FOR_MOVED - self.running)
 
     @property
     def spare_slots(self) -> int:

@@ -34,6 +34,8 @@ class Refusal(msgspec.Struct, frozen=True, kw_only=True):
     """The field of the job that is wrong."""
     reason: str
     remedy: str
+    is_outage: bool = False
+    """The repository's host was never reached, so the submission has not spent its key."""
 
     @classmethod
     def of(cls, bad: BadInput) -> "Refusal":

@@ -34,6 +34,11 @@ def job_id(key: bytes, partition: int, offset: int) -> str:
     return derived("job", partition, offset)
 
 
+def next_job_id(unreached: str) -> str:
+    """Derive the id of the job that takes over the key of one whose host was never reached."""
+    return derived("next job", unreached)
+
+
 def change_id(workspace: str, path: str, change: int) -> str:
     """Derive the id of the event for a change to a file."""
     return derived("change", workspace, path, change)

@@ -132,6 +132,8 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The user's branch has failed that run."""
     needs_pass: bool = False
     """The workspace has been green, so this snapshot is published only if it passes."""
+    hooks_install: str = ""
+    """The command with which a preflight has installed the tools of the hooks, if that has worked."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

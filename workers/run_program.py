@@ -6,7 +6,8 @@ Every failure is an `OSError`: the system's own if the program can't be started,
 import os
 import signal
 import subprocess
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import IO, NamedTuple
 
@@ -14,6 +15,7 @@ Argv = Sequence[str | os.PathLike[str]]
 NOT_STARTED_STATUSES = (126, 127)
 """The exit statuses of a shell or a loader that can't execute a program."""
 _CLEAN_UP_SECONDS = 5.0
+WATCH_SECONDS = 5.0
 
 
 class ProgramTimeout(TimeoutError):
@@ -64,6 +66,7 @@ def run_program(
     directory: str | None = None,
     descriptors: Sequence[int] = (),
     own_session: bool = False,
+    watch: Callable[[int], None] | None = None,
 ) -> ProgramResult:
     """Run a program and collect its output. A timeout or an interrupt kills it.
 
@@ -75,6 +78,7 @@ def run_program(
         directory: the working directory.
         descriptors: open files that the program inherits.
         own_session: detach the program from the terminal. Its children are then killed with it.
+        watch: is called with the process id every few seconds. An error that it raises kills the program.
 
     Raises:
         ProgramTimeout: it has not ended in time.
@@ -91,7 +95,7 @@ def run_program(
         start_new_session=own_session,
     ) as process:
         try:
-            stdout, stderr = process.communicate(given, timeout=seconds)
+            stdout, stderr = _communicate(process, given, seconds, watch)
         except subprocess.TimeoutExpired as late:
             raise ProgramTimeout(argv, seconds) from late
         except (KeyboardInterrupt, SystemExit):
@@ -102,6 +106,19 @@ def run_program(
             if process.poll() is None:
                 _kill(process.pid, own_session)
     return ProgramResult(argv, process.returncode, stdout, stderr)
+
+
+def _communicate(
+    process: subprocess.Popen[bytes], given: bytes | None, seconds: float, watch: Callable[[int], None] | None
+) -> tuple[bytes, bytes]:
+    ends = time.monotonic() + seconds
+    while watch is not None and seconds > WATCH_SECONDS:
+        with suppress(subprocess.TimeoutExpired):
+            return process.communicate(given, timeout=WATCH_SECONDS)
+        watch(process.pid)
+        given = None  # only the first call takes it
+        seconds = ends - time.monotonic()
+    return process.communicate(given, timeout=seconds)
 
 
 async def run_program_async(

@@ -27,6 +27,7 @@ from codeconvoy.schemas.job.life_cycle.beginning import (
     planned_tasks,
     unplannable,
 )
+from codeconvoy.schemas.job.life_cycle.submission_replies import has_free_key
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec, complete
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.roles import Role
@@ -135,7 +136,10 @@ async def submit(
     job_id = ids.job_id(key.encode(), 0, 0)
     seconds = START_SECONDS if is_starting else ANSWER_SECONDS
     accepted = await request(fleet, key, lambda: write_submission(fleet, spec, key), seconds, reader)
-    if accepted is None and not await _is_known(fleet, job_id):
+    if accepted is not None:
+        return accepted
+    job_id, is_known = await _find_key_holder(fleet, job_id)
+    if not is_known:
         reason = f"no answer within {seconds:.0f} s"
         remedy = (
             "The job is stored and may still start, so don't submit it again. "
@@ -161,13 +165,15 @@ async def workspace_of(fleet: Fleet, job_preview: Preview, job_id: str) -> str:
     return job_preview.spec.workspace
 
 
-async def _is_known(fleet: Fleet, job_id: str) -> bool:
-    """Return whether the projection has the job; False if the projection is unavailable."""
+async def _find_key_holder(fleet: Fleet, job_id: str) -> tuple[str, bool]:
+    """Return the job that now has the key of this one, and whether the projection is known to have it."""
     try:
         async with asyncio.timeout(LOOK_SECONDS):
-            return await fleet.jobs().job(job_id) is not None
+            while (job := await fleet.jobs().job(job_id)) is not None and has_free_key(job):
+                job_id = ids.next_job_id(job_id)
+            return job_id, job is not None
     except (Unavailable, TimeoutError):
-        return False
+        return job_id, False
 
 
 async def write_submission(fleet: Fleet, spec: JobSpec, key: str) -> str:

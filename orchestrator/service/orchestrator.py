@@ -108,7 +108,7 @@ class Orchestrator(JobConsumer):
         return Outgoing(self._topics.submission_answers, key_text(submission.key), answer)
 
     def _follow_up(self, command: StartFollowUp, now: int) -> Outgoing:
-        job_id = ids.job_id(command.spec.retry.follow_up.encode(), 0, 0)
+        job_id = command.job_id or ids.job_id(command.spec.retry.follow_up.encode(), 0, 0)
         fact = submitted_job(job_id, command.spec, command.submission, now)
         try:
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))

@@ -76,10 +76,12 @@ class AnswerSubmission(NamedTuple):
 
 
 class StartFollowUp(NamedTuple):
-    """Submit a job for a message that has come after the end. That job answers the submission."""
+    """Submit a job for a submission that has come after the end. That job answers the submission."""
 
     submission: Submission
     spec: JobSpec
+    job_id: str = ""
+    """Empty for a message, whose job is named by the spec."""
 
 
 Command = Dispatch | Propose | Say | AnswerSubmission | StartFollowUp

@@ -5,11 +5,13 @@ import http.server
 import os
 import socket
 import threading
+from unittest.mock import AsyncMock
 
 import pytest
 
 from codeconvoy.schemas.errors import AgentError, Outage
 from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.hooks.managers import MANAGERS, HookManager
 from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.checks.runs import preparation
@@ -134,7 +136,9 @@ def mirror(project):
 
 
 def as_worker(project, command, **options):
-    project.preparations.outages = InstallOutages(project.snapshots, jobs=None)
+    project.preparations.outages = InstallOutages(
+        project.snapshots, AsyncMock(recent=AsyncMock(return_value=[]))
+    )
     return SnapshotCommands(project.preparations, CheckSetup(prepare=command), **options)
 
 
@@ -157,6 +161,35 @@ def test_hooks_wait_for_an_outage_although_the_head_is_in_the_cache(project, mir
     with pytest.raises(Outage):
         asyncio.run(hooks.run(project.tree(), edited(project, {"package.json": b"[]"})))
     assert statuses == []
+
+
+@pytest.mark.parametrize(("answers", "error"), [([503] * 4, Outage), ([404, 200, 404], AgentError)])
+def test_earlier_downloads_do_not_hide_an_outage_from_a_new_dependency(project, mirror, answers, error):
+    statuses, download = mirror
+    statuses += [200, *answers]
+    kept = "~/.npm/_cacache/$(cksum < package.json | tr -d ' ')"
+    command = f"test -e {kept} || {{ {download} && mkdir -p {kept} && touch {kept}/package; }}"
+    project.prepare(command)
+    asyncio.run(as_worker(project, command, is_fresh=True).prepare(project.tree()))
+    assert statuses == answers, "the head installs without the index"
+    commands = as_worker(project, command)
+    for _ in range(2):
+        with pytest.raises(error):
+            asyncio.run(commands.prepare(edited(project, {"package.json": b"[]"})))
+    assert statuses == []
+
+
+def test_a_first_install_of_hooks_waits_while_prepare_fails_too(project, mirror, monkeypatch):
+    statuses, command = mirror
+    monkeypatch.setitem(MANAGERS, "tool", HookManager("true", f"{command} # hooks"))
+    monkeypatch.setattr(Outage, "SHORT_PATIENCE", 0)
+    hooks = HookRunner("tool", as_worker(project, command), 60)
+    statuses += [200, 503, 503, 200]
+    with pytest.raises(Outage):
+        asyncio.run(hooks.describe(project.tree()))
+    assert not asyncio.run(hooks.passed_install(project.tree()))
+    assert asyncio.run(hooks.describe(project.tree())).startswith("Hooks:")
+    assert asyncio.run(hooks.passed_install(project.tree()))
 
 
 def test_the_preflight_names_the_network(project, mirror):

@@ -94,6 +94,7 @@ class SnapshotCommands:
     """The seconds after which `prepare` is cut short, which ends the run like the command's time limit."""
     report_delay: Callable[[str], Awaitable[None]] | None = None
     """Reports why a command starts late, if nobody sees `running`."""
+    reuses_downloads: bool = True
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))
@@ -118,12 +119,18 @@ class SnapshotCommands:
                 ) from failed
             raise
 
+    def without_downloads(self) -> Self:
+        """Return the commands for a control run, whose `prepare` needs the package index."""
+        return replace(self, is_fresh=True, reuses_downloads=False)
+
     async def fails_online(self, tree: SnapshotTree) -> bool:
         self.log.note("[prepare runs again, on the base commit]")
         try:
-            await replace(self, is_fresh=True)._prepare(tree)
+            await self.without_downloads()._prepare(tree)
         except PrepareFailed as failed:
             return failed.may_be_outage
+        except PrepareCutShort:  # all downloads may take longer than the caller has planned for
+            return False
         return False
 
     async def has_installed(self, tree: SnapshotTree) -> bool:
@@ -145,6 +152,7 @@ class SnapshotCommands:
                     log=self.log,
                     inputs=setup.prepare_inputs,
                     fresh=self.is_fresh,
+                    reuses_downloads=self.reuses_downloads,
                 )
         except TimeoutError:
             if self.prepare_seconds is not None and limit.expired():

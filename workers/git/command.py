@@ -7,13 +7,17 @@ user's repository they run only `git config --list`, which starts no program.
 
 import os
 import re
+import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, TemporaryFile
 from typing import NamedTuple
 
 from codeconvoy.schemas.errors import BadInput, Exhausted, GitUnavailable, NoAnswer
+from codeconvoy.workers.git.host_reply import HostReply, TracedRun, find_reply, trace_variables
+from codeconvoy.workers.git.silence import SilenceWatch
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 DEADLINE_SECONDS = 600.0
@@ -23,6 +27,7 @@ _MAX_ERROR_CHARS = 9_000
 _NO_REPOSITORY = Path(os.devnull)
 """A git directory that keeps git from reading the settings of a repository around the working directory."""
 _CONNECTING = ("ls-remote", "fetch", "push")
+_SSH = "ssh -oBatchMode=yes"
 _OFF = {
     "core.hooksPath": os.devnull,
     "core.fsmonitor": "",  # git before 2.35 would take `false` for a program
@@ -76,6 +81,10 @@ class GitFailed(Exception):
         self.reason = reason
         self.output = output or reason
         """All lines of standard error but git's hints, with those that a remote has sent."""
+        self.reply = HostReply.SOUND
+        self.http_status = 0
+        self.rejection = ""
+        """The status of a ref that a push could not move."""
 
 
 class ConfigEntry(NamedTuple):
@@ -130,13 +139,15 @@ def git(
     """
     environment = {key: value for key, value in os.environ.items() if key not in _ELSEWHERE}
     settings = {**(config or {}), **_OFF}
+    ssh = ""
     only_reads = directory is None and arguments[0] in _READING
     if arguments[0] not in _WITHOUT_HOOKS and not only_reads:
         # Read for each command, since the one before may have changed a file that the settings include.
         configured = _list_config(repository, config, directory, deadline)
         settings |= _switched_off(configured)
-        if arguments[0] in _CONNECTING and not _has_ssh_command(configured):
-            environment["GIT_SSH_COMMAND"] = "ssh -oBatchMode=yes"
+        ssh = _chosen_ssh(configured)
+        if arguments[0] in _CONNECTING and not ssh:
+            environment["GIT_SSH_COMMAND"] = _SSH
     command = ["git"]
     for number, (key, value) in enumerate(settings.items()):
         # Unlike `-c`, this takes a key with `=`. Unlike GIT_CONFIG_COUNT, it overrides an outer `git -c`.
@@ -146,26 +157,51 @@ def git(
         command.append(f"--git-dir={repository}")
     if directory is not None:
         command += ["-C", str(directory)]
+    environment |= {**_HARMLESS, **(further or {})}
+
+    def run_control(control: Sequence[str], variables: Mapping[str, str]) -> TracedRun:
+        return _run(command, control, {**environment, **variables}, _LS_REMOTE_SECONDS, is_control=True)
+
+    run = _run(command, arguments, environment, deadline, given)
+    done = run.result
+    if done.status != 0:
+        raise_if_full(done.errors)
+        failed = _failure(run)
+        if arguments[0] in _CONNECTING:
+            failed.reply = find_reply(run, arguments, ssh or _SSH, run_control)
+        raise failed
+    output = done.stdout + (done.stderr if with_errors else b"")
+    return output[:_MAX_OUTPUT].decode("utf-8", "surrogateescape")
+
+
+def _run(
+    command: Sequence[str],
+    arguments: Sequence[str],
+    environment: dict[str, str],
+    deadline: float,
+    given: bytes = b"",
+    *,
+    is_control: bool = False,
+) -> TracedRun:
+    # With a session of its own, no helper (ssh, remote-https) is left behind.
+    run = partial(run_program, [*command, *arguments], deadline, given=given, own_session=True)
     try:
-        done = run_program(
-            [*command, *arguments],
-            deadline,
-            given=given,
-            environment={**environment, **_HARMLESS, **(further or {})},
-            own_session=True,  # so that no helper (ssh, remote-https) is left behind
-        )
+        if arguments[0] not in _CONNECTING:
+            return TracedRun(run(environment=environment))
+        with TemporaryFile() as trace:  # it has no name, since a header may hold a secret
+            variables = trace_variables(f"/dev/fd/{trace.fileno()}", is_control=is_control)
+            watch = SilenceWatch(arguments[0])
+            done = run(environment=environment | variables, descriptors=[trace.fileno()], watch=watch.check)
+            trace.seek(0)
+            return TracedRun(done, trace.read())
     except ProgramTimeout as late:
         reason = f"`git {arguments[0]}` took over {deadline:.0f} seconds"
         if arguments[0] in _CONNECTING:
             raise NoAnswer("git remote", reason, "Check the network and the server") from late
         raise GitUnavailable("git", reason, "Try again, or see why") from late
     except OSError as error:
+        raise_if_full(str(error))
         raise GitUnavailable("git", f"it can't be started: {error}", "Install git") from error
-    if done.status != 0:
-        raise_if_full(done.errors)
-        raise _failure(done.errors)
-    output = done.stdout + (done.stderr if with_errors else b"")
-    return output[:_MAX_OUTPUT].decode("utf-8", "surrogateescape")
 
 
 def nul_terminated(lines: Iterable[str]) -> bytes:
@@ -210,12 +246,14 @@ def _switched_off(configured: Sequence[ConfigEntry]) -> dict[str, str]:
     return settings
 
 
-def _has_ssh_command(configured: Sequence[ConfigEntry]) -> bool:
-    """Return whether the user has chosen how git runs ssh. A default of ours would override that choice."""
+def _chosen_ssh(configured: Sequence[ConfigEntry]) -> str:
+    """Return the user's command for ssh, if any. A default of ours would override that choice."""
     values = {entry.key: entry.value for entry in configured}
-    return bool(
-        os.environ.get("GIT_SSH_COMMAND") or os.environ.get("GIT_SSH") or values.get("core.sshcommand")
-    )
+    if command := os.environ.get("GIT_SSH_COMMAND") or values.get("core.sshcommand"):
+        return command
+    if program := os.environ.get("GIT_SSH"):
+        return shlex.quote(program)
+    return ""
 
 
 def init_bare(path: Path) -> None:
@@ -257,12 +295,17 @@ def remote_refs(url: str) -> dict[str, str]:
     return {name: oid for oid, name in pairs}
 
 
-def _failure(complaint: str) -> GitFailed:
+def _failure(run: TracedRun) -> GitFailed:
     """Make the error of a command from its standard error, without git's hints."""
-    lines = complaint.splitlines()
+    lines = run.result.errors.splitlines()
+    if run.rejection:
+        lines.append(f"rejected: {run.rejection}")
     kept = [line.strip() for line in lines if line.strip() and not line.startswith("hint:")]
     output = "\n".join(kept)
     half = _MAX_ERROR_CHARS // 2
     if len(output) > _MAX_ERROR_CHARS:
         output = f"{output[:half]}\n[{len(output) - 2 * half:,} characters left out]\n{output[-half:]}"
-    return GitFailed("; ".join(kept[-4:])[-1000:] or "git gave no reason", output)
+    failed = GitFailed("; ".join(kept[-4:])[-1000:] or "git gave no reason", output)
+    failed.http_status = run.http_status
+    failed.rejection = run.rejection
+    return failed

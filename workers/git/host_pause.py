@@ -4,7 +4,6 @@ Each request to a silent host holds a slot until it times out. So after the firs
 probes the host, and the others wait without a slot. A host that fails quickly pauses nobody else.
 """
 
-import re
 import time
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
@@ -15,14 +14,6 @@ from cachetools import LRUCache
 from codeconvoy.schemas.errors import NoAnswer, Paused, RateLimited
 
 _MAX_HOSTS = 1_000
-_HOST = re.compile(r"\w+://[^/]+|[^/:]+:")
-
-
-def host_part(repository: str) -> str:
-    """Return the part of a URL that all repositories of its host share; empty for a path."""
-    if match := _HOST.match(repository):
-        return match[0]
-    return ""
 
 
 @dataclass(slots=True)

@@ -3,7 +3,6 @@
 An outage is waited for. A refusal would only be repeated, so it ends the job.
 """
 
-import re
 import shlex
 import socket
 from pathlib import Path
@@ -12,23 +11,13 @@ import pygit2
 
 from codeconvoy.schemas.errors import BadInput, CheckedOut, Unreachable
 from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.source import Remote, Source, remote_refs_of
 
-PUSH = ("push", "--quiet", "--no-verify", "--no-follow-tags", "--recurse-submodules=no")
+PUSH = ("push", "--quiet", "--porcelain", "--no-verify", "--no-follow-tags", "--recurse-submodules=no")
 _DRY_RUN_SECONDS = 60.0
 _REFUSED = "refs/convoy/refused"
 """The mirror's ref for commits that the remote has refused."""
-_OUTAGE = re.compile(
-    r"(returned error:|HTTP) (5\d\d|408|429)|could not resolve|(failed|unable) to connect|couldn't connect"
-    r"|connection (refused|reset|closed)|closed by remote host|timed out|unreachable|no route to host"
-    r"|broken pipe|empty reply|early EOF|hung up|unexpected disconnect|RPC failed; curl|recv (failure|error)"
-    r"|internal server error|temporar|try again|handshake|SSL_",
-    re.I,
-)
-_REJECTION = re.compile(
-    r"\[(remote )?rejected\](?!.*Internal Server Error)|(returned error:|HTTP) 4(?!08|29)\d\d"
-    r"|Authentication failed|Permission denied"
-)
 
 
 def check_push(source: Source, branch: str) -> None:
@@ -65,7 +54,7 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
     except GitFailed as failed:
         if remote_refs_of(url).get(name) != current:
             return False
-        if "(branch is currently checked out)" in failed.output:
+        if failed.rejection == "branch is currently checked out":
             raise CheckedOut(branch, url) from failed
         _raise_if_outage(failed)
         kept = f"{_REFUSED}/{tip[:12]}"
@@ -89,11 +78,6 @@ def push_arguments(url: str, branch: str, current: str | None, tip: str) -> list
     return [*PUSH, f"--force-with-lease={name}:{current or ''}", "--", url, f"{tip}:{name}"]
 
 
-def is_outage(output: str) -> bool:
-    """Return whether a push that failed with this output may succeed later without anybody's help."""
-    return bool(_OUTAGE.search(output)) and not _REJECTION.search(output)
-
-
 def _raise_if_outage(failed: GitFailed) -> None:
-    if is_outage(failed.output):
+    if failed.reply is not HostReply.REFUSED:
         raise Unreachable("git remote", failed.reason, "Check the network and the server") from failed

@@ -31,6 +31,7 @@ from codeconvoy.workers.git.command import (
     init_bare,
     remote_refs,
 )
+from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
@@ -43,10 +44,6 @@ _WINDOWS = re.compile(r"[A-Za-z]:\\|[A-Z]:/")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _BAD_REF = re.compile(r"[\x00-\x20\x7f:*?\[\\]|^-")
 _NO_REPOSITORY = re.compile(r"not found|does not exist|does not appear to be a git repo|not a git repo", re.I)
-_DENIED = re.compile(
-    r"returned error: 40[13]|Authentication failed|could not read (Username|Password)"
-    r"|Permission denied \(|Host key verification failed"
-)
 _OBJECT_FORMAT = re.compile(r"unknown object format|mismatched algorithms|server sha256", re.I)
 _EXTENSION = re.compile(
     r"unsupported extension name extensions\.(\S+)|unknown repository extensions? found:\W*(\w+)"
@@ -269,8 +266,19 @@ def fetch_commits(source: Source, commits: Sequence[str]) -> None:
     mirror = Path(source.repo.path)
     for commit in reversed(commits):  # with each come its ancestors
         if commit not in source.repo:
-            with _locked(mirror.with_suffix(".lock")), contextlib.suppress(GitFailed):
-                _write(mirror, "fetch", *FETCH, "--", source.location.url, f"+{commit}:{_TAKEN}/{commit}")
+            with _locked(mirror.with_suffix(".lock")):
+                _fetch_if_given(mirror, source.location.url, f"+{commit}:{_TAKEN}/{commit}")
+
+
+def _fetch_if_given(mirror: Path, url: str, refspec: str) -> bool:
+    """Fetch a ref or a commit. Return False if the remote answers, but does not give it."""
+    try:
+        _write(mirror, "fetch", *FETCH, "--", url, refspec)
+    except GitFailed as failed:
+        if failed.reply is HostReply.DOWN:
+            raise explained(failed) from failed
+        return False
+    return True
 
 
 def remote_refs_of(url: str) -> dict[str, str]:
@@ -291,11 +299,11 @@ def explained(failed: GitFailed) -> BadInput | Unavailable:
     unread = unread_format(failed.reason)
     if unread is not None:
         return unread
+    if failed.reply is not HostReply.REFUSED:
+        return Unreachable("git remote", failed.reason, "Check the network, and git's credentials for it")
     if _NO_REPOSITORY.search(failed.reason):
         return BadInput("repository", failed.reason, "Check the URL, and that git may read it")
-    if _DENIED.search(failed.output):
-        return AccessDenied(failed.output)
-    return Unreachable("git remote", failed.reason, "Check the network, and git's credentials for it")
+    return AccessDenied(failed.output)
 
 
 def _split_url(url: str) -> "_Url":
@@ -398,9 +406,7 @@ def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, st
         repo = pygit2.Repository(str(mirror), RepositoryOpenFlag.BARE)
         commit = _resolve(repo, ref)
         if commit is None and (ref in refs or re.fullmatch(r"[0-9a-f]{40}", ref)):
-            try:
-                _write(mirror, "fetch", *FETCH, "--", url, f"+{ref}:{_ASKED}")
-            except GitFailed:
+            if not _fetch_if_given(mirror, url, f"+{ref}:{_ASKED}"):
                 return repo, None
             commit = _resolve(repo, _ASKED)
     return repo, commit

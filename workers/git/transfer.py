@@ -9,6 +9,7 @@ import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from pathlib import Path
 from typing import NamedTuple
 
@@ -17,8 +18,9 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput, GitUnavailable, Unreachable
 from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
 from codeconvoy.workers.git.history_cache import is_partial
+from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.linked_worktrees import common_directory
-from codeconvoy.workers.git.push import dry_run_arguments, is_outage, push_arguments
+from codeconvoy.workers.git.push import dry_run_arguments, push_arguments
 from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.git.source import FETCH, Source
@@ -31,7 +33,6 @@ _ASK_SECONDS = 60.0
 _PROMISOR = "convoy-promisor"
 """The server's name as a remote. git fetches with a filter only from a remote that has one."""
 _LINK = re.compile(r"(?m)^remote:.*?(https?://[!-~]{1,2000})")
-_UNAUTHORIZED = re.compile(r"Authentication failed|(?:returned error:|HTTP) 401")
 _WORKFLOW = re.compile(r"refusing to allow .* to create or update workflow")
 
 
@@ -144,13 +145,13 @@ class GitServer:
             try:
                 return self._run(source, arguments, seconds, token, wanted)
             except GitFailed as failed:
-                is_expired = _UNAUTHORIZED.search(failed.output)
+                is_expired = failed.http_status == HTTPStatus.UNAUTHORIZED
                 if not (self.login and is_expired) or (renewed := self.login.token.get(token)) == token:
                     raise
                 return self._run(source, arguments, seconds, renewed, wanted)
         except GitFailed as failed:
             redact = Redactor(url_secrets(self.url))
-            if is_outage(failed.output):
+            if failed.reply is not HostReply.REFUSED:
                 raise Unreachable(
                     "git remote", redact(failed.reason), "Check the network and the server" + self._ignored()
                 ) from failed

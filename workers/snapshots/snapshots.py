@@ -18,12 +18,13 @@ from cachetools import LRUCache
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.git_hosts import host_part
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.git.attributes import FILE_NAME
 from codeconvoy.workers.git.contents import changed_since, open_with, read_blob
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.git.host_pause import HostPause, host_part
+from codeconvoy.workers.git.host_pause import HostPause
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import open_source

@@ -5,12 +5,13 @@ import asyncio
 from cachetools import LRUCache
 from typing_extensions import override
 
+from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import AgentError, NotStarted, Outage
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import ProposalPayload
-from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.runtime.projection.protocol import Jobs
-from codeconvoy.workers.tasks.task_handler import Executor
+from codeconvoy.workers.tasks.task_handler import Executor, failure
 
 _MAX_TASKS = 100_000
 
@@ -43,7 +44,12 @@ class OutageLimit(Executor):
             waited = now - self._since.setdefault((task.task_id, task.round, outage.service), now)
             if waited < outage.patience:
                 raise
-            raise AgentError(f"{outage} (retried for {waited:.0f} s)") from outage
+            reason = f"{outage} (retried for {waited:.0f} s)"
+            if not isinstance(task.work, ImportWork):
+                raise AgentError(reason) from outage
+            remedy = "Submit it again once the host answers, or with the right address. Its key is still free"
+            refusal = Refusal(field="job", reason=reason, remedy=remedy, is_outage=True)
+            return failure(task, reason, refusal=refusal)
 
     @override
     async def close(self) -> None:

@@ -2,13 +2,15 @@
 
 A submission has one answer, given once the repository has been read: by then it is known whether the job can
 begin. A submission that comes again under the same key names the same job and is answered likewise.
+If the job's host was never reached, later submissions are passed on to another job.
 """
 
 import msgspec
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.step import AnswerSubmission, Step
+from codeconvoy.schemas.job.step import AnswerSubmission, StartFollowUp, Step
 from codeconvoy.schemas.job_facts import JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec, complete
 from codeconvoy.schemas.tasks import ImportWork
@@ -24,10 +26,18 @@ def on_submission(step: Step, fact: JobSubmitted) -> None:
     submission = fact.submission
     if job.spec is None and not job.ended:
         step.change(submissions=job.submissions.updated(first=submission, unanswered=(submission,)))
+    elif has_free_key(job) and submission != job.submissions.first:
+        step.commands.append(StartFollowUp(submission, fact.spec, ids.next_job_id(job.job_id)))
     elif (refusal := _refusal_of_another(job, fact)) is not None:
         step.commands.append(AnswerSubmission(submission, refusal))
     elif submission not in job.submissions.unanswered:
         step.change(submissions=job.submissions.updated(unanswered=(*job.submissions.unanswered, submission)))
+
+
+def has_free_key(job: JobState) -> bool:
+    """Return whether a job leaves its key to another one. Each attempt of a follow-up has its own key."""
+    is_follow_up = job.spec is not None and bool(job.spec.retry.follow_up)
+    return job.refusal is not None and job.refusal.is_outage and not is_follow_up
 
 
 def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
@@ -68,7 +78,7 @@ def _as_submitted(job: JobState, spec: JobSpec) -> JobSpec:
 def _refusal_for(job: JobState, submission: Submission) -> Refusal | None:
     """Return why a submission's job could not begin, in the same words each time."""
     refusal = refusal_of(job)
-    if refusal is None or submission == job.submissions.first:
+    if refusal is None or has_free_key(job) or submission == job.submissions.first:
         return refusal
     return Refusal(
         field="key",

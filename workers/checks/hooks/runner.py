@@ -6,7 +6,7 @@ import posixpath
 import re
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 
 import msgspec
@@ -150,15 +150,39 @@ class HookRunner:
         manager = manager_of(self.hooks)
         if not manager.install:
             return None
-        installer = self.commands.with_setup(
-            prepare=manager.install, prepare_inputs=manager.inputs, directory=""
-        )
-        # A result that is made on edits serves no other edits.
-        if any(matches(manager.inputs, path) for path in after.files.since(before.files)):
+        installer = self._installer
+        tree = before  # a result that is made on edits serves no other edits
+        if not after.edited:
+            tree = after
+        elif any(matches(manager.inputs, path) for path in after.files.since(before.files)):
             return await installer.prepare(after)
-        inputs = await asyncio.to_thread(select_inputs, manager.install, manager.inputs, "", before)
+        inputs = await asyncio.to_thread(select_inputs, manager.install, manager.inputs, "", tree)
         key = installer.job_id, digest(manager.install, inputs)
-        return await installer.preparations.failed_installs.attempt(key, partial(installer.prepare, before))
+        return await installer.preparations.failed_installs.attempt(key, partial(self._install_or_wait, tree))
+
+    async def _install_or_wait(self, tree: SnapshotTree) -> Prepared | None:
+        """Install the tools. That may never have worked, so the job's `prepare` is the control run."""
+        try:
+            return await self._installer.prepare(tree)
+        except PrepareFailed as failed:
+            has_control = self.commands.setup.prepare and self.commands.preparations.outages
+            if failed.remedy or not (failed.may_be_outage and has_control):
+                raise
+        with suppress(AgentError):  # only an `Outage` counts
+            await self.commands.without_downloads().prepare(tree)
+        return await self._installer.prepare(tree)  # an outage may have ended just before the control run
+
+    @property
+    def _installer(self) -> SnapshotCommands:
+        manager = manager_of(self.hooks)
+        return self.commands.with_setup(prepare=manager.install, prepare_inputs=manager.inputs, directory="")
+
+    async def passed_install(self, tree: SnapshotTree) -> str:
+        """Return the command that has installed the hooks' tools for a tree; empty if none has."""
+        installer = self._installer
+        if installer.setup.prepare and await installer.has_installed(tree):
+            return installer.setup.prepare
+        return ""
 
     async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
         commands = self.commands
@@ -170,9 +194,6 @@ class HookRunner:
         except AgentError as error:
             outcome = outcome_of_prepare(error)
             if isinstance(error, PrepareFailed) and error.may_be_outage:
-                if error.command == setup.prepare:
-                    with suppress(AgentError):  # this control run raises `Outage` if the edits are sound
-                        await replace(commands, is_fresh=True).prepare(before)
                 return HookResult(problem=outcome.cause)
             if isinstance(error, PrepareFailed) and error.command == manager.install:
                 return HookResult(error.describe("their installation"), cause=outcome.cause)
@@ -202,7 +223,8 @@ async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: Snapshot
     """Add a line on the job's hooks to the result of a preflight, unless that stops the job."""
     if not (runner.hooks and preflight.executed):
         return preflight
-    return msgspec.structs.replace(preflight, reason=f"{preflight.reason}\n{await runner.describe(tree)}")
+    reason = f"{preflight.reason}\n{await runner.describe(tree)}"
+    return msgspec.structs.replace(preflight, reason=reason, hooks_install=await runner.passed_install(tree))
 
 
 def _read_edits(sandbox: Sandbox, tree: SnapshotTree) -> list[FileChange]:

@@ -1,7 +1,7 @@
 """Decides by a control run whether an install that has used the network has failed in an outage.
 
-1. A failure with edits is not judged here. Its caller runs the snapshot without them, as for any failure.
-2. If a snapshot fails, the base commit is installed from scratch. If that passes, the files are at fault.
+1. If changed files fail, the base commit is installed without earlier downloads, which would hide an outage.
+2. If that passes, the files are at fault. If they fail again, they get no second control run.
 3. If the base commit fails, the task waits: long if the command is known to have worked, and else briefly,
    since it may be wrong. After that, the failure counts.
 """
@@ -9,7 +9,7 @@
 import asyncio
 from typing import NamedTuple, Protocol
 
-from cachetools import LRUCache
+from cachetools import LRUCache, TTLCache
 
 from codeconvoy.schemas.errors import Outage
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
@@ -27,7 +27,7 @@ class Installer(Protocol):
     """Runs one `prepare` command."""
 
     async def fails_online(self, tree: SnapshotTree) -> bool:
-        """Return whether an install from scratch uses the network and fails."""
+        """Return whether an install without earlier downloads uses the network and fails."""
         ...
 
     async def has_installed(self, tree: SnapshotTree) -> bool:
@@ -49,6 +49,8 @@ class InstallOutages:
         self._snapshots = snapshots
         self._jobs = jobs
         self._failing = LRUCache[tuple[str, str], _Failing](_MAX_KEPT)
+        self._at_fault: TTLCache[tuple[str, str], None] = TTLCache(_MAX_KEPT, GAP_SECONDS)
+        """The commands and commits that have failed while the base commit could be installed."""
 
     def note_pass(self, command: str, tree: SnapshotTree) -> None:
         self._failing.pop((tree.repositories.workspace, command), None)
@@ -56,12 +58,16 @@ class InstallOutages:
     async def should_wait(self, installer: Installer, command: str, tree: SnapshotTree, began: float) -> bool:
         """Judge a failed install that `began` at this time of the loop's clock."""
         workspace = tree.repositories.workspace
-        if tree.edited or not workspace:
+        if not workspace:
             return False
         base = tree
-        if tree.committed.changes:
+        if tree.edited or tree.committed.changes:
+            install = command, await asyncio.to_thread(tree.commit)
+            if install in self._at_fault:
+                return False
             base = await self._snapshots.read(workspace, 0)
             if not await installer.fails_online(base):
+                self._at_fault[install] = None
                 return False
         now = asyncio.get_running_loop().time()
         earlier = self._failing.get((workspace, command))
@@ -76,8 +82,8 @@ class InstallOutages:
     async def _has_passed_preflight(self, workspace: str, command: str) -> bool:
         """Return whether the command has worked for a running job, perhaps on another machine."""
         for job in await self._jobs.recent(ended=0):
-            if job.spec is not None and (job.spec.workspace, job.spec.prepare) == (workspace, command):
+            if job.spec is not None and job.spec.workspace == workspace:
                 checked = preflight_of(job)
-                if checked is not None and checked.executed:
+                if checked and checked.executed and command in (job.spec.prepare, checked.hooks_install):
                     return True
         return False

@@ -44,6 +44,7 @@ _MEGABYTE = 1024**2
 _EXCERPT_CHARS = 1000
 _FIRST_RUN = "this worker has no result of it for these tools"
 _FRESH_RUN = "a run from scratch reuses only downloads"
+_CONTROL_RUN = "a run without earlier downloads shows whether the package index is down"
 _OTHER_EDITS = "its earlier result was made on other changes"
 
 
@@ -171,6 +172,7 @@ class Preparations:
         log: CommandLog | None = None,
         inputs: Sequence[str] = (),
         fresh: bool = False,
+        reuses_downloads: bool = True,
     ) -> Prepared:
         """Return what a command makes of a snapshot.
 
@@ -181,6 +183,7 @@ class Preparations:
             log: receives the whole output.
             inputs: the job's `prepare_inputs`.
             fresh: run the command in a new `FreshClone`, even if there is a result.
+            reuses_downloads: begin with the downloads of an earlier run.
 
         Raises:
             PrepareFailed: the command has failed.
@@ -196,10 +199,12 @@ class Preparations:
             cached = None if fresh else await asyncio.to_thread(self._find, run)
             if cached is None:
                 explanation = _FRESH_RUN if fresh else await asyncio.to_thread(self._explain, run)
-                await log.announce_prepare(explanation)
-                older = await asyncio.to_thread(self._cache.find, key, run.may_use)
+                await log.announce_prepare(explanation if reuses_downloads else _CONTROL_RUN)
+                older = None
+                if reuses_downloads:
+                    older = await asyncio.to_thread(self._cache.find, key, run.may_use)
                 prepared = await self._make(replace(run, log=CommandLog(log.write)), older)
-                if self.outages is not None:
+                if self.outages is not None and older is None:  # downloads can hide an outage
                     self.outages.note_pass(command, tree)
                 await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, prepared.manifest))
                 return prepared

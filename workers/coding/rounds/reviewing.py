@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from functools import partial
 
 import msgspec
@@ -10,21 +11,25 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput, Outage
+from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
 from codeconvoy.workers.agents.contract import Vote, WholeChange
 from codeconvoy.workers.agents.prompt_parts import discussion_parts
 from codeconvoy.workers.checkouts.collecting import Collected
+from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns
 from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
+from codeconvoy.workers.coding.rounds.drafts import awaits_judgement
 from codeconvoy.workers.coding.rounds.judgement import protected_edits
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import review_messages
 from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed, no_change_message
+from codeconvoy.workers.llm.usage import total
 from codeconvoy.workers.snapshots.update import FileChange
 from codeconvoy.workers.tasks.agent_work.proposals import edit_of, proposal_of, result_of_review
 from codeconvoy.workers.tasks.held_proposals import HeldChange, change_of_file
@@ -77,26 +82,70 @@ async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Pr
     async with _open_held(runs, held) as (run, change):
         description = review_messages.tester_message(task, run.briefing, change, work.writes)
         hooks = runs.hooks(partial(matches, work.writes))
-        judge = partial(_judge_tests, run, hooks, await run.checkout.collect(), work.writes)
-        tests: Sequence[FileChange] = await run.complete(description, judge)
+        tester = _Tester(runs, run, held, hooks, await run.checkout.collect(), work.writes)
+        tests = await tester.complete(description)
         version = partial(tools.held.files.version, task.workspace, change=work.held.snapshot)
         edits = [edit_of(task, test, (await version(test.path)).offset) for test in tests]
-        return held.with_tests(edits, run.usage)
+        return held.with_tests(edits, tester.usage)
 
 
-async def _judge_tests(
-    run: AgentRun, hooks: AgentHooks, initial: Collected, writes: Sequence[str], ended: Ended
-) -> Sequence[FileChange] | Objection:
-    collected = await run.checkout.collect()
-    refusal = None
-    if _differences(initial, collected):
+@dataclass(slots=True)
+class _Tester:
+    """One round of a tester. If its hooks meet an outage, its tests wait in a draft."""
+
+    runs: AgentRuns
+    run: AgentRun
+    held: HeldChange
+    hooks: AgentHooks
+    initial: Collected
+    writes: Sequence[str]
+    earlier_usage: Usage | None = None
+
+    @property
+    def usage(self) -> Usage | None:
+        return total([part for part in (self.earlier_usage, self.run.usage) if part is not None])
+
+    async def complete(self, description: str) -> Sequence[FileChange]:
+        task = self.runs.task
+        draft = await self.runs.tools.records.draft(task.task_id)
+        message = ""
+        if draft and awaits_judgement(draft, task) and isinstance(kept := draft.proposal.payload, Proposed):
+            self.earlier_usage = kept.usage
+            written = [FileChange(edit.path, edit.base, edit.result, edit.content) for edit in kept.edits]
+            await asyncio.to_thread(self.run.checkout.write_edits, written)
+            verdict = await self._judge(Ended(Progress(has_ended=True)))
+            if not isinstance(verdict, Objection):
+                return verdict
+            message = verdict.message
+        tests: Sequence[FileChange] = await self.run.complete(description, self._judge, message)
+        return tests
+
+    async def _judge(self, ended: Ended) -> Sequence[FileChange] | Objection:
+        checkout = self.run.checkout
+        judge = partial(_judge_tests, self.run, self.initial, self.writes, ended)
+        collected = await checkout.collect()
+        tests = judge(collected)
+        if isinstance(tests, Objection) or not tests:
+            return tests
         try:
-            collected, changed, refusal = await hooks.apply(run.checkout, collected)
-        except Outage as outage:  # a tester leaves no draft, so waiting would pay for its turn again
-            hooks.report(hooks.runner.warning(outage.reason))
-            changed = ()
-            refusal = None
-        await asyncio.to_thread(run.checkout.write_edits, changed)
+            collected, changed, refusal = await self.hooks.apply(checkout, collected)
+        except Outage:
+            await self._store_draft(tests)
+            raise
+        await asyncio.to_thread(checkout.write_edits, changed)
+        return refusal or judge(collected)
+
+    async def _store_draft(self, tests: Sequence[FileChange]) -> None:
+        task = self.runs.task
+        writer = self.runs.tools.writer
+        edits = tuple(replace(edit_of(task, test, 0), content=test.content) for test in tests)
+        record = writer.record(task, replace(self.held.proposed, edits=edits, usage=self.usage))
+        await writer.store_draft(StoredResult(proposal=record, is_draft=True, is_unjudged=True))
+
+
+def _judge_tests(
+    run: AgentRun, initial: Collected, writes: Sequence[str], ended: Ended, collected: Collected
+) -> Sequence[FileChange] | Objection:
     if protected := protected_edits(run.task, collected):
         return protected
     edited = _differences(initial, collected)
@@ -110,7 +159,7 @@ async def _judge_tests(
     # In a later review, the change may have the tests of an earlier one.
     if not tests and NOTHING_TO_DO not in ended.progress.summary.upper():
         return Objection("it wrote no tests, and did not say why", no_change_message())
-    return refusal or [tests[path] for path in edited]
+    return [tests[path] for path in edited]
 
 
 def _differences(initial: Collected, collected: Collected) -> list[str]:

@@ -4,6 +4,7 @@
     ~t:TASK JOB             it has a task whose id begins so
     ~n:NAME RANK JOB        it has a task with this `id` of a job file
     ~b:DIGEST RANK JOB      it works for this owner, path and ref; with a URL or a commit, for this owner
+    ~h:DIGEST JOB           it has read a repository of this host, or has reached its forge
     ~w:WORKSPACE JOB        it works in the workspace, or has carried changes into it or out of it
     ~c:ID JOB               it continues this job or task
     ~m:ACCOUNT JOB          it shares the ceiling of this earlier job
@@ -22,9 +23,11 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from codeconvoy.schemas import decoding, ids
+from codeconvoy.schemas.git_hosts import host_part
 from codeconvoy.schemas.group.record import GroupMember, member_of
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.pull_request.record import PullJob, pull_job_of
+from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.workers.runtime.store.partition_state import INDEX
 
 SUMMARY = f"{INDEX}j:"
@@ -65,6 +68,13 @@ def by_ref(owner: str, repository: str = "", ref: str = "") -> str:
     branch = (repository.rstrip("/"), ref.removeprefix("refs/heads/")) if is_branch else ()
     digest = ids.sha256(ascii((owner, *branch)).encode())
     return f"{INDEX}b:{digest[:_ID_CHARS]}{_END}"
+
+
+def by_host(repository: str, *, with_forge: bool) -> str:
+    """Return the index prefix of the jobs that have reached the host of a URL, or the forge of a clone."""
+    host = host_part(repository)
+    address = (host, with_forge) if host else repository
+    return f"{INDEX}h:{ids.sha256(ascii(address).encode())[:_ID_CHARS]}{_END}"
 
 
 def by_workspace(name: str) -> str:
@@ -204,6 +214,11 @@ def _of_task(job: JobState, state: TaskState | None) -> Iterator[str]:
         return
     task = state.task
     yield by_task(task.task_id) + _END + job.job_id
+    if isinstance(work := task.work, ImportWork) and state.status is TaskStatus.DONE:
+        if host_part(work.repository):
+            yield by_host(work.repository, with_forge=False) + job.job_id
+        if work.pull_request is not None:
+            yield by_host(work.repository, with_forge=True) + job.job_id
     if state.name:
         yield by_name(state.name) + _rank(job) + job.job_id
     if task.carried is not None:

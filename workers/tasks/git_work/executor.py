@@ -7,17 +7,17 @@ delivered again finds what it has done before, and does the rest.
 from collections.abc import Awaitable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 
-from cachetools import LRUCache
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut, Outage, Unreachable
+from codeconvoy.schemas.git_hosts import host_part
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import CarryWork, FollowWork, ImportWork, PublishWork, RevertWork, Task
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.forge.api import SERVICE
-from codeconvoy.workers.git.host_pause import HostPause, host_part
-from codeconvoy.workers.git.source import mirror_of
+from codeconvoy.workers.git.host_pause import HostPause
+from codeconvoy.workers.runtime.projection.job_index import by_host
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work.carry_change import carry_change
@@ -29,8 +29,6 @@ from codeconvoy.workers.tasks.git_work.revert import revert
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.outage_limit import may_wait
 from codeconvoy.workers.tasks.task_handler import Executor
-
-_MAX_REPOSITORIES = 10_000
 
 
 class GitTasks(Executor):
@@ -51,8 +49,6 @@ class GitTasks(Executor):
         self._describe = describe
         self._commits = commits
         self._host_pause = HostPause()
-        self._imported = LRUCache[tuple[str, bool], None](_MAX_REPOSITORIES)
-        """The repositories that this worker has imported, and whether that was for a pull request."""
         self._snapshots = Snapshots(FileReader(access.workspaces, access.cache))
 
     @override
@@ -86,21 +82,16 @@ class GitTasks(Executor):
                 allowed.check_branch(view.base.branch)
 
     async def _import(self, task: Task, work: ImportWork) -> ProposalPayload:
-        route = work.repository, work.pull_request is not None
         try:
             with await self._obeying_host(task, work, work.repository):
-                imported = await self._with_remedy(
+                return await self._with_remedy(
                     task, import_files(self._access, task, work, self._environment)
                 )
         except Unreachable as outage:
-            job = await self._job_of(task)
-            has_begun = job is not None and job.imported is not None
-            has_mirror = outage.service != SERVICE and mirror_of(work.repository, self._access.cache).exists()
-            if not (has_begun or has_mirror or route in self._imported):
+            reached = by_host(work.repository, with_forge=outage.service == SERVICE)
+            if not (self._jobs and await self._jobs.find([reached], limit=1)):
                 outage.patience = Outage.SHORT_PATIENCE
             raise
-        self._imported[route] = None
-        return imported
 
     async def _publish(self, task: Task, work: PublishWork) -> ProposalPayload | None:
         # A restarted orchestrator repeats its last tasks. The user may have deleted the branch since.

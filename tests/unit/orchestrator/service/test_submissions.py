@@ -1,7 +1,7 @@
 """A submission becomes a job or an answer, whatever it holds; and each is answered."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pytest
@@ -10,11 +10,13 @@ from hypothesis import strategies as st
 
 from codeconvoy.orchestrator.fleet.fleet import wrong_partitions
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES
+from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.submissions import MAX_KEY_BYTES, Submissions, read_job
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.life_cycle.submission_replies import MAX_WAITING
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, Command
 from codeconvoy.schemas.job_facts import CancelRequested, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
@@ -234,6 +236,26 @@ def test_a_repository_that_can_not_be_read_is_the_answer_and_stays_it() -> None:
     assert reply.refusal.field == "key"
     assert "/repo does not exist" in reply.refusal.reason
     assert "another key" in reply.refusal.remedy
+
+
+def test_a_key_whose_host_was_never_reached_starts_one_more_job() -> None:
+    world = Submitted()
+    first = world.submit(1)
+    refusal = Refusal(field="job", reason="the host is down", remedy="Wait", is_outage=True)
+    world.void(world.waiting()[0], "down", refusal=refusal)
+    world.submit(1)
+    assert world.taken() == [AnswerSubmission(first, refusal)] * 2, "delivered again"
+
+    def step(job: JobState, sent: Outgoing) -> tuple[JobState, Sequence[Outgoing]]:
+        return Orchestrator(CODEC, TOPICS).step(job, Record(sent.topic, 0, 0, job.job_id, sent.value), 0)
+
+    _, [second] = step(world.state, submit(text(), offset=2))
+    _, [third] = step(world.state, submit(text(), offset=3))
+    assert second.key == third.key != JOB
+    job, _ = step(JobState(job_id=second.key), second)
+    job, _ = step(job, third)
+    assert len(job.tasks) == 1, "the import"
+    assert [submission.offset for submission in job.submissions.unanswered] == [2, 3]
 
 
 def test_a_submission_that_was_refused_is_answered_likewise_when_it_is_delivered_again() -> None:

@@ -13,14 +13,16 @@ from tests.support.models.scripted_provider import virtually
 def a_tree(changes=(), edited=(), workspace="w"):
     return SimpleNamespace(
         edited=edited,
+        commit=lambda: "commit",
         committed=SimpleNamespace(changes=changes),
         repositories=SimpleNamespace(workspace=workspace),
     )
 
 
-async def waits(tree, *, base_fails=True, has_installed=False, preflight=""):
+async def waits(tree, *, base_fails=True, has_installed=False, preflight="", hooks_install=""):
     """Return for how many seconds a task waits, in each of two lasting failures an hour apart."""
     job = SimpleNamespace(spec=SimpleNamespace(workspace="w", prepare=preflight))
+    job.checked = SimpleNamespace(executed=True, hooks_install=hooks_install)
     outages = install_outages.InstallOutages(
         SimpleNamespace(read=AsyncMock(return_value=a_tree())),
         SimpleNamespace(recent=AsyncMock(return_value=[job])),
@@ -48,10 +50,11 @@ async def waits(tree, *, base_fails=True, has_installed=False, preflight=""):
         (a_tree(), {"preflight": "install"}, 1820),
         (a_tree(["a"]), {"has_installed": True}, 1820),
         (a_tree(["a"]), {"has_installed": True, "base_fails": False}, 0),
-        (a_tree(["a"], edited=["a"]), {"has_installed": True}, 0),
+        (a_tree(["a"], edited=["a"]), {"has_installed": True}, 1820),
+        (a_tree(), {"hooks_install": "install"}, 1820),
         (a_tree(workspace=""), {"has_installed": True}, 0),
     ],
 )
 def test_how_long_a_failed_install_is_waited_for(monkeypatch, tree, facts, seconds):
-    monkeypatch.setattr(install_outages, "preflight_of", lambda job: SimpleNamespace(executed=True))
+    monkeypatch.setattr(install_outages, "preflight_of", lambda job: job.checked)
     assert virtually(lambda: waits(tree, **facts)) == [seconds, seconds]

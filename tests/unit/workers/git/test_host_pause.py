@@ -5,8 +5,9 @@ from unittest.mock import Mock
 import pytest
 
 from codeconvoy.schemas.errors import NoAnswer, Paused, RateLimited, Unreachable
+from codeconvoy.schemas.git_hosts import host_part
 from codeconvoy.workers.git import command
-from codeconvoy.workers.git.host_pause import HostPause, host_part
+from codeconvoy.workers.git.host_pause import HostPause
 from codeconvoy.workers.run_program import ProgramTimeout
 
 

@@ -10,7 +10,6 @@ from threading import Thread
 import pytest
 
 from codeconvoy.schemas.tasks import PublishWork
-from codeconvoy.workers.git.push import is_outage
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 from tests.support.worlds.git_world import GitWorld
@@ -105,7 +104,11 @@ def test_a_key_that_is_revoked_during_a_job_is_not_waited_for(tmp_path, remote, 
     world.repository = url
     world.imported("a")
     world.edit({"a": b"1"})
-    script(tmp_path / "bin" / "ssh", "echo 'git@host: Permission denied (publickey).' >&2; exit 255")
+    sees_host_key = 'case $* in *KnownHostsCommand*) touch "$MARKS_OF_SSH/HOSTNAME"; esac'
+    script(
+        tmp_path / "bin" / "ssh",
+        f"{sees_host_key}; echo 'git@host: Permission denied (publickey).' >&2; exit 255",
+    )
     void, _ = world.do(PublishWork())
     assert not void.is_retryable
     assert "(publickey)" in void.reason
@@ -126,23 +129,3 @@ def test_a_branch_that_was_deleted_on_the_remote_is_discarded(remote, url, jobs)
     assert jobs.run("worse", repository=url, ref="main")[0] == first
     git(remote, "branch", "-D", first)
     assert set(texts_of(remote, jobs.run("good", repository=url)[0])) == {"a", "good"}
-
-
-@pytest.mark.parametrize(
-    ("output", "expected"),
-    [
-        ("fatal: unable to access 'u': The requested URL returned error: 503", True),
-        ("fatal: unable to access 'u': The requested URL returned error: 429", True),
-        ("ssh: connect to host h port 22: Connection refused", True),
-        ("error: RPC failed; HTTP 502 curl 22\nfatal: the remote end hung up unexpectedly", True),
-        ("error: RPC failed; HTTP 413 curl 22\nfatal: the remote end hung up unexpectedly", False),
-        ("ERROR: The key is marked as read only.\nfatal: Could not read from remote repository.", False),
-        (
-            "remote: Try again\nfatal: unable to access 'u': The requested URL returned error: 403",
-            False,
-        ),
-        ("fatal: unable to access 'https://h/handshake': The requested URL returned error: 401", False),
-    ],
-)
-def test_which_failures_of_a_push_are_waited_for(output, expected):
-    assert is_outage(output) is expected

@@ -7,20 +7,24 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import NotStarted, Outage, Unavailable, Unreachable
 from codeconvoy.schemas.job_facts import WorkPaused
+from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.tasks import ImportWork, PublishWork
-from codeconvoy.workers.git.source import mirror_of
+from codeconvoy.workers.runtime.projection import job_index
 from codeconvoy.workers.tasks.git_work import executor
 from codeconvoy.workers.tasks.outage_limit import OutageLimit
 from tests.support.models.scripted_provider import virtually
+from tests.support.samples.submitted import submitted
+from tests.support.worlds.job_world import JobWorld, spec
 from tests.support.worlds.task_world import TaskWorld, a_task, task_record
 
 URL = "git://host.test/shop"
 
 
 @pytest.mark.parametrize(
-    ("kind", "service", "has_mirror", "seconds"),
+    ("kind", "service", "was_reached", "seconds"),
     [
         (Unreachable, "git remote", False, 45),
         (Unreachable, "git remote", True, 3600),
@@ -29,15 +33,22 @@ URL = "git://host.test/shop"
     ],
 )
 def test_an_import_waits_long_unless_the_address_may_be_wrong(
-    tmp_path, monkeypatch, kind, service, has_mirror, seconds
+    tmp_path, monkeypatch, kind, service, was_reached, seconds
 ):
     monkeypatch.setattr(executor, "import_files", AsyncMock(side_effect=kind(service, "it is down", "Wait")))
-    if has_mirror:
-        mirror_of(URL, tmp_path).mkdir(parents=True)
+    earlier = JobWorld()
+    earlier.say(submitted(spec(repository="git://host.test/another")))
+    if was_reached:
+        earlier.imports("a.py")
+
+    async def find(prefixes, limit):
+        return [entry for entry in job_index.dump(None, earlier.state) if entry.startswith(tuple(prefixes))]
+
+    jobs = SimpleNamespace(find=find, job=AsyncMock(return_value=None))
 
     async def run():
         world = TaskWorld({"a": b"1"})
-        git_tasks = executor.GitTasks(SimpleNamespace(workspaces=world.log, cache=tmp_path))
+        git_tasks = executor.GitTasks(SimpleNamespace(workspaces=world.log, cache=tmp_path), jobs)
         worker = world.handler(OutageLimit(git_tasks, None))
         record = task_record(
             a_task(
@@ -53,6 +64,7 @@ def test_an_import_waits_long_unless_the_address_may_be_wrong(
         assert {type(fact.payload) for fact in world.log.facts} == {WorkPaused}
         [void] = await worker.handle(record)
         assert f"it is down. Wait (retried for {seconds + 1} s)".encode() in void.value
+        assert Codec.create().decode(void.value, ProposalRecord).payload.refusal.is_outage
 
     virtually(run)
 

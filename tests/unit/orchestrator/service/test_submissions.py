@@ -247,7 +247,7 @@ def test_a_key_whose_host_was_never_reached_starts_one_more_job() -> None:
     assert world.taken() == [AnswerSubmission(first, refusal)] * 2, "delivered again"
 
     def step(job: JobState, sent: Outgoing) -> tuple[JobState, Sequence[Outgoing]]:
-        return Orchestrator(CODEC, TOPICS).step(job, Record(sent.topic, 0, 0, job.job_id, sent.value), 0)
+        return Orchestrator(CODEC, TOPICS).step(job, Record(sent.topic, 0, 0, sent.key, sent.value), 0)
 
     _, [second] = step(world.state, submit(text(), offset=2))
     _, [third] = step(world.state, submit(text(), offset=3))

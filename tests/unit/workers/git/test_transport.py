@@ -15,6 +15,7 @@ from tests.support.servers.gitlab_stub import PROJECT, gitlab_stub
 
 SSH = """#!/bin/sh
 # Runs git's command on this machine, for the right key only.
+case $* in *KnownHostsCommand*) touch "$MARKS_OF_SSH/HOSTNAME"; esac
 [ "$1" = "work key" ] || { echo "Permission denied (publickey)." >&2; exit 255; }
 for command; do :; done
 exec sh -c "git ${command#git-}"

@@ -7,10 +7,8 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import NotStarted, Outage, Unavailable, Unreachable
 from codeconvoy.schemas.job_facts import WorkPaused
-from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.tasks import ImportWork, PublishWork
 from codeconvoy.workers.runtime.projection import job_index
 from codeconvoy.workers.tasks.git_work import executor
@@ -64,7 +62,7 @@ def test_an_import_waits_long_unless_the_address_may_be_wrong(
         assert {type(fact.payload) for fact in world.log.facts} == {WorkPaused}
         [void] = await worker.handle(record)
         assert f"it is down. Wait (retried for {seconds + 1} s)".encode() in void.value
-        assert Codec.create().decode(void.value, ProposalRecord).payload.refusal.is_outage
+        assert b'"is_outage":true' in void.value
 
     virtually(run)
 

@@ -242,7 +242,7 @@ class GroupTarget:
         if latest.is_follow_up and latest.has_succeeded:
             retried = {job.retry_of for job in self.jobs}
             for job in reversed(self.attempt):
-                is_owed = job.cause in (StartCause.INSTRUCT, StartCause.RETRY) and not job.has_succeeded
+                is_owed = (job.cause is StartCause.INSTRUCT or bool(job.retry_of)) and not job.has_succeeded
                 if not job.is_follow_up or (is_owed and job.job_id not in retried):
                     latest = job
                     break

@@ -102,6 +102,13 @@ def test_a_target_rests(jobs, state, turn, is_success):
     assert (step.action, step.state, step.turn, step.is_success) == (None, state, turn, is_success)
 
 
+def test_a_later_fix_does_not_hide_a_persons_failed_retry_of_a_new_goal():
+    told = FAILED | FOLLOWS | {"cause": Cause.INSTRUCT, "planned_version": 1}
+    group = group_of(OPEN | GOAL, told, FAILED | FOLLOWS | {"retry_of": "1"}, FOLLOWS | {"is_upkeep": True})
+    view = view_group(group, PULLS)
+    assert (view.targets[0].state, view.targets[0].job_id, view.next) == ("failed", "2", "convoy retry types")
+
+
 def test_only_a_persons_job_takes_a_dropped_target_back():
     assert request_all(group_of(OPEN | DROP), Request.RETRY) == {}
     fixed = group_of(OPEN | DROP, WAITS | {"is_upkeep": True})

@@ -201,7 +201,8 @@ class GroupSteering:
         specs = []
         for name, step in plan_group(group, pulls).items():
             target = group.targets[name]
-            if not (target.is_dropped or name in restated) and (target.has_finder or not step.is_done):
+            may_begin_again = target.has_finder or step.state == "clean"
+            if not (target.is_dropped or name in restated) and (may_begin_again or not step.is_done):
                 specs.append(await read_wanted(self._jobs, target))
             if not (target.is_dropped or step.is_done):
                 specs += await self._specs_of(job for job in target.jobs if _may_need_workers(target, job))

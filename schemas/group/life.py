@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import NamedTuple
 
-from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull
+from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, MemberPull, rule_digest
 from codeconvoy.schemas.group_records import StartCause, TargetRequest
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
@@ -136,7 +136,7 @@ def plan_resumption(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> Sta
     """Return the job for a user who retries this very target, also a dropped or closed one."""
     outcome = _outcome_of(target, pulls)
     if outcome.is_done:
-        return StartCause.AFRESH if target.has_finder or target.is_dropped else None
+        return StartCause.AFRESH if target.has_finder or outcome.state == "clean" else None
     if not target.current.has_succeeded:
         return _continuation_of(target)
     if outcome.state == "closed" or target.is_dropped or target.is_stopped or target.latest.problem:
@@ -156,10 +156,12 @@ def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecor
             if is_unwanted and not job.is_cancel_requested:
                 return replace(_WORKING, action=CancelJob(job.job_id))
         return _WORKING if any(job.is_working for job in open_jobs) else _DUE
+    outcome = _outcome_of(target, pulls)
     if target.is_dropped:
+        if plan_resumption(target, pulls) is None:  # its base has the change, so nothing is left out
+            return outcome
         reason = "its pull request is still open" if _may_be_open(target.pull, pulls) else ""
         return TargetStep("dropped", WhoseTurn.NOBODY, reason, is_success=True)
-    outcome = _outcome_of(target, pulls)
     if (cause := _cause_of_next_job(group, target, outcome, pulls)) is None:
         return outcome
     if target.latest.problem:
@@ -246,7 +248,10 @@ def _cause_of_new_start(group: JobGroup, target: GroupTarget) -> StartCause | No
     if is_unchanged and target.latest.is_resumption and any(job.has_changes for job in target.attempt):
         return StartCause.AFRESH  # the work of a closed pull request could not be carried
     if not target.has_finder:
-        return StartCause.AFRESH if is_unchanged and target.lacks_goal else None
+        # Its agent may have given up. Most such targets are clean, so the same try is not paid for twice.
+        lacks_rule = any(rule_digest(rule) not in target.latest.given_rules for rule in group.told)
+        is_retried = target.latest.request is TargetRequest.RETRY and (lacks_rule or target.is_outdated)
+        return StartCause.AFRESH if is_unchanged and (target.lacks_goal or is_retried) else None
     if target.latest.request in _LOOKS:
         return StartCause.AFRESH
     # Neither a producer nor the user of an earlier version has asked for further pull requests.

@@ -60,6 +60,8 @@ def group_of(*jobs):
         ([OPEN | GOAL], Cause.INSTRUCT),
         ([OPEN | GOAL, FOLLOWS | {"cause": Cause.INSTRUCT}], Cause.INSTRUCT),  # planned before the change
         ([GOAL], Cause.AFRESH),
+        ([RULE | RETRY], Cause.AFRESH),
+        ([OPTION | RETRY], Cause.AFRESH),
         ([OPEN | RULE], Cause.INSTRUCT),
         ([OPEN | RULE, FOLLOWS | {"is_upkeep": True}], Cause.INSTRUCT),  # a fix reaches only one author
         ([MERGED], Cause.AFTER_MERGE),
@@ -94,7 +96,9 @@ def test_the_fleet_starts_the_job_that_a_target_lacks(jobs, cause):
         ([FAILED | DROP | RULE | GOAL], "dropped", "nobody", True),
         ([OPEN | STOP | RULE], "open", "you", False),
         ([FAILED | RETRY, FAILED | {"retry_of": "0", "cause": Cause.RETRY}], "failed", "you", False),
-        ([{}], "clean", "you", True),
+        ([RULE | OPTION], "clean", "you", True),
+        ([RULE | RETRY | {"given_rules": FOLLOWS["given_rules"]}], "clean", "you", True),
+        ([MERGED | DROP | {"has_finder": False}], "merged", "nobody", True),
     ],
 )
 def test_a_target_rests(jobs, state, turn, is_success):
@@ -114,6 +118,13 @@ def test_only_a_persons_job_takes_a_dropped_target_back():
     fixed = group_of(OPEN | DROP, WAITS | {"is_upkeep": True})
     assert plan_group(fixed, PULLS)["/a"].action == CancelJob("1")
     assert plan_group(group_of(OPEN | DROP, WAITS), PULLS)["/a"].action == AdmitJob("1")
+
+
+@pytest.mark.parametrize(
+    ("job", "cause"), [({}, Cause.AFRESH), (MERGED | DROP | {"has_finder": False}, None)]
+)
+def test_without_a_finder_a_retry_pays_for_a_clean_target_but_not_for_a_merged_one(job, cause):
+    assert plan_resumption(group_of(job).targets["/a"], PULLS) is cause
 
 
 def test_a_closed_target_has_the_problems_of_its_base_and_a_way_on():

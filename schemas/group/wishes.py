@@ -18,7 +18,7 @@ def restate(
     if asks_for_same(before, now, has_changes=target.has_changes):
         return TargetChanged(request=request)
     number = target.wanted.number + 1
-    is_same_goal = (goal_of(before), before.until) == (goal_of(now), now.until)
+    is_same_goal = (goal_of(before), before.until, before.script) == (goal_of(now), now.until, now.script)
     goal_since = target.wanted.goal_since if is_same_goal else number
     wanted = WantedVersion(number=number, goal_since=goal_since, wants_pull=now.pull_request is not None)
     return TargetChanged(request=request, wanted=wanted, wanted_spec=now)

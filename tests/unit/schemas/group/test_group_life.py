@@ -164,6 +164,13 @@ def test_a_difference_is_shown_or_refused_by_its_flag():
         assert refusal.value.field == flag
 
 
+def test_a_corrected_script_runs_where_the_first_has_changed_nothing():
+    group = group_of({})
+    before, now = (replace(SPEC, script=script) for script in ("true", "migrate"))
+    wish = restate(group.targets["/a"], plan_group(group, {})["/a"], before, now, "")
+    assert plan_group(group_of({"wanted": wish.wanted}), {})["/a"].action == StartJob(Cause.AFRESH)
+
+
 def test_a_later_fix_gets_the_wanted_check_and_keeps_its_task():
     fix = replace(SPEC, tasks=(TaskSpec(role="agent", goal="Fix"),), retry=Retry(follow_up="key"))
     changed = as_wanted(fix, STRICTER)

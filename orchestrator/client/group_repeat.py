@@ -39,9 +39,11 @@ class RepeatedCommand:
         specs = (spec for name, spec in self.wanted.items() if name not in listed)
         return [os.path.join(spec.repository, spec.directory).rstrip("/") for spec in specs]
 
-    def check_problems(self, problems: Mapping[str, str]) -> dict[str, str]:
+    def check_problems(self, problems: Mapping[str, str], listed: Collection[str]) -> dict[str, str]:
         """Return the problems that count. Raise `BadInput` if a target would miss the difference."""
-        kept = {name: reason for name, reason in problems.items() if name not in self._dropped}
+        finished = (name for name, step in self.steps.items() if step.is_done and name not in listed)
+        ignored = {*self._dropped, *finished}
+        kept = {name: reason for name, reason in problems.items() if name not in ignored}
         for name, reason in kept.items():
             if self.difference and name in self.steps and not self.steps[name].is_done:
                 remedy = f"Nothing was changed. Repair it, or drop it: convoy cancel {self._address(name)}"

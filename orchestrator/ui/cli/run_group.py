@@ -114,7 +114,7 @@ def _plan(
         return jobs, problems
     listed = {*jobs, *problems}
     other_jobs, other_problems = planner.plan(repeat.unlisted(listed))
-    problems = repeat.check_problems(problems | other_problems)
+    problems = repeat.check_problems(problems | other_problems, listed)
     for note in repeat.notes(listed):
         print_note(note)
     return jobs | other_jobs, problems

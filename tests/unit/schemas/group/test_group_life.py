@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.groups.advancing import advance_group
+from codeconvoy.orchestrator.client.group_repeat import RepeatedCommand
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
 from codeconvoy.orchestrator.views.group import view_group
 from codeconvoy.schemas.commands import CancelCommand, action_of
@@ -169,6 +170,13 @@ def test_a_corrected_script_runs_where_the_first_has_changed_nothing():
     before, now = (replace(SPEC, script=script) for script in ("true", "migrate"))
     wish = restate(group.targets["/a"], plan_group(group, {})["/a"], before, now, "")
     assert plan_group(group_of({"wanted": wish.wanted}), {})["/a"].action == StartJob(Cause.AFRESH)
+
+
+def test_the_deleted_clone_of_a_finished_target_fails_only_a_command_that_lists_it():
+    group = group_of(CLEAN)
+    repeat = RepeatedCommand(group, plan_group(group, {}), {}, {}, ["--check"])
+    gone = {"/a": "it does not exist"}
+    assert (repeat.check_problems(gone, []), repeat.check_problems(gone, ["/a"])) == ({}, gone)
 
 
 def test_a_later_fix_gets_the_wanted_check_and_keeps_its_task():

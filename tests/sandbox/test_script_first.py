@@ -94,6 +94,16 @@ def test_the_agent_continues_from_the_edits(place, runs, script, fields, told):
     assert told in files["told"].decode()
 
 
+@pytest.mark.parametrize(
+    ("script", "preflight", "turns"),
+    [(APPEND, True, 1), ("true", False, 1), ("touch mended", True, 0)],
+)
+def test_a_check_that_was_red_goes_to_the_agent_if_it_stays_red(place, runs, script, preflight, turns):
+    mend = {"role": "paid", "goal": "Migrate\nRUN touch mended"}
+    assert "mended" in place.run(mend, script=script, check="ls mended", preflight=preflight)
+    assert runs.count("agent") == turns
+
+
 def test_a_failure_at_the_gate_goes_to_the_agent(place, runs, monkeypatch):
     monkeypatch.setattr("codeconvoy.workers.coding.rounds.agent_check.time_after_turn", lambda *_: 0)
     files = place.run(REPAIR, script=f"{APPEND}; touch broken", check=CHECK)

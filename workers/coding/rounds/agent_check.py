@@ -141,6 +141,17 @@ class AgentCheck:
         self.job.failures[key] = failure
         return failure
 
+    async def any_failure(self, tree: SnapshotTree, edits: Sequence[FileChange]) -> CheckFailure | None:
+        """Return the whole check's failure with these edits, even if it fails without them, too."""
+        setup = self.commands.setup
+        if not setup.check:
+            return None
+        commands = replace(self.commands, is_fresh=setup.fresh_check)
+        outcome = await run_check(commands, with_edits(tree, edits), self.seconds, Reuse.SAME_TREE)
+        if outcome.status is CheckOutcome.FAILED and not outcome.may_be_outage:
+            return CheckFailure(shell_line(setup.check), outcome)
+        return None
+
     @property
     def _allowance(self) -> float:
         if self.is_gated:

@@ -57,6 +57,7 @@ def briefing_of(
     durations = preflights[0].durations if preflights else {}
     scratch_seconds = preflights[0].scratch_seconds if preflights else 0.0
     wanted = next((job.spec.pull_request for job in jobs if job.job_id == task.job_id and job.spec), None)
+    own_preflight = next((preflight_of(job) for job in jobs if job.job_id == task.job_id), None)
     return Briefing(
         checks=checks,
         check_seconds=next((preflight.seconds for preflight in preflights if _is_complete(preflight)), 0.0),
@@ -67,6 +68,7 @@ def briefing_of(
         other_goals=tuple(_described(goal) for goal in goals[:MAX_OTHER_GOALS]),
         more_goals=len(goals[MAX_OTHER_GOALS:]),
         has_ci=wanted is not None and wanted.ci is not None,
+        began_green=own_preflight is not None and own_preflight.passed,
     )
 
 

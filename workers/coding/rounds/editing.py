@@ -49,6 +49,7 @@ from codeconvoy.workers.coding.rounds.round_proposer import RoundProposer
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
 from codeconvoy.workers.coding.rounds.script import run_script, script_error
 from codeconvoy.workers.coding.rounds.turn_judge import TurnJudge
+from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
@@ -56,7 +57,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
 )
 from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
-from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO
+from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, still_red_message
 from codeconvoy.workers.coding.wording.script_message import AFTER_SCRIPT, unchanged_summary
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_earlier_start
@@ -258,6 +259,8 @@ class EditRound:
         if not (inbox.unread or self.run.conflicts):
             verdict = await self._judge.judge(Ended(Progress(has_ended=True, summary=NOTHING_TO_DO)))
             if isinstance(verdict, Reconciled):
+                if still_red := await self._describe_remaining_failure(verdict.collected):
+                    return await self._run_agent(description, paragraphs(message, still_red))
                 if not verdict.collected.edits:
                     self.run.summary = unchanged_summary(script)
                 return verdict
@@ -266,6 +269,15 @@ class EditRound:
                     raise script_error(f"is refused: {verdict.reason}", "Keep it away from these files")
                 message = paragraphs(message, verdict.message)
         return await self._run_agent(description, message)
+
+    async def _describe_remaining_failure(self, collected: Collected) -> str:
+        """Return a message if a script has left a red check red. No later step objects to that."""
+        if self.run.briefing.began_green or self.task.terms.quota:  # a campaign's finder hands out the rest
+            return ""
+        await self.run.reporter.show(Activity(step="checking the script's edits"))
+        if (failure := await self._state.check.any_failure(self.checkout.tree, collected.edits)) is None:
+            return ""
+        return still_red_message(failure.command, failure.outcome.digest, failure.outcome.cause)
 
     async def _continue_hand_edits(self, description: str, message: str) -> Reconciled | Asked:
         """Accept a draft that a person has edited. The agent runs only if something is left to do."""

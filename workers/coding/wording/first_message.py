@@ -69,6 +69,8 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """The number of those that `other_goals` leaves out."""
     has_ci: bool = False
     """CI is the job's last check."""
+    began_green: bool = False
+    """The check has passed in the preflight of the task's own job."""
 
 
 def standing_rules(may_ask: bool) -> str:

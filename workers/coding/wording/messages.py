@@ -201,6 +201,13 @@ def red_head_message(command: str, output: str, cause: str) -> str:
     )
 
 
+def still_red_message(command: str, output: str, cause: str) -> str:
+    return (
+        "Mend those failures of the project's check that belong to your task. It fails after the script: "
+        f"{command}\n\n{_failure(output, cause)}"
+    )
+
+
 def loop_message(repeated: str) -> str:
     return (
         "Try another way, or end and say what keeps you from the task. You will be stopped if you go on "

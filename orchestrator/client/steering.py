@@ -91,7 +91,9 @@ class Steering:
                 await self._hand_back(await self._latest_author(latest, unfinished))
         await self._note_edits_left(latest)
         if job.membership.group:
-            continuation = await self._after_end(partial(retry_target, self.fleet, job, budget))
+            continuation = await self._after_end(
+                partial(retry_target, self.fleet, job, budget, self.settings, self.on_note)
+            )
         else:
             continuation = await self._after_end(partial(retry, self.fleet, job.job_id, budget))
         return await add_rules(self.fleet, continuation, rules)

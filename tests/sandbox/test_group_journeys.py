@@ -91,6 +91,17 @@ def test_a_target_is_done_only_when_its_base_is_clean(stub, server, fleet, tmp_p
     assert git(server, "show", "main:app", "main:later").split() == ["modern", "modern"]
 
 
+def test_a_closed_pull_request_is_replaced_only_while_its_base_needs_the_change(
+    stub, server, fleet, tmp_path
+):
+    row(fleet, *RUN, "a", *UNTIL, "--pr", GOAL)
+    fleet.convoy("pr", "close", "modern", "--yes").good()
+    commit(tmp_path / "a", {"app": b"the owner's way\n"})
+    git(tmp_path / "a", "push", "--quiet", str(server), "main")
+    fleet.convoy("retry", "modern:a").good()
+    assert (row(fleet, "status", "modern")["state"], len(stub.pulls)) == ("clean", 1)
+
+
 def test_a_changed_goal_reaches_an_unlisted_target_which_is_done_when_it_is_applied(fleet, tmp_path):
     first, second = (repository(tmp_path / name, FILES) for name in "ab")
     row(fleet, *RUN, "a", "b", "--pilot", "1", GOAL)

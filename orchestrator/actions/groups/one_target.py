@@ -1,25 +1,31 @@
 """Drops the target of a job, and takes it back."""
 
+import asyncio
+import os
 import uuid
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.continuation import Continuation
-from codeconvoy.orchestrator.actions.groups.next_job import NextJob
+from codeconvoy.orchestrator.actions.groups.next_job import NextJob, read_wanted
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
 from codeconvoy.orchestrator.actions.retry import retry
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.pull_status import ended_urls, read_group_pulls
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.group.life import plan_resumption
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup, target_of
-from codeconvoy.schemas.group_records import TargetRequest
+from codeconvoy.schemas.group_records import StartCause, TargetRequest
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import TargetChanged
+from codeconvoy.workers.git.forge.base_branch import fetch_base
+from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 
 
@@ -37,7 +43,9 @@ async def drop_target(fleet: Fleet, job: JobState, reason: str) -> str:
     return f"{note}. To take it back: convoy retry {job.job_id[:SHORT_ID]}"
 
 
-async def retry_target(fleet: Fleet, job: JobState, usd: float | None) -> Continuation:
+async def retry_target(
+    fleet: Fleet, job: JobState, usd: float | None, settings: Settings, on_note: Callable[[str], None]
+) -> Continuation:
     """Continue the target of a group's job, also if it was dropped or its pull request was closed."""
     group, target = await _find_target(fleet, job)
     is_one_of_several = group.command is None and not target.is_dropped and target.has_several_submissions
@@ -46,13 +54,40 @@ async def retry_target(fleet: Fleet, job: JobState, usd: float | None) -> Contin
     if not target.current.status.ended:
         return await retry(fleet, target.current.job_id, usd)
     job = await find_job(fleet.jobs(), target.current.job_id)
-    cause = plan_resumption(target, await read_group_pulls(fleet.jobs(), group))
+    pulls = await read_group_pulls(fleet.jobs(), group)
+    cause = plan_resumption(target, pulls)
+    has_ended_pull = target.present_pull is not None and target.present_pull.url in ended_urls(pulls)
+    if (
+        has_ended_pull
+        and cause is not StartCause.AFRESH
+        and await _has_clean_base(fleet, target, settings, on_note)
+    ):
+        cause = StartCause.AFRESH  # its owners have made the change themselves, which the fleet now confirms
     if cause is None or (spec := await NextJob(fleet, group, target).plan(cause)) is None:
         return Continuation(job)
     await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one
     budget = spec.budget if usd is None else replace(spec.budget, usd=usd)
     successor = replace(spec, budget=budget, retry=replace(spec.retry, resumes_target=True))
     return Continuation(job, successor=successor)
+
+
+async def _has_clean_base(
+    fleet: Fleet, target: GroupTarget, settings: Settings, on_note: Callable[[str], None]
+) -> bool:
+    """Run the finder on this machine, as a dry run does. A job would first pay for carrying the work."""
+    from codeconvoy.orchestrator.actions.project.survey import survey  # slow to import
+
+    spec = await read_wanted(fleet.jobs(), target)
+    if not spec.until or spec.pull_request is None:
+        return False
+    on_note("Counting the problems on its base…")
+    try:
+        source = await asyncio.to_thread(open_source, spec.repository, "HEAD", fleet.cache)
+        base = await asyncio.to_thread(fetch_base, source, spec.pull_request, os.environ, follows_user=True)
+        return not (await survey(replace(spec, ref=base.source.commit), settings)).problems
+    except ConvoyError as error:
+        on_note(f"Note: they can't be counted on this machine, so the work is carried over: {error}")
+        return False
 
 
 async def _find_target(fleet: Fleet, job: JobState) -> tuple[JobGroup, GroupTarget]:

@@ -63,7 +63,6 @@ def test_finished_work_follows_a_changed_command_unless_it_is_dropped(stub, serv
     assert row(fleet, *stricter, "Add NEWGOAL, too")["state"] == "dropped"
     assert files(server, first["branch"]) == {"NEWCHECK"}
     fleet.convoy("retry", first["job_id"]).good()
-    row(fleet, "retry", "modern")
     assert files(server, first["branch"]) == {"NEWCHECK", "NEWRULE", "NEWGOAL"}
     assert len(stub.pulls) == 1
 

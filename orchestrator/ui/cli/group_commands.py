@@ -26,9 +26,10 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, result_cell
 from codeconvoy.orchestrator.views.group import GroupView, awaits_ci, view_group, with_delays
 from codeconvoy.schemas.errors import BadInput, ConvoyError
-from codeconvoy.schemas.group.life import Limit, plan_group
+from codeconvoy.schemas.group.life import Limit, TargetStep, plan_group
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.group_records import TargetRequest
+from codeconvoy.schemas.job_spec import JobSpec
 
 POLL_SECONDS = 0.5
 POLLS_PER_EXPLANATION = 20
@@ -97,6 +98,32 @@ class GroupCommands:
 
     def retry(self, budget: float | None, rules: Sequence[str]) -> None:
         self._continue(TargetRequest.RETRY, budget, rules)
+
+    def finish_target(self, job: JobSpec) -> None:
+        """Wait for the jobs that the fleet adds to a retry, as for a rule. Exit with 1 if they fail."""
+        name = target_of(job)
+
+        async def follow(steering: GroupSteering) -> TargetStep:
+            while True:
+                group, pulls = await self._control.read_through_outage(steering.read_with_pulls)
+                step = plan_group(group, pulls)[name]
+                pull = group.targets[name].pull
+                is_ci_due = pull is not None and pull.url in pulls and awaits_ci(pulls[pull.url], now_ms())
+                if not (step.is_busy or step.limit is Limit.TARGETS or is_ci_due):
+                    return step
+                await asyncio.sleep(POLL_SECONDS)
+
+        group, pulls = self.steer(GroupSteering.read_with_pulls)
+        if not (plan_group(group, pulls)[name].action or group.targets[name].latest.cause):
+            return
+        print_note(
+            f"Waiting until the target has its group's goal and rules. See: convoy status {self._name}"
+        )
+        with self._control.attend_group(self.steer(GroupSteering.open_specs)):
+            step = self.steer(follow)
+        print_note(f"The target's state is '{step.state}'. {step.reason}".rstrip())
+        if not step.is_success:
+            raise typer.Exit(1)
 
     def update(self, budget: float | None) -> None:
         self._continue(TargetRequest.UPDATE, budget)

@@ -64,6 +64,10 @@ def retry_job(
             watch_job(job_id, output, is_verbose=is_verbose)
         elif needs_workers or state is None:
             run_continuation(continuation, output, is_verbose=is_verbose)
+            if (spec := continuation.successor) and spec.group:
+                with named_group(f"{continuation.job.owner}/{spec.group.name}", output) as group:
+                    if group is not None:
+                        group.finish_target(spec)
         elif output is Output.JSON:
             print_json({"job_id": job_id, "task_id": state.task.task_id})
         else:

@@ -77,7 +77,7 @@ def test_a_target_is_done_only_when_its_base_is_clean(stub, server, fleet, tmp_p
     stub.pulls[0].update(state="closed")
     closed = row(fleet, "retry", "modern", status=1)
     assert (closed["state"], closed["problems"], len(stub.pulls)) == ("closed", 1, 1)
-    assert "1 goal carried" in fleet.convoy("retry", closed["job_id"]).good().out
+    assert "1 goal updated" in fleet.convoy("retry", closed["job_id"]).good().out
 
     merge()
     git(tmp_path / "a", "pull", "--quiet", str(server), "main")

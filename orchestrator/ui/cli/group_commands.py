@@ -77,11 +77,18 @@ class GroupCommands:
     def cancel(self, reason: str, *, waits: bool) -> None:
         self._end(self.stop(reason, waits=waits))
 
-    def show_refreshed(self) -> None:
-        """Print the table after the git worker has looked at the pull requests again."""
+    def show_refreshed(self, *, follows: bool) -> None:
+        """Print the table after the git worker has looked at the pull requests again.
+
+        If it `follows`, first provide the workers for the jobs that are due then, and wait for those.
+        """
         self.steer(GroupSteering.request_reports)
         self.steer(self._await_reports)
-        self._end(self.steer(self._view))
+        view = self.steer(self._view)
+        if follows and view.is_working:
+            with self._control.attend_group(self.steer(GroupSteering.open_specs)) as kind:
+                view = self._await_rest(kind)
+        self._end(view)
 
     def stop(self, reason: str, *, waits: bool) -> GroupView:
         async def end_work(group: GroupSteering) -> None:
@@ -179,17 +186,20 @@ class GroupCommands:
 
     def watch(self, kind: FleetKind) -> None:
         """Follow the group until it needs a person. Exit with 1 unless all targets are finished."""
+        view = self._await_rest(kind)
+        self._end(view)
+        if not view.is_finished:
+            raise typer.Exit(1)
+
+    def _await_rest(self, kind: FleetKind) -> GroupView:
         try:
-            view = self.steer(self._follow_with_pulls)
+            return self.steer(self._follow_with_pulls)
         except KeyboardInterrupt:
             if kind is FleetKind.STANDING:
                 print_note(f"The group is still running. Cancel it: convoy cancel {self._name}")
             else:
                 print_note(f"The group pauses when its fleet stops. Continue it: convoy retry {self._name}")
             raise
-        self._end(view)
-        if not view.is_finished:
-            raise typer.Exit(1)
 
     async def _view(self, steering: GroupSteering) -> GroupView:
         group, pulls = await self._control.read_through_outage(steering.read_with_pulls)

@@ -38,7 +38,7 @@ def end_pulls(argument: str, wanted: PullRequestState, output: Output, *, is_con
             group.stop(_CLOSING, waits=True)
             group.steer(command.list_pulls)  # a job may have opened one in the meantime
         group.steer(command.end_listed)
-        group.show_refreshed()
+        group.show_refreshed(follows=wanted is PullRequestState.MERGED)
 
 
 def _group_of_job(argument: str, output: Output) -> tuple[GroupCommands, str]:

@@ -119,9 +119,9 @@ async def read_job_pulls(projection: Jobs, jobs: Iterable[JobState]) -> Mapping[
 
 
 async def read_group_pulls(projection: Jobs, group: JobGroup) -> Mapping[str, PullRecord]:
-    """Return the pull requests of a group's targets, by URL."""
+    """Return the pull requests of a group's targets, by URL. The record of a new one may lack that yet."""
     records = await projection.pull_requests({pull.workspace for pull in group.pulls})
-    return {record.link.url: record for record in records.values()}
+    return {record.link.url: record for record in records.values() if record.link.url}
 
 
 def ended_urls(pulls: Mapping[str, PullRecord]) -> set[str]:

@@ -8,10 +8,12 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
 from codeconvoy.orchestrator.views.group import view_group, with_delays
+from codeconvoy.orchestrator.views.pull_status import read_group_pulls
 from codeconvoy.schemas.group.life import needs_command, plan_group
 from codeconvoy.schemas.group.record import JobGroup, member_of
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork
 from codeconvoy.workers.runner import sandbox_tasks
@@ -44,6 +46,14 @@ def test_a_finished_pilot_is_a_success_and_keeps_no_fleet_running():
             await follow_detached(fleet_without_workers(job, group), job.job_id, {}, asyncio.Event())
 
     asyncio.run(follow())
+
+
+def test_a_waiting_target_does_not_show_the_pull_request_that_another_is_opening():
+    group = JobGroup([member_of(JobWorld(spec(group=GROUP)).state)])
+    opening = PullRecord([PullJob(job_id="other", workspace="other", status=JobStatus.RUNNING)])
+    jobs = AsyncMock(**{"pull_requests.return_value": {"other": opening}})
+    (row,) = view_group(group, asyncio.run(read_group_pulls(jobs, group))).targets
+    assert row.pull_status is None
 
 
 def test_a_target_at_work_names_a_missing_worker():

@@ -88,7 +88,7 @@ def with_pull_states(fleet, table):
     return table
 
 
-def test_seven_repositories_get_four_pull_requests_although_the_command_is_killed(world, tmp_path):
+def test_seven_repositories_are_migrated_although_the_command_is_killed(world, tmp_path):
     fleet = world.fleet
     targets = []
     for number in range(7):
@@ -105,8 +105,9 @@ def test_seven_repositories_get_four_pull_requests_although_the_command_is_kille
         targets.append(url if number % 2 else clone.name)
     (tmp_path / "targets").write_text("\n".join(targets))
     limits = ("--name", "modern", "--budget", "20", "--agent", "claude-code", "--pr")
-    world.admin.add_user("ann")
-    world.admin("PUT", "/repos/root/shop-03/collaborators/ann", permission="write")
+    ann = world.admin.add_user("ann")
+    for name in ("shop-03", "shop-05", "shop-06"):  # only a request to a writer blocks a merge
+        world.admin("PUT", f"/repos/root/{name}/collaborators/ann", permission="write")
     world.admin("POST", "/repos/root/shop-03/labels", name="deps", color="#ffffff")
     texts = ("--pr-title", "chore: modern", "--pr-body", "See the plan")
     names = ("--pr-label", "deps", "--pr-reviewer", "nobody", "--pr-reviewer", "ann")
@@ -139,19 +140,17 @@ def test_seven_repositories_get_four_pull_requests_although_the_command_is_kille
         pulls = world.admin("GET", f"/repos/root/{name}/pulls?state=all")
         assert len(pulls) == (0 if number < 3 else 1)
         for pull in pulls:
-            fresh = tmp_path / f"fresh-{name}"
-            git(
-                tmp_path, "clone", "-qb", pull["head"]["ref"], world.admin.git_url(f"root/{name}"), fresh.name
-            )
-            path, text, check = LANGUAGES[number % 3]
-            assert (fresh / path).read_text() == text.replace("legacy", "modern")
-            subprocess.run(check, shell=True, cwd=fresh, check=True)
-            assert git(fresh, "log", "-1", "--format=%B").startswith("chore: modern\n\nConvoy-")
-    check_labels_and_reviewers(world, table)
-    merge_and_close(world, table)
+            head = world.admin("GET", f"/repos/root/{name}/git/commits/{pull['head']['sha']}")
+            assert head["commit"]["message"].startswith("chore: modern\n\nConvoy-")
+    check_labels_and_reviewers(world)
+    merge_what_is_allowed(world)
+    merge_the_rest(world, ann)
+    for number in range(3, 7):
+        check_base(world.admin, number, tmp_path)
+    assert len(world.bill.contexts) == 4
 
 
-def check_labels_and_reviewers(world, table):
+def check_labels_and_reviewers(world):
     pull = world.admin("GET", "/repos/root/shop-03/pulls/1")
     assert pull["title"] == "chore: modern"
     assert "See the plan" in pull["body"]
@@ -162,16 +161,12 @@ def check_labels_and_reviewers(world, table):
     assert shown.count("reviewer 'nobody' was not added") == 4
 
     changes = ("--pr-title", "chore: newer", "--pr-label", "none", "--pr-reviewer", "nobody")
-    world.fleet.convoy("publish", job_of(table, "shop-03"), *changes).good()
+    world.fleet.convoy("publish", "modern:shop-03", *changes).good()
     pull = world.admin("GET", "/repos/root/shop-03/pulls/1")
     assert (pull["title"], pull["labels"], pull["requested_reviewers"] or []) == ("chore: newer", [], [])
 
 
-def job_of(table, name):
-    return next(row["job_id"] for row in table["targets"] if name in row["name"])
-
-
-def merge_and_close(world, table):
+def merge_what_is_allowed(world):
     admin = world.admin
     convoy = world.fleet.convoy
 
@@ -188,8 +183,6 @@ def merge_and_close(world, table):
         rule_name="main",
         block_on_official_review_requests=True,
     )
-    admin("PUT", "/repos/root/shop-06/collaborators/ann", permission="write")
-    admin("POST", "/repos/root/shop-06/pulls/1/requested_reviewers", reviewers=["ann"])
     assert "Add --yes" in convoy("pr", "merge", "modern").err
     assert not any(pull["merged"] for pull in pulls())
 
@@ -200,11 +193,32 @@ def merge_and_close(world, table):
         assert reason in merged.out
     assert len(admin("GET", "/repos/root/shop-03/git/commits/main")["parents"]) == 1
 
-    convoy("pr", "close", job_of(table, "shop-04"), "--yes").good()
-    assert [pull["state"] for pull in pulls()] == ["closed", "closed", "open", "open"]
-    closed = convoy("pr", "close", "modern", "--yes", "-o", "json").good()
-    assert states(closed.json())[3:] == ["merged", "closed", "closed", "closed"]
-    assert {pull["state"] for pull in pulls()} == {"closed"}
+
+def merge_the_rest(world, ann):
+    admin = world.admin
+    convoy = world.fleet.convoy
+    convoy("cancel", "modern:shop-02").good()
+    convoy("pr", "close", "modern:shop-04", "--yes").good()
+    convoy("retry", "modern:shop-04").good()
+    (second,) = admin("GET", "/repos/root/shop-04/pulls?state=open")
+    assert (second["number"], second["title"]) == (2, "chore: modern")
+    admin("POST", f"/repos/root/shop-04/statuses/{second['head']['sha']}", context="ci", state="success")
+    for name in ("shop-05", "shop-06"):
+        ann("POST", f"/repos/root/{name}/pulls/1/reviews", event="APPROVED")
+
+    table = convoy("pr", "merge", "modern", "--yes", "-o", "json").good().json()
+    assert states(table) == ["clean", "clean", "dropped", *["merged"] * 4], table
+    assert (table["problems"], table["is_finished"]) == (0, True)
+
+
+def check_base(admin, number, directory):
+    name = f"root/shop-{number:02}"
+    fresh = directory / f"fresh-{number}"
+    git(directory, "clone", "--quiet", admin.git_url(name), fresh.name)
+    path, text, check = LANGUAGES[number % 3]
+    assert (fresh / path).read_text() == text.replace("legacy", "modern")
+    subprocess.run(check, shell=True, cwd=fresh, check=True)
+    assert admin("GET", f"/repos/{name}/pulls?state=open") == []
 
 
 def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world, tmp_path):
@@ -256,3 +270,5 @@ def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world,
     assert states(table("update", "folders")) == ["closed", "open", "unusable"]
     assert git(clone, "show", f"{second}:later") == "news"
     assert "pulls/2 is open; no new feedback" in world.fleet.convoy("pr", "fix", "folders").good().out
+    assert states(table("pr", "close", "folders", "--yes")) == ["closed", "closed", "unusable"]
+    assert world.admin("GET", "/repos/root/mono/pulls?state=open") == []

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.budget import Amounts
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, RateLimited
 from codeconvoy.schemas.job_facts import JobStatus, UpkeepAsked, UpkeepEnded
 from codeconvoy.schemas.job_spec import Budget, CiSpec, JobSpec
 from codeconvoy.schemas.job_updates import PullOutcome
@@ -215,7 +215,7 @@ def test_a_pull_request_without_ci_waits_for_people_and_is_not_green(world, revi
 
 def test_a_missing_answer_is_unknown_and_a_rate_limit_is_obeyed(world, pull):
     after_ci(pull, tests="succeeded")
-    world.error = Unavailable(SERVICE, "the limit is used up", "Wait", retry_within=HOUR)
+    world.error = RateLimited(SERVICE, "the limit is used up", HOUR)
     requests = world.requests
     world.wait(HOUR)
     assert (pull.outcome, pull.record.report.is_green, world.requests) == (None, False, requests + 1)

@@ -178,7 +178,9 @@ class GroupSteering:
         if not (group.spec.pilot and waiting):
             raise BadInput("GROUP", "no target waits for a pilot", f"See: convoy status {self._name}")
         if group.pilot:
-            await approve_pilot(self.fleet, waiting[-1].job_id)
+            # Only a waiting job takes the approval, and one in a begun target may start at any moment.
+            held = [member for member in waiting if not group.targets[member.target].has_work]
+            await approve_pilot(self.fleet, (held or waiting)[-1].job_id)
 
     async def cancel(self, reason: str) -> None:
         """Cancel the open jobs: the waiting ones first, or they would take the places of the others."""

@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, cached_property
-from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
@@ -383,13 +382,14 @@ async def read_inboxes(
     finder = BranchFinder()
     pulls = await read_job_pulls(fleet.jobs(), jobs)
     open_repository = cache(UserRepository)
+    branch_of = cache(UserRepository.branch_of)
     here = repository_around(directory) if directory else None
     by_branch: dict[UserBranch, list[JobView]] = {}
     for job, spec in specs:
         workspace = workspaces.get(spec.workspace) if job.imported else None
         worktree, ref = finder.place_of(job, workspace.view.base if workspace else None)
         view = replace(await _read_view(fleet, job, workspace), pull=pulls.get(job.job_id))
-        by_branch.setdefault(open_repository(worktree).branch_of(ref), []).append(view)
+        by_branch.setdefault(branch_of(open_repository(worktree), ref), []).append(view)
 
     bases = {name: workspace.view.base for name, workspace in workspaces.items()}
     inboxes = []
@@ -413,11 +413,8 @@ def _assemble(
     """Compare the workspaces of a branch's jobs with the branch, and follow their goals."""
     repository = UserRepository(branch.repository)
     names = dict.fromkeys(name for view in views for name in _workspace_names(view.job) if name in known)
-    next_bases = [known[name].view.base.commit for name in names][1:]
-    workspaces = {
-        name: replace(known[name], seen=repository.observe(branch, known[name].view, next_base))
-        for name, next_base in zip_longest(names, next_bases, fillvalue="")
-    }
+    observed = repository.observe(branch, [known[name].view for name in names])
+    workspaces = {name: replace(known[name], seen=seen) for name, seen in zip(names, observed, strict=True)}
     history = follow_goals(views, workspaces, branch.name)
     worktree = repository.identity.worktree_on(branch.name)
     is_checked_out = worktree is not None or branch == repository.current_branch()

@@ -5,14 +5,15 @@ Only repositories on this machine are asked, so that looking never waits for a n
 
 import asyncio
 import os
+import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache
-from itertools import product
+from itertools import product, zip_longest
 from pathlib import Path
 
 import pygit2
+from cachetools import LRUCache, cached
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import find_root
@@ -23,7 +24,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity, last_workspaces
 from codeconvoy.workers.result.included_work import is_uncommitted_work
-from codeconvoy.workers.result.observing import GitObservation, ResultBranch, observe
+from codeconvoy.workers.result.observing import GitObservation, Reflogs, ResultBranch, observe
 from codeconvoy.workers.runtime.projection.job_index import by_ref, by_workspace
 from codeconvoy.workers.runtime.projection.job_search import with_workspaces
 from codeconvoy.workers.runtime.projection.protocol import Jobs, WorkspaceView
@@ -99,22 +100,29 @@ class UserRepository:
         names = ("HEAD", *(f"refs/heads/{name}" for name in self._repo.branches.local))
         return (self.current_branch().name, *(f"{name} {self._commit(name)}" for name in names))
 
-    def observe(self, branch: UserBranch, workspace: WorkspaceView, next_base: str = "") -> GitObservation:
-        """Compare a workspace's result with a branch, or with `HEAD` if that branch is gone.
+    def observe(self, branch: UserBranch, workspaces: Sequence[WorkspaceView]) -> list[GitObservation]:
+        """Compare the results of successive workspaces with a branch, or with `HEAD` if that branch is gone.
 
-        `next_base` is the commit at which the workspace that has replaced it began. Older logs have no
-        other record of what the branch had received by then.
+        Each is also compared with the commit at which the next one began. Older logs have no other record
+        of what the branch had received by then.
         """
+        repo = self._repo
         head = self._commit(f"refs/heads/{branch.name}") or self._commit("HEAD")
-        if self._repo is None or head is None:
-            return GitObservation()
-        result = ResultBranch.of(self._repo, workspace, self._commit(f"refs/heads/{workspace.base.branch}"))
-        try:
-            if self._commit(next_base):
-                result = result._replace(applied=_observe(self._name, result, next_base).applied)
-            return _observe(self._name, result, head)
-        except _GIT_ERRORS:  # a shallow or partial clone; `convoy apply` names the cause
-            return GitObservation(is_exhausted=result.tip is None)
+        if repo is None or head is None:
+            return [GitObservation() for _ in workspaces]
+        reflogs = Reflogs(repo)
+
+        def compare(workspace: WorkspaceView, successor: WorkspaceView | None) -> GitObservation:
+            tip = self._commit(f"refs/heads/{workspace.base.branch}")
+            result = ResultBranch.of(repo, workspace, tip, reflogs)
+            try:
+                if successor is not None and self._commit(successor.base.commit):
+                    result = result._replace(applied=_observe(repo, result, successor.base.commit).applied)
+                return _observe(repo, result, head)
+            except _GIT_ERRORS:  # a shallow or partial clone; `convoy apply` names the cause
+                return GitObservation(is_exhausted=tip is None)
+
+        return [compare(*pair) for pair in zip_longest(workspaces, workspaces[1:])]
 
     def _commit(self, ref: str) -> str | None:
         if self._repo is None:
@@ -125,9 +133,10 @@ class UserRepository:
             return None
 
 
-@lru_cache(maxsize=1024)  # commits never change, and the board asks again whenever a log has moved
-def _observe(repository: str, result: ResultBranch, head: str) -> GitObservation:
-    return observe(pygit2.Repository(repository), result, head)
+# Commits never change, and the board asks again whenever a log has moved.
+@cached(LRUCache(1024), key=lambda repo, result, head: (repo.path, result, head), lock=threading.Lock())
+def _observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObservation:
+    return observe(repo, result, head)
 
 
 def repository_around(directory: Path) -> UserRepository:

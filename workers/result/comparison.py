@@ -105,15 +105,18 @@ def compare_result(
     if foreign or copied or _has_foreign_merge(repo, workspace, result, head, own):
         merge_base = merge_base_without(repo, result, head, foreign, copied)
         merged = merge_on(repo, merge_base, head, result)
+        conflicts = tuple(conflicts_of(merged))
         is_absorbed = changes_nothing(merged, repo[head].peel(pygit2.Tree))
+    elif contains(repo, result, head):  # a fast-forward needs no trial merge, which is slow
+        conflicts = ()
+        is_absorbed = False
     else:
-        merged = merge_commits(repo, head, result)
+        conflicts = tuple(conflicts_of(merge_commits(repo, head, result)))
         is_absorbed = _was_squashed(repo, result, head)
     if is_absorbed:
         return Comparison(of_workspace, (), foreign, copied, absorbed=pending)
     applied = [commit for commit in of_workspace if commit.id not in own]
     applied = [commit for commit in applied if not _completes_pending(repo, workspace, commit, pending)]
-    conflicts = tuple(conflicts_of(merged))
     conflicting = _find_conflicting(repo, pending, head, conflicts)
     return Comparison(applied, pending, foreign, copied, merge_base, conflicting, conflicts)
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,6 +21,29 @@ from codeconvoy.workers.result.squashes import ResolvedSquash, read_squashes, sq
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 _REFLOG_ENTRIES = 100
+
+
+class Reflogs:
+    """The reflogs of a repository, as they are when they are first asked for."""
+
+    def __init__(self, repo: pygit2.Repository) -> None:
+        self._own = Path(repo.path)
+        self._common = common_directory(repo.path)
+        self._former_heads: dict[str, tuple[str, ...]] = {}
+
+    def former_heads(self, ref: str) -> tuple[str, ...]:
+        branch = f"refs/heads/{ref.removeprefix('refs/heads/')}"
+        if branch not in self._former_heads:
+            self._former_heads[branch] = _recent_commits(self._common, branch)
+        return self._former_heads[branch]
+
+    @cached_property
+    def checked_out(self) -> tuple[str, ...]:
+        return _recent_commits(self._own, "HEAD")
+
+    @cached_property
+    def squashes(self) -> tuple[ResolvedSquash, ...]:
+        return tuple(read_squashes(self._common))
 
 
 class ResultBranch(NamedTuple):
@@ -44,18 +68,19 @@ class ResultBranch(NamedTuple):
     """Similar content counts as applied. For a pull request, the forge reports what was merged."""
 
     @classmethod
-    def of(cls, repo: pygit2.Repository, view: WorkspaceView, tip: str | None) -> "ResultBranch":
+    def of(
+        cls, repo: pygit2.Repository, view: WorkspaceView, tip: str | None, reflogs: Reflogs | None = None
+    ) -> "ResultBranch":
         if (published := view.published) is None:
             return cls(view.name, view.base.commit, "", 0, tip, view.applied)
         result = cls(view.name, view.base.commit, published.commit, published.change, tip, view.applied)
         if view.has_pull_request:
             return result
-        branch = f"refs/heads/{view.base.ref.removeprefix('refs/heads/')}"
-        common = common_directory(repo.path)
+        reflogs = reflogs or Reflogs(repo)
         return result._replace(
-            former_heads=_recent_commits(common, branch),
-            checked_out=_recent_commits(Path(repo.path), "HEAD"),
-            squashes=tuple(read_squashes(common)),
+            former_heads=reflogs.former_heads(view.base.ref),
+            checked_out=reflogs.checked_out,
+            squashes=reflogs.squashes,
             is_base_outdated=has_outdated_base(repo, view.base),
             may_presume=True,
         )

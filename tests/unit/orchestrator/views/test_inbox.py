@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -20,6 +21,7 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.workers.agents.contract import Edits, FileEdit
+from codeconvoy.workers.result import observing
 from tests.support.agents.shop_agent import FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import DailyJobs, daily_jobs
@@ -73,6 +75,19 @@ def test_the_goals_of_several_jobs_are_one_result_until_git_has_them(jobs, way):
     inbox = inbox_of(jobs)
     assert states(jobs) == {"c.txt": "ready"}
     assert [goal.result for goal in inbox.goals_of_job(inbox.views[0].job.job_id)] == ["applied"]
+
+
+def test_each_look_reads_the_reflogs_once_for_all_workspaces(jobs, monkeypatch):
+    branch, _ = jobs.run("a.txt", "1\n")
+    git(jobs.repo, "merge", branch)
+    branch, _ = jobs.run("b.txt", "2\n")
+    assert len(inbox_of(jobs).workspaces) == 2
+    git(jobs.repo, "merge", branch)
+    git(jobs.repo, "reset", "--hard", "HEAD~1")  # only the reflogs show the merge now
+    read = Mock(wraps=observing.read_reflog)
+    monkeypatch.setattr(observing, "read_reflog", read)
+    assert states(jobs) == {"b.txt": "applied"}
+    assert [call.args[1] for call in read.call_args_list] == ["refs/heads/main", "HEAD"]
 
 
 @pytest.mark.smoke

@@ -7,6 +7,7 @@ import pytest
 
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.trailers import parse, text_of
+from codeconvoy.workers.result import comparison
 from codeconvoy.workers.result.comparison import Comparison, compare_result
 from tests.support.samples.git_repos import commit, git, repository
 
@@ -67,6 +68,15 @@ def test_a_goal_is_applied_however_it_got_there(repo, commands, applied):
     compared = compare(repo)
     assert tasks_of(compared.applied) == applied
     assert tasks_of(compared.pending) == {"t1", "t2", "t3"} - applied
+    assert compared.conflicts == ()
+
+
+def test_a_fast_forward_needs_no_trial_merge(repo, monkeypatch):
+    monkeypatch.delattr(comparison, "merge_commits")
+    git(repo, "merge", "--ff-only", "result~1")
+    compared = compare(repo)
+    assert tasks_of(compared.applied) == {"t1", "t2"}
+    assert tasks_of(compared.pending) == {"t3"}
     assert compared.conflicts == ()
 
 

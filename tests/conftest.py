@@ -10,7 +10,7 @@ from collections.abc import Generator, Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
-from codeconvoy.orchestrator.hosting.processes.host import collect_rarely
+from codeconvoy.orchestrator.fleet.garbage_collector import collect_rarely
 from tests.support.clock import MovableClock
 from tests.support.runner.short_reports import shorten_report
 from tests.support.servers.services import erase_prefix, kafka_for_tests, redis_for_tests

@@ -9,9 +9,9 @@ from pathlib import Path
 from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.garbage_collector import collect_rarely
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker, run_all
-from codeconvoy.orchestrator.hosting.processes.host import collect_rarely
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.topics import Topics

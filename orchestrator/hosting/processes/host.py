@@ -5,12 +5,12 @@ no other runs, its error ends the process: its supervisor starts a new one.
 """
 
 import asyncio
-import gc
 import logging
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from codeconvoy.orchestrator.fleet.garbage_collector import collect_rarely
 from codeconvoy.orchestrator.fleet.logs import COMPONENT
 from codeconvoy.orchestrator.hosting.processes.components import Component, Engine
 from codeconvoy.schemas.errors import ConvoyError
@@ -21,8 +21,6 @@ RESTART_SECONDS = (0.5, 30.0)
 """First and longest pause before a component is restarted."""
 HOLDS_SECONDS = 60.0
 """After a component has run for this long, its next pause before a restart is the shortest again."""
-COLLECT_AFTER = (50_000, 20, 100)
-"""The arguments of `gc.set_threshold`: new objects, then collections of each younger generation."""
 logger = logging.getLogger(__name__)
 
 
@@ -137,11 +135,3 @@ def _reason(error: Exception) -> str:
     if isinstance(error, ConvoyError):
         return str(error)
     return f"{type(error).__name__}: {error}"
-
-
-def collect_rarely() -> None:
-    """Make Python's garbage collector run rarely. The states in memory are many, live long, and hold no
-    cycles: scanning them at Python's usual rate takes a third of a projector's time."""
-    gc.collect()
-    gc.freeze()
-    gc.set_threshold(*COLLECT_AFTER)

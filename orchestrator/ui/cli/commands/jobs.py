@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.garbage_collector import collect_rarely
 from codeconvoy.orchestrator.fleet.wording import clock
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, JobOrTaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
@@ -93,6 +94,8 @@ def jobs(
             if owner in (None, summary.owner) and labels <= set(summary.labels.items())
         ]
         shown = matching if output is Output.JSON else await _open_and_latest(fleet, matching)
+        if len(shown) > RECENT_JOBS:
+            collect_rarely()
         states = await fleet.jobs().load(shown)
         is_all = len(shown) == len(summaries)
         results = await read_inboxes(fleet, states if is_all else await with_families(fleet.jobs(), states))

@@ -33,6 +33,10 @@ class NeedsField(BadInput):
         self.needed = needed
 
 
+class NoAccess(BadInput):
+    """A git host or a forge refuses this worker, or it has no token. Another worker may have access."""
+
+
 class SetupProblem(NamedTuple):
     """A mistake in a machine's setup that is reported as a warning, and stops nothing."""
 

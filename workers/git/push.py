@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pygit2
 
-from codeconvoy.schemas.errors import BadInput, CheckedOut, Unreachable
+from codeconvoy.schemas.errors import CheckedOut, NoAccess, Unreachable
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.source import Remote, Source, remote_refs_of
@@ -37,7 +37,7 @@ def check_push(source: Source, branch: str) -> None:
     except GitFailed as failed:
         _raise_if_outage(failed)
         remedy = "Give the git worker write access, or run the job on a local clone"
-        raise BadInput("repository", f"pushing to it is refused:\n{failed.output}", remedy) from failed
+        raise NoAccess("repository", f"pushing to it is refused:\n{failed.output}", remedy) from failed
 
 
 def push(source: Source, url: str, branch: str, current: str | None, tip: str) -> bool:
@@ -62,7 +62,7 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
         fetch = shlex.join(("git", "fetch", str(mirror), kept))
         reason = f"the push of {branch!a} is refused:\n{failed.output}\n"
         reason += f"The commits are on host {socket.gethostname()}: `{fetch}`"
-        raise BadInput("push", reason, "Remove the cause, then run `convoy publish`") from failed
+        raise NoAccess("push", reason, "Remove the cause, then run `convoy publish`") from failed
     return True
 
 

@@ -22,7 +22,14 @@ import filelock
 import pygit2
 from pygit2.enums import RepositoryOpenFlag
 
-from codeconvoy.schemas.errors import AccessDenied, BadInput, GitUnavailable, Unavailable, Unreachable
+from codeconvoy.schemas.errors import (
+    AccessDenied,
+    BadInput,
+    GitUnavailable,
+    NoAccess,
+    Unavailable,
+    Unreachable,
+)
 from codeconvoy.workers.git.command import (
     DEADLINE_SECONDS,
     GitFailed,
@@ -302,7 +309,7 @@ def explained(failed: GitFailed) -> BadInput | Unavailable:
     if failed.reply is not HostReply.REFUSED:
         return Unreachable("git remote", failed.reason, "Check the network, and git's credentials for it")
     if _NO_REPOSITORY.search(failed.reason):
-        return BadInput("repository", failed.reason, "Check the URL, and that git may read it")
+        return NoAccess("repository", failed.reason, "Check the URL, and that git may read it")
     return AccessDenied(failed.output)
 
 

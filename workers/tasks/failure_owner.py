@@ -9,6 +9,7 @@ from codeconvoy.schemas.errors import (
     DiskFull,
     Exhausted,
     GitUnavailable,
+    NoAccess,
     NotStarted,
     Outage,
     Unavailable,
@@ -46,9 +47,9 @@ def owners_of(error: Exception, kind: WorkRules) -> FailureOwners:
             return FailureOwners(FailureOwner.WORKER, lasting)
         case Unavailable():
             return FailureOwners(FailureOwner.SERVICE, FailureOwner.SERVICE)
-        case OSError() if kind.is_shared:
+        case OSError() | NoAccess() if kind.is_shared:
             return FailureOwners(FailureOwner.WORKER, FailureOwner.SERVICE)
-        case OSError():
+        case OSError() | NoAccess():
             return FailureOwners(FailureOwner.WORKER, FailureOwner.WORK)
         case AgentError() | BadInput() if kind.is_shared:
             return FailureOwners(FailureOwner.SERVICE, FailureOwner.SERVICE)

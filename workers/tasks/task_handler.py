@@ -345,6 +345,7 @@ class TaskHandler(Handler):
                 raise Unavailable(task.role, error.reason, "It is retried") from error
             payload = self._failure_by(task, error)
         except BadInput as invalid:
+            _settle_owner(task, invalid)
             payload = failure(task, str(invalid), refusal=Refusal.of(invalid))
         except Unavailable as unavailable:
             if _settle_owner(task, unavailable) is FailureOwner.SERVICE:

@@ -20,6 +20,7 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import (
     BadInput,
     GitUnavailable,
+    NoAccess,
     NoAnswer,
     Outage,
     RateLimited,
@@ -50,7 +51,7 @@ T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
 
-class ForgeRefusal(BadInput):
+class ForgeRefusal(NoAccess):
     """A forge has answered with a status of 4xx that is not a rate limit."""
 
     def __init__(self, status: int, reason: str, remedy: str) -> None:

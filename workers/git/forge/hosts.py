@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Self
 from urllib.parse import urlsplit
 
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, NoAccess, Unavailable
 from codeconvoy.workers.git.forge.protocol import RepositoryName
 from codeconvoy.workers.git.remote_access import Transport
 from codeconvoy.workers.git.remotes import without_login
@@ -204,7 +204,7 @@ def _host_of(url: str, environment: Mapping[str, str]) -> ForgeHost | None:
     if known:
         login = ", or run `gh auth login`" if known[0].kind is ForgeKind.GITHUB else ""
         remedy = f"Set {known[0].token_source}{login}. On a standing fleet, the git worker needs it, too"
-        raise BadInput("pull_request", f"there is no token for {known[0].url}", remedy)
+        raise NoAccess("pull_request", f"there is no token for {known[0].url}", remedy)
     return None
 
 
@@ -272,7 +272,7 @@ def _token_of_gh(host: str, environment: Mapping[str, str]) -> str:
         done = run_program([program, "auth", "token", f"--hostname={host}"], _GH_SECONDS, environment=own)
     except OSError as error:
         reason = f"`gh auth token` failed: {type(error.__cause__ or error).__name__}"
-        raise BadInput("pull_request", reason, "Unlock its keyring, or set GH_TOKEN") from error
+        raise NoAccess("pull_request", reason, "Unlock its keyring, or set GH_TOKEN") from error
     if done.status:
         return ""
     return done.stdout.decode(errors="replace").strip()
@@ -282,9 +282,9 @@ def _checked(host: ForgeHost) -> ForgeHost:
     try:
         token = host.token.get()
     except Unavailable as error:  # a job would wait for a command that may never work
-        raise BadInput(host.token_source, error.reason, error.remedy) from error
+        raise NoAccess(host.token_source, error.reason, error.remedy) from error
     if not _TOKEN.fullmatch(token):  # the HTTP client's own error would quote it
-        raise BadInput(
+        raise NoAccess(
             host.token_source, "the token contains spaces or non-ASCII characters", "Copy it again"
         )
     return host

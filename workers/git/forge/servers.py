@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, NoAccess
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.forge.connect import open_forge
 from codeconvoy.workers.git.forge.hosts import find_host
@@ -55,7 +55,7 @@ class PullRequestServers:
         if self.wanted.ci is not None and self.forge is None:
             reason = f"{self.repository} is not on a forge with a token, so its CI can't be read"
             remedy = "Give the git worker the forge's token (docs/guides/pull-requests.md), or leave out --ci"
-            raise BadInput("pull_request.ci", reason, remedy)
+            raise NoAccess("pull_request.ci", reason, remedy)
         if self.is_local:
             await asyncio.to_thread(self.server.check_push, self.source, branch)
         if self.forge is not None and self.head is not None:

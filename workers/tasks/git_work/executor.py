@@ -9,7 +9,15 @@ from contextlib import AbstractContextManager, nullcontext
 
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut, Outage, Unreachable
+from codeconvoy.schemas.errors import (
+    AccessDenied,
+    AgentError,
+    BadInput,
+    CheckedOut,
+    NoAccess,
+    Outage,
+    Unreachable,
+)
 from codeconvoy.schemas.git_hosts import host_part
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import ProposalPayload
@@ -119,7 +127,7 @@ class GitTasks(Executor):
         try:
             return await running
         except AccessDenied as denied:
-            raise BadInput("repository", denied.reason, denied.remedy + advice) from denied
+            raise NoAccess("repository", denied.reason, denied.remedy + advice) from denied
         except CheckedOut as used:
             if await may_wait(self._jobs, task):
                 raise

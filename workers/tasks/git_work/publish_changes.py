@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import msgspec
 import pygit2
 
-from codeconvoy.schemas.errors import BadInput, CheckedOut, GitUnavailable, Outage, Unavailable
+from codeconvoy.schemas.errors import BadInput, CheckedOut, GitUnavailable, NoAccess, Outage, Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import Proposed
@@ -119,9 +119,8 @@ async def _open(access: WorkspaceAccess, view: WorkspaceView) -> Source:
     except BadInput as error:
         if not changes:
             raise
-        raise BadInput(
-            error.field, error.reason, f"{error.remedy}. {how_to_get(view.name, changes)}"
-        ) from error
+        kind = NoAccess if isinstance(error, NoAccess) else BadInput
+        raise kind(error.field, error.reason, f"{error.remedy}. {how_to_get(view.name, changes)}") from error
     return source
 
 

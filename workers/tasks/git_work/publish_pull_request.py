@@ -11,7 +11,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.errors import BadInput, Outage, RateLimited, Unavailable
+from codeconvoy.schemas.errors import AccessDenied, BadInput, NoAccess, Outage, RateLimited, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.proposals import Proposed
@@ -25,6 +25,7 @@ from codeconvoy.workers.git.outgoing import fork_point
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.references import defuse_ci_skips
 from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, WorkspaceView
 from codeconvoy.workers.tasks.git_work.labels_and_reviewers import apply_names, with_note
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge, missed_changes
@@ -92,6 +93,7 @@ async def publish_pull_request(
         except (BadInput, Unavailable) as error:
             if may_wait and isinstance(error, Outage):  # the branch may lack commits of the server
                 raise
+            _suspect_credentials(error)
             failure = error
         proposed = await publish_changes(access, task, work)
         published = proposed.result
@@ -101,6 +103,7 @@ async def publish_pull_request(
             try:
                 await update.run(remote)
             except (BadInput, Unavailable) as error:
+                _suspect_credentials(error)
                 failure = error
     if may_wait and isinstance(failure, Outage | RateLimited):
         raise failure
@@ -116,6 +119,12 @@ async def publish_pull_request(
         )
         link = replace(link, problem=problem)
     return replace(proposed, result=replace(published, pull_request=link))
+
+
+def _suspect_credentials(error: Exception) -> None:
+    """Let another worker try before a job ends without its pull request."""
+    if isinstance(error, NoAccess | AccessDenied):
+        suspect_worker(WHOLE_TASK, str(error))
 
 
 class _Update:

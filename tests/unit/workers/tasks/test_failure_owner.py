@@ -1,11 +1,15 @@
 """A failure ends its round, moves its task or delays it, depending on its type and on the other workers."""
 
 import shutil
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from codeconvoy.schemas.errors import (
+    AccessDenied,
     AgentError,
+    BadInput,
     CacheEmptied,
     DiskFull,
     GitUnavailable,
@@ -14,8 +18,10 @@ from codeconvoy.schemas.errors import (
     Relocated,
     Unavailable,
 )
-from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.tasks import EditWork, ImportWork
+from codeconvoy.workers.git.forge.api import ForgeRefusal
 from codeconvoy.workers.relocation import FailedTry, Relocation, relocatable
+from codeconvoy.workers.tasks.git_work import executor
 from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.models.scripted_provider import virtually
 from tests.support.worlds.task_world import JsonCodec, TaskWorld, a_task, task_record
@@ -69,3 +75,25 @@ def test_failures_of_the_work_and_of_the_fleet_stay():
 @pytest.mark.parametrize("error", [AgentError("no"), KeyError("blob"), FileNotFoundError()])
 def test_any_failure_is_repeated_if_the_cache_was_emptied(error, tmp_path):
     assert outcome_of(error, Relocation(), tmp_path / "cache") is CacheEmptied
+
+
+def test_a_refused_token_moves_its_task_and_other_bad_input_does_not():
+    refusal = ForgeRefusal(401, "bad credentials", "Renew the token")
+    assert outcome_of(refusal, beside_another()) is Relocated
+    assert b"Renew the token" in outcome_of(refusal, Relocation())
+    assert b"no such ref" in outcome_of(BadInput("ref", "no such ref", "Correct it"), beside_another())
+
+
+def test_an_import_moves_if_the_git_host_denies_access(tmp_path, monkeypatch):
+    monkeypatch.setattr(executor, "import_files", AsyncMock(side_effect=AccessDenied("wrong password")))
+    work = ImportWork(repository="/r", ref="main", branch="result", check="", files=(), exclude=(), paths=())
+
+    async def run():
+        world = TaskWorld({"a": b"1"})
+        worker = world.handler(executor.GitTasks(SimpleNamespace(workspaces=world.log, cache=tmp_path)))
+        with relocatable(beside_another()), pytest.raises(Relocated):
+            await worker.handle(task_record(a_task(work)))
+        [void] = await worker.handle(task_record(a_task(work)))
+        assert b"wrong password" in void.value
+
+    virtually(run)

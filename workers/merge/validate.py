@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import PurePosixPath
 from types import MappingProxyType
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import NotStarted
 from codeconvoy.workers.merge.duplicate_names import compiled_language, doubled_names
 from codeconvoy.workers.merge.markers import new_marker
 from codeconvoy.workers.merge.sides import Sides
@@ -51,7 +51,7 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
         sides: what it was merged from.
 
     Raises:
-        Unavailable: ruff is not installed, or the machine is too busy for it.
+        NotStarted: ruff is not installed, or the machine is too busy for it.
     """
     held = tuple(side for side in (sides.ours, sides.theirs) if side is not None)
     if merged in held:
@@ -122,13 +122,13 @@ def _findings(suffix: str, content: bytes, deadline: float) -> dict[tuple[str, s
     try:
         run = run_ruff(*arguments, given=_as_utf8(content), seconds=max(0.0, deadline - time.monotonic()))
     except FileNotFoundError as missing:
-        raise Unavailable("ruff", str(missing), "Reinstall codeconvoy: ruff comes with it") from missing
+        raise NotStarted("ruff", str(missing), "Reinstall codeconvoy: ruff comes with it") from missing
     except ProgramTimeout as late:
-        raise Unavailable(
+        raise NotStarted(
             "ruff", f"it did not end in {LINT_SECONDS} s", "Is the machine overloaded?"
         ) from late
     if run.status < 0:
-        raise Unavailable("ruff", f"it was killed by signal {-run.status}", "Is there enough memory?")
+        raise NotStarted("ruff", f"it was killed by signal {-run.status}", "Is there enough memory?")
     if run.status:
         raise _NotLinted(f"ruff failed: {run.errors.strip()[:200]}")
     return {

@@ -17,13 +17,15 @@ from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.wording.messages import listed
 from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.relocation import note_success, suspect_worker
+from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import MAX_LOG_BYTES, CommandLog
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.tasks.run_while import run_while
 
 SCRIPT_SHARE = 2
 """The time limit of a script is the task's time limit divided by this number."""
-_CANNOT_START = (126, 127)
+_STEP = "the script"
 _HARMLESS_IN_PIPE = (0, 1, 128 + signal.SIGPIPE)
 """A search without a match exits with 1, and `head` cuts off the command before it."""
 _XARGS = b'#!/bin/sh\nexec "$CONVOY_XARGS" -r "$@"\n'
@@ -50,6 +52,7 @@ async def run_script(command: str, run: AgentRun, log: CommandLog, redact: Redac
 
     Raises:
         AgentError: it can't run, takes too long, or fails without an edit.
+        Relocated: another worker tries it first.
     """
 
     async def show_activity() -> bool:
@@ -65,10 +68,13 @@ async def run_script(command: str, run: AgentRun, log: CommandLog, redact: Redac
     collected = await run.checkout.collect()
     paths = sorted(edit.path for edit in collected.edits)
     ending = f"(exit status {status}): {last_lines(output, MAX_QUOTE_CHARS) or 'no output'}"
-    if status in _CANNOT_START:
+    if status in NOT_STARTED_STATUSES:
+        suspect_worker(_STEP, f"it can't run {ending}")
         raise script_error(f"can't run {ending}", _MISSING_REMEDY)
     if status and not paths and not _has_found_no_match(command, status, output):
+        suspect_worker(_STEP, f"it has failed {ending}")  # a missing module gives any status
         raise script_error(f"has failed without an edit {ending}", _FAILED_REMEDY)
+    note_success(_STEP)
     # A fixer exits with 1 if it leaves problems, which a campaign's finder then hands out.
     leaves_problems = status == 1 and run.task.terms.quota is not None
     return ScriptRun(
@@ -94,7 +100,7 @@ def _has_found_no_match(command: str, status: int, output: str) -> bool:
 def _status_of(exit_code: int, statuses: str) -> int:
     """Return a script's exit status, or that of a failure which a pipe or a later command has hidden."""
     if shell.has_missing_program(statuses):
-        return exit_code if exit_code in _CANNOT_START else _CANNOT_START[-1]
+        return exit_code if exit_code in NOT_STARTED_STATUSES else NOT_STARTED_STATUSES[-1]
     piped = (status for pipe in shell.read_statuses(statuses) for status in pipe[:-1])
     return exit_code or next((status for status in piped if status not in _HARMLESS_IN_PIPE), 0)
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import NotStarted
 from codeconvoy.workers.merge import validate
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.validate import MAX_YAML_BYTES
@@ -110,11 +110,11 @@ def test_a_busy_machine_does_not_speak_against_the_merge(
     killed = tmp_path / "ruff"
     killed.write_text("#!/bin/sh\nkill -9 $$\n")
     killed.chmod(0o755)
-    with monkeypatch.context() as patched, pytest.raises(Unavailable, match="killed by signal 9"):
+    with monkeypatch.context() as patched, pytest.raises(NotStarted, match="killed by signal 9"):
         patched.setattr("ruff.find_ruff_bin", lambda: killed)
         objections("a.py", MERGED, [GOOD])
     monkeypatch.setattr(validate, "LINT_SECONDS", 0)
-    with pytest.raises(Unavailable, match="did not end in 0 s"):
+    with pytest.raises(NotStarted, match="did not end in 0 s"):
         objections("a.py", MERGED, [GOOD])
 
 
@@ -123,5 +123,5 @@ def test_a_missing_ruff_is_said_with_the_remedy(monkeypatch: pytest.MonkeyPatch)
         raise FileNotFoundError("no ruff here")
 
     monkeypatch.setattr("ruff.find_ruff_bin", missing)
-    with pytest.raises(Unavailable, match=r"no ruff here.*Reinstall"):
+    with pytest.raises(NotStarted, match=r"no ruff here.*Reinstall"):
         objections("a.py", MERGED, [GOOD])

@@ -8,8 +8,8 @@ Before a run, a change waits briefly for the job's other agents, so that their c
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 
@@ -50,7 +50,12 @@ from codeconvoy.workers.gate.search import LandBatch, Postpone, RunChecks, SendB
 from codeconvoy.workers.gate.stack import Stack
 from codeconvoy.workers.gate.stacking import stack_queue
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.relocation import has_failed_elsewhere, note_success, suspect_worker
+from codeconvoy.workers.relocation import (
+    current_relocation,
+    has_failed_elsewhere,
+    note_success,
+    suspect_worker,
+)
 from codeconvoy.workers.result.last_check import ReadControl, may_be_workers_fault, run_last_check
 from codeconvoy.workers.result.passes import has_ever_passed
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, WorkspaceView
@@ -241,14 +246,21 @@ class Gate:
         lacks_report = bool(settings.check_report) and run.junit is None
         if not (has_turned_red or lacks_report or run.status is CheckOutcome.NOT_STARTED):
             return
-        stack = Stack.on(self._workspaces, head)
-        request = CheckRequest(stack, 0, settings.seconds, is_fresh=run.provenance.is_fresh)
+        self._try_elsewhere(_check_step(head), Stack.on(self._workspaces, head), 0, run)
+
+    def _try_elsewhere(self, step: str, stack: Stack, prefix: int, run: CheckRun) -> None:
+        request = CheckRequest(stack, prefix, _settings(stack.head).seconds, is_fresh=run.provenance.is_fresh)
 
         async def passes_again() -> bool:
             return (await self._checks.checker.run(request)).has_passed
 
+        with self._forgetting_if_repeated(stack.head):
+            suspect_worker(step, run.cause, passes_again)
+
+    @contextmanager
+    def _forgetting_if_repeated(self, head: WorkspaceView) -> Iterator[None]:
         try:
-            suspect_worker(_check_step(head), run.cause, passes_again)
+            yield
         except Unavailable:
             self._memories.pop(head.name, None)  # its failed runs must not count against a change later
             raise
@@ -363,6 +375,8 @@ class Gate:
         stack = replace(stack, is_fresh=is_fresh)
         if basis is Basis.PASSED:
             await self._note_wrong_caches(stack, memory, size)
+            if size == 1:  # in a batch, another change may have added the program
+                note_success(_change_step(stack))
         records = stack.batch(size, basis)
         is_current = partial(self._is_current, stack, size)
         if self._snapshots is not None:
@@ -516,6 +530,10 @@ class Gate:
     async def _send_back(self, stack: Stack, memory: CheckMemory, move: SendBack, evidence: Evidence) -> None:
         head = stack.head
         entry = stack.items[0].entry
+        with self._forgetting_if_repeated(head):
+            current_relocation().check_cache()
+        if move.run.may_lack_tool:  # the head's pass shows nothing if only the change needs the tool
+            self._try_elsewhere(_change_step(stack), stack, 1, move.run)
         failed = rejection_of(move, evidence, head.changes, entry.proposal, self._checks.clean)
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
@@ -543,6 +561,10 @@ class Gate:
 
 def _check_step(head: WorkspaceView) -> str:
     return f"the check of snapshot {head.changes}"
+
+
+def _change_step(stack: Stack) -> str:
+    return f"{_check_step(stack.head)} with proposal {stack.items[0].entry.proposal}"
 
 
 def _now() -> float:

@@ -45,6 +45,7 @@ from codeconvoy.workers.relocation import (
 )
 from codeconvoy.workers.result.last_check import Control, ReadControl, may_be_workers_fault, run_last_check
 from codeconvoy.workers.result.passes import has_ever_passed
+from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.scratch import remove_left_over
@@ -176,7 +177,9 @@ class SandboxTasks:
             checked = await run_last_check(partial(run_check, commands, tree), tree.number, seconds, control)
             if checked.passed:
                 note_success(_CHECK_STEP)
-            elif await self._is_unexplained(task, checked, commands):
+            elif checked.exit_code in NOT_STARTED_STATUSES or await self._is_unexplained(
+                task, checked, commands
+            ):
                 suspect_worker(_CHECK_STEP, checked.reason, partial(passes_again, commands, tree, seconds))
         return self.propose(task, tree.number, checked)
 
@@ -278,7 +281,7 @@ async def _compare(
 
     blame = await investigate(fails_on_tree, passes_on_baseline)
     outcome = outcomes[-1]
-    if blame is Blame.BASELINE or not outcome.has_verdict:
+    if blame is Blame.BASELINE or not outcome.has_verdict or outcome.may_lack_tool:
         suspect_worker(WHOLE_TASK, outcome.cause)
     if blame is Blame.NONE:
         verdict = "passed" if outcome.has_passed else "not_executed"

@@ -10,6 +10,7 @@ from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.checks.runs.causes import digest_of, find_failed_tests
 from codeconvoy.workers.checks.runs.junit import JunitReport
+from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 
 OUTPUT_CHARS = 8_000
 """This many characters at the end of a command's output are kept."""
@@ -129,6 +130,12 @@ class CommandOutcome:
     @property
     def timed_out(self) -> bool:
         return self.status is CheckOutcome.TIMED_OUT
+
+    @property
+    def may_lack_tool(self) -> bool:
+        """Whether the command, or a program that it calls, could not start."""
+        is_unstarted = self.status is CheckOutcome.NOT_STARTED and self.failed_prerequisite is None
+        return is_unstarted or self.exit_code in NOT_STARTED_STATUSES
 
     def name_failed_tests(self) -> list[str]:
         """Return the tests that have failed, by the report or else by the output."""

@@ -27,6 +27,7 @@ from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
 )
+from codeconvoy.workers.relocation import suspect_worker
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
@@ -130,6 +131,8 @@ class TurnJudge:
         failure = await check.failure(tree, collected.edits)
         if not failure:
             return None
+        if failure.outcome.may_lack_tool:  # the finished turn moves as a draft
+            suspect_worker("the check after a turn", failure.outcome.cause)
         objection = failed_check(failure)
         await self._state.weakening.note_failed_check(collected.edits, check.commands.setup)
         return objection

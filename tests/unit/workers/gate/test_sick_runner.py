@@ -1,4 +1,4 @@
-"""The gate tries another runner only if its control run fails."""
+"""The gate tries another runner only if its control run fails, or a program is missing."""
 
 import pytest
 
@@ -38,3 +38,26 @@ def test_a_runner_without_a_tool_blames_neither_the_change_nor_the_head():
     with relocatable(Relocation([failed], on_success=reported.append)):
         world.drain()
     assert (world.state.green, reported) == (1, [failed])
+
+
+@pytest.mark.parametrize("other_has_tool", [True, False])
+def test_a_tool_that_only_the_change_needs_is_looked_for_on_another_runner(other_has_tool):
+    async def lack_new_tool(request):
+        if request.prefix:
+            return CheckRun(CheckOutcome.FAILED, "tool: not found", exit_code=127)
+        return CheckRun(CheckOutcome.PASSED)
+
+    world = GateWorld({"a": b""})
+    world.queue("t", {"a": b"fine"})
+    world.interfere = lack_new_tool
+    first = Relocation(other_workers=lambda: ["other"])
+    with relocatable(first), pytest.raises(Relocated):
+        world.drain()
+    assert not world.blamed()
+
+    world.interfere = None if other_has_tool else lack_new_tool
+    failed = FailedTry("first", "host", first.suspicion.step, 1)
+    reported = []
+    with relocatable(Relocation([failed], lambda: ["first"], reported.append)):
+        world.drain()
+    assert (world.blamed(), reported) == ((set(), [failed]) if other_has_tool else ({"t"}, []))

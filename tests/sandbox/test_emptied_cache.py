@@ -6,6 +6,7 @@ import pytest
 
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
+from codeconvoy.workers.coding.rounds.turn_judge import TurnJudge
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.turn import AgentTurn
 from codeconvoy.workers.gate.checker import SandboxChecker
@@ -26,15 +27,16 @@ def shared(redis_server, tmp_path_factory):
 
 
 @pytest.mark.parametrize(
-    ("owner", "method", "starts"),
+    ("owner", "method"),
     [
-        (ProjectSandbox, "run", 1),
-        (AgentRun, "_pending_messages", 2),  # the running agent has lost its files
-        (AgentCheck, "failure", 1),
-        (SandboxChecker, "run", 1),
+        (ProjectSandbox, "run"),
+        (AgentRun, "_pending_messages"),
+        (TurnJudge, "judge"),
+        (AgentCheck, "failure"),
+        (SandboxChecker, "run"),
     ],
 )
-def test_it_costs_no_round(shared, tmp_path, monkeypatch, owner, method, starts):
+def test_it_costs_neither_a_round_nor_a_turn(shared, tmp_path, monkeypatch, owner, method):
     fleet, cache = shared
     emptied = []
     turns = []
@@ -61,4 +63,4 @@ def test_it_costs_no_round(shared, tmp_path, monkeypatch, owner, method, starts)
         sed("sleep 2; echo '# more' >> calc.py"), check="git log -1", prepare="git log -1", max_rounds=1
     )
     assert files == {**FILES, "calc.py": FILES["calc.py"] + b"# more\n"}
-    assert (emptied, turns) == ([cache], ["turn"] * starts)
+    assert (emptied, turns) == ([cache], ["turn"])

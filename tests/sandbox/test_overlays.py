@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import random
+import shutil
 import sys
 import threading
 from dataclasses import dataclass
@@ -20,6 +21,7 @@ from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, Limits
 from codeconvoy.workers.sandbox.namespaces import Namespaces
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.snapshots import layers
 from tests.support.processes.fleets import until
 from tests.support.samples.git_repos import repository
 from tests.support.worlds.checkout_world import CheckoutWorld, shell
@@ -63,7 +65,7 @@ async def agent_in(place: CheckoutWorld, overlay_files=1, result=None):
         assert (overlay is not None) == bool(overlay_files)
         checkout = await place.checkouts.open("w", sandbox.checkout, tree.number, overlay)
         if result is not None:
-            await checkout.add_generated(partial(result.install, sandbox))
+            await checkout.install(result, sandbox)
         yield Agent(sandbox, checkout)
 
 
@@ -223,14 +225,14 @@ def test_checks_share_a_layer_if_the_kernel_can_mount_it(tmp_path, monkeypatch, 
     if kind == "tmpfs":
         monkeypatch.setattr(Namespaces, "add_layers", lambda *arguments: False)
     project = Project(tmp_path, FILES)
+    monkeypatch.setattr(layers, "ScratchDirectory", partial(layers.ScratchDirectory, tmp_path))
     project.preparations = Preparations(tmp_path, SandboxPolicy(overlay_files=1))
     for text in ("1", "2"):
         project.world.edit({"d/a": f"{text}\n".encode()})
         output = project.check("stat -fc %T .; cat d/a b; git status -s; rm -r many", "echo prepared > b")
         assert output.split() == [kind, text, "prepared", "M", "b"]
     kept = int(kind == "overlayfs")
-    cache = project.world.cache
-    until(lambda: len(list(cache.glob("checkouts/*/checkout"))) == kept, f"{kept} layers are left")
+    until(lambda: len(list(tmp_path.glob("*scratch*/checkout"))) == kept, f"{kept} layers are left")
 
 
 def test_an_extension_module_that_is_compiled_again_is_no_edit(tmp_path):
@@ -241,5 +243,22 @@ def test_an_extension_module_that_is_compiled_again_is_no_edit(tmp_path):
         async with agent_in(project.checkouts, result=result) as agent:
             await agent.run("rm rates.so; echo 2 | tee rates.so fixture.so")
             assert await agent.edited() == {"fixture.so"}
+
+    asyncio.run(work())
+
+
+@pytest.mark.parametrize("overlay_files", [0, 1])
+def test_edits_outlive_the_shared_folders_of_prepare(tmp_path, monkeypatch, overlay_files):
+    monkeypatch.setattr(prepared, "SHARED_FROM_BYTES", 1)
+    project = Project(tmp_path, FILES)
+    result = project.prepare("mkdir node_modules; echo 1 > node_modules/x")
+
+    async def work():
+        async with agent_in(project.checkouts, overlay_files, result) as agent:
+            await agent.run("echo 2 | tee a new d/new out.log; rm b")
+            shutil.rmtree(result.directory)
+            await agent.run("echo 2 >> f/a; echo 2 > later")
+            shutil.rmtree(project.world.cache)
+            assert await agent.edited() == {"a", "b", "new", "d/new", "f/a", "later"}
 
     asyncio.run(work())

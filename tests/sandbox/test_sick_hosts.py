@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 from contextlib import contextmanager
 from unittest.mock import patch
 
@@ -77,3 +78,28 @@ def test_jobs_succeed_beside_a_broken_host_which_returns(
             assert not good.problems()
             tool.write_text(WORKS)
             until(lambda: not bad.problems(), "the repaired host returns")
+
+
+@pytest.mark.parametrize("fields", [{"script": "extra"}, {"check": "test ! -e new.txt || extra"}])
+def test_a_tool_that_one_agent_host_lacks_costs_no_round(redis_server, tmp_path, monkeypatch, fields):
+    moved = []
+    monkeypatch.setattr(sickness.Sickness, "note_failure", lambda *failure: moved.append(failure))
+    with HostedFleet(redis_server, tmp_path, roles=ROLES) as fleet:
+        fleet.share(*(name for name in CORE if name != "runner"))
+        place = Place(fleet, None, tmp_path)
+        with (
+            host(fleet, tmp_path / "runner", "runner") as (_, runners_tool),
+            host(fleet, tmp_path / "good", "agent") as (_, good_tool),
+            host(fleet, tmp_path / "bad", "agent") as (_, bad_tool),
+        ):
+            for tool in (runners_tool, good_tool):
+                shutil.copy(tool, tool.with_name("extra"))
+            for tool in (good_tool, bad_tool):  # a second turn would add a second line
+                tool.write_text(WORKS.replace(">", ">>"))
+            for number in range(MAX_JOBS):
+                own = {name: f"{command} # {number}" for name, command in fields.items()}
+                task = {"role": "agent", "goal": "Add a file"}
+                assert place.run(task, workspace=f"w{number}", max_rounds=1, **own)["new.txt"] == b"done\n"
+                if moved:
+                    break
+            assert moved

@@ -5,6 +5,7 @@ The program may change anything there, also `.git`: nothing here relies on it.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from functools import partial
 from pathlib import Path
 
 from codeconvoy.schemas.errors import CacheEmptied
@@ -16,8 +17,10 @@ from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.sandboxed_git import GitRunner
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checkouts.working_tree import CheckoutFiles, updating
+from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.sandbox.access_times import TICK_SECONDS
 from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
 
@@ -46,8 +49,6 @@ class Checkout:
         """
         self.path = path
         self._overlay = overlay
-        self.last_collected: Collected | None = None
-        """The latest result of `collect` since the last move."""
         self._work = CheckoutFiles(path, tree, overlay, git, outdated)
         self.commits = self._work.commits
         self._mover = Mover(self._work, newer)
@@ -93,7 +94,6 @@ class Checkout:
         collected = await collect(self._work, limit)
         if self._overlay is not None and not self._overlay.layer.is_on_disk:
             raise CacheEmptied
-        self.last_collected = collected
         return collected
 
     def find_ignored(self, collected: Collected) -> list[IgnoredFile]:
@@ -116,12 +116,18 @@ class Checkout:
             AgentError: the program has made too many files, or has filled its disk.
             Unavailable: the snapshot can't be read.
         """
-        self.last_collected = None
         moved = await self._mover.move_to(number, with_markers=with_markers, all_rules=all_rules)
         self.to_confirm = moved.to_confirm
         self.refusals = moved.refusals
         self.followed = moved.followed
         return moved
+
+    async def install(self, prepared: Prepared, sandbox: Sandbox) -> None:
+        """Add the files that `prepare` has made. They are no edits."""
+        if self._overlay is None:
+            self._work.upper = Directory(self.path)
+            sandbox.on_close(self._work.upper.close)
+        await self.add_generated(partial(prepared.install, sandbox))
 
     async def add_generated(self, write: Callable[[], Awaitable[None]]) -> None:
         """Let `write` add files that are not edits, unless the program changes them or adds them to git."""

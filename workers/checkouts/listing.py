@@ -55,7 +55,7 @@ class Listing:
 
 
 def list_files(
-    directory: Directory, files: FileTable, index: IndexChanges, overlay: Overlay | None
+    directory: Directory, files: FileTable, index: IndexChanges, overlay: Overlay | None, top: Collection[str]
 ) -> Listing:
     """List all tracked files that are there, and the others that git wouldn't ignore.
 
@@ -64,6 +64,8 @@ def list_files(
         files: those of its snapshot.
         index: the files that the program has begun or ceased to track.
         overlay: if the checkout is one, only folders with changes are visited.
+        top: names to look for at the top. The kernel lists nothing there once a shared folder of `prepare`
+            is removed from the cache, and all files would look deleted.
 
     Raises:
         AgentError: there are too many files.
@@ -72,7 +74,7 @@ def list_files(
     with contextlib.closing(IgnoreRules(tracked)) as rules:
         walk = _Walk(directory, tracked, rules, overlay)
         walk.want(index.added)
-        waiting = [""]
+        waiting = walk.visit("", top)
         while waiting:
             waiting += walk.visit(waiting.pop())
     listing = walk.found
@@ -106,28 +108,30 @@ class _Walk:
         """List these files even if git would ignore them."""
         self._wanted.update(paths, *map(parents_of, paths))
 
-    def visit(self, folder: str) -> list[str]:
+    def visit(self, folder: str, expected: Collection[str] = ()) -> list[str]:
         """List the files of a directory. Returns the directories in it that are to be visited."""
         below: list[str] = []
         try:
-            with self._directory.folder(folder) as descriptor, os.scandir(descriptor) as entries:
-                names = {entry.name: entry for entry in entries}
+            with self._directory.folder(folder) as descriptor:
+                names = set(os.listdir(descriptor))
+                names.update(name for name in set(expected) - names if _mode_of(descriptor, name))
                 own = self._overlay.own_names(folder) if self._overlay else names
                 if folder and not self._tracked.has_folder(folder):
                     if _GIT in names:
                         self._note_repository(folder)
                     if _is_environment(folder, names):
                         return []
-                if _is_file(names.get(_RULES)) and (rules := read_at(descriptor, _RULES, MAX_RULES_BYTES)):
+                has_rules = _RULES in names and stat.S_ISREG(_mode_of(descriptor, _RULES))
+                if has_rules and (rules := read_at(descriptor, _RULES, MAX_RULES_BYTES)):
                     self._rules.add(folder, rules)
-                for name in names.keys() - {_GIT}:
+                for name in names - {_GIT}:
                     path = f"{folder}/{name}" if folder else name
                     if name not in own and self._is_shared(path):
                         self.shared.add(path)
                         continue
                     # If one file has just gone, the others must not look deleted.
                     with contextlib.suppress(FileNotFoundError):
-                        if self._classify(path, names[name].stat(follow_symlinks=False)):
+                        if self._classify(path, os.lstat(name, dir_fd=descriptor)):
                             below.append(path)
         except (FileNotFoundError, NotADirectoryError):  # a running program has just removed it
             return below
@@ -172,5 +176,9 @@ def _is_environment(folder: str, names: Collection[str]) -> bool:
     return folder.rpartition("/")[2] == "venv" and "pyvenv.cfg" in names
 
 
-def _is_file(entry: "os.DirEntry[str] | None") -> bool:
-    return entry is not None and entry.is_file(follow_symlinks=False)
+def _mode_of(folder: int, name: str) -> int:
+    """Return a file's type and rights; 0 if it does not exist."""
+    try:
+        return os.lstat(name, dir_fd=folder).st_mode
+    except FileNotFoundError:
+        return 0

@@ -87,7 +87,7 @@ async def mount_snapshot(
     try:
         layer = await layers.near(tree.on_disk, tree.committed, tree.contents, sandbox.checkout.stat())
     except OSError as error:
-        logger.warning("copying a checkout into memory, since the cache can't be written: %s", error)
+        logger.warning("copying a checkout into memory, since its layer can't be written: %s", error)
         return None
     overlay = Overlay(sandbox, layer, needs_all_reads)
     sandbox.on_close(overlay.close)

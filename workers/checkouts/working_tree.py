@@ -96,6 +96,8 @@ class CheckoutFiles:
         self.path = path
         self.tree = tree
         self.overlay = overlay
+        self.upper: Directory | None = None
+        """A full copy's own files, without the layers that are mounted beneath them later."""
         self.secrets = SharedSecrets(tree)
         are_recorded = records_reads(path, time.time_ns())
         written, self.template, index = tree.write(path, overlay.layer if overlay else None, outdated)
@@ -119,7 +121,7 @@ class CheckoutFiles:
                 overlay.copy_up(needed)
         with Directory(self.path) as directory:
             self.index.read(directory)
-            listing = list_files(directory, self.tree.files, self.index, overlay)
+            listing = list_files(directory, self.tree.files, self.index, overlay, self._top_names())
         for path in self.secrets.paths:
             if path not in self.tree.files:
                 listing.files.pop(path, None)
@@ -128,6 +130,14 @@ class CheckoutFiles:
         if overlay is not None:
             self.known.reads.watch_new(listing.files, overlay.layer.files)
         return listing
+
+    def _top_names(self) -> Collection[str]:
+        if self.overlay is not None:
+            return self.overlay.own_names("") | self.overlay.layer.top_names
+        if self.upper is None:
+            return ()
+        with self.upper.folder("") as descriptor:
+            return os.listdir(descriptor)
 
 
 @contextmanager

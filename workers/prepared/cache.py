@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.schemas import decoding
+from codeconvoy.workers.cache_use import FolderUse
 from codeconvoy.workers.prepared.prepared import Manifest, Prepared
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_tree
 
@@ -105,6 +106,7 @@ def _hold(directory: Path, manifest: Manifest, *, is_reused: bool = False) -> Pr
     with contextlib.ExitStack() as stack:
         stack.enter_context(_locked(directory))
         os.utime(directory)
+        stack.callback(FolderUse(directory).close)
         prepared = Prepared(directory, manifest, is_reused=is_reused)
         weakref.finalize(prepared, stack.pop_all().close)
         return prepared

@@ -177,14 +177,14 @@ class SandboxTasks:
             checked = await run_last_check(partial(run_check, commands, tree), tree.number, seconds, control)
             if checked.passed:
                 note_success(_CHECK_STEP)
-            elif checked.exit_code in NOT_STARTED_STATUSES or await self._is_unexplained(
-                task, checked, commands
-            ):
+            elif await self._is_unexplained(task, checked, commands):
                 suspect_worker(_CHECK_STEP, checked.reason, partial(passes_again, commands, tree, seconds))
         return self.propose(task, tree.number, checked)
 
     async def _is_unexplained(self, task: Task, checked: Checked, commands: SnapshotCommands) -> bool:
         """Return whether no control run has passed here. One is made if that may save moving the task."""
+        if checked.exit_code in NOT_STARTED_STATUSES:  # a control run may not need the missing tool
+            return True
         if not may_be_workers_fault(checked):
             return False
         if checked.is_ref_red or not current_relocation().is_possible:

@@ -2,10 +2,13 @@
 
 Each sandbox stores only its difference from the layer. A snapshot that differs in more than a quarter of
 its files gets a new layer.
+
+Layers are in the temporary directory: the cache may be emptied while agents work on them.
 """
 
 import asyncio
 import os
+import tempfile
 import weakref
 from collections import defaultdict
 from collections.abc import Container, Iterator
@@ -16,7 +19,7 @@ from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.sandbox.launcher.places import CHECKOUT
-from codeconvoy.workers.sandbox.scratch import ScratchDirectory
+from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_left_over
 from codeconvoy.workers.snapshots.file_table import FileTable
 from codeconvoy.workers.snapshots.file_times import write_files
 from codeconvoy.workers.snapshots.git_index import GitIndex
@@ -33,7 +36,6 @@ class Layer:
 
     def __init__(
         self,
-        parent: Path,
         files: FileTable,
         committed: FileTable,
         contents: ContentFile,
@@ -42,13 +44,13 @@ class Layer:
         """Write the files.
 
         Args:
-            parent: the directory of all layers.
             files: the entries as they are on disk.
             committed: the entries as git stores them.
             contents: the contents of `files`.
             owner: the status of a file of the sandboxes' user.
         """
-        scratch = ScratchDirectory(parent)
+        remove_left_over([Path(tempfile.gettempdir())])
+        scratch = ScratchDirectory()
         weakref.finalize(self, scratch.remove_in_background)
         self.root = scratch.path
         """The directory to mount. It is laid out like the files of a sandbox."""
@@ -59,6 +61,7 @@ class Layer:
         set_owner(self.path, owner)
         with Directory(self.path) as directory:
             self.index = GitIndex(committed, write_files(directory, files, contents, committed.changes))
+        self.top_names = frozenset(os.listdir(self.path))
         self.by_folder: dict[str, list[str]] = {}
         """The paths of the files that each folder holds directly."""
         for path in files:
@@ -69,7 +72,7 @@ class Layer:
 
     @property
     def is_on_disk(self) -> bool:
-        """False after the cache was emptied."""
+        """False after the temporary directory was emptied."""
         return self.path.is_dir()
 
     @cached_property
@@ -95,8 +98,7 @@ def _interest(path: str) -> int:
 class Layers:
     """The layers for the snapshots that build on one commit."""
 
-    def __init__(self, parent: Path) -> None:
-        self._parent = parent
+    def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self._kept: list[Layer] = []
         self.can_mount = True
@@ -111,7 +113,7 @@ class Layers:
             for layer in self._kept:
                 if len(files.since(layer.files)) <= _MAX_DIFFERENCE * len(files):
                     return layer
-            layer = await asyncio.to_thread(Layer, self._parent, files, committed, contents, owner)
+            layer = await asyncio.to_thread(Layer, files, committed, contents, owner)
             self._kept = [layer, *self._kept][:_KEPT]
             return layer
 

@@ -3,6 +3,7 @@
 import logging
 import weakref
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from tempfile import mkdtemp
@@ -12,6 +13,7 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.paths import is_normal
+from codeconvoy.workers.cache_use import FolderUse
 from codeconvoy.workers.git.base_branches import HEADS, BaseBranches, find_base_branches
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.history_cache import find_history, keep_history
@@ -33,7 +35,7 @@ from codeconvoy.workers.snapshots.submodules import (
 )
 
 CHECKOUTS_FOLDER = "checkouts"
-"""The folder of the cache with the files that running tasks use."""
+"""The folder of the cache with the git objects that running tasks use."""
 MAX_TREE_BYTES = 2 * 1024**3
 MAX_TREE_FILES = 200_000
 _LAYERS = weakref.WeakValueDictionary[tuple[Path, str], Layers]()
@@ -88,14 +90,18 @@ class WorkspaceRepositories:
         parent.mkdir(parents=True, exist_ok=True)
         remove_left_over([parent])
         scratch = ScratchDirectory(parent)
-        weakref.finalize(self, scratch.remove)
+        cleanup = ExitStack()
+        cleanup.callback(scratch.remove)
+        weakref.finalize(self, cleanup.close)
         self.directory = scratch.path / "stores"
         """Holds all stores. Programs must be able to read it, at this path."""
         self.directory.mkdir()
         self.directory.chmod(0o755)
         self.store = self._new_store(source)
+        self._use = FolderUse(self.store.directory)
+        cleanup.callback(self._use.close)
         self._lengths, self.size = _measure(self.store.repo, self.store.files, MAX_TREE_BYTES)
-        self.layers = _LAYERS.setdefault((parent, source.commit), Layers(parent))
+        self.layers = _LAYERS.setdefault((parent, source.commit), Layers())
         self.lfs = LfsContents()
         self._ref_branch = _branch_of(source, ref)
         self._submodules: dict[tuple[str, str], Submodule] = {}
@@ -103,7 +109,7 @@ class WorkspaceRepositories:
     @property
     def is_on_disk(self) -> bool:
         """False after the cache was emptied."""
-        return self.store.directory.is_dir() and Path(self.source.repo.path).is_dir()
+        return self._use.inspect() and Path(self.source.repo.path).is_dir()
 
     def new_contents(self) -> ContentFile:
         return ContentFile(self.size, self._lengths, self.store.read)

@@ -6,23 +6,32 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from codeconvoy.schemas.errors import CacheEmptied
+from codeconvoy.workers.cache_use import count_losses
 from codeconvoy.workers.snapshots.repositories import CHECKOUTS_FOLDER
+
+_FOLDERS = (CHECKOUTS_FOLDER, "git", "history", "prepared")
+"""A removal may begin with any of them, and reach the others much later."""
 
 
 @contextmanager
 def watching_cache(cache: Path | None) -> Iterator[Callable[[], None]]:
     """Yield a function that raises `CacheEmptied` if that has happened since the block began."""
+    if cache is None:
+        yield lambda: None
+        return
     watched: dict[Path, os.stat_result] = {}
+    losses = count_losses(cache)
 
     def check() -> None:
-        if not all(_is_same(folder, status) for folder, status in watched.items()):
+        has_all_folders = all(_is_same(folder, status) for folder, status in watched.items())
+        if not has_all_folders or count_losses(cache) != losses:
             raise CacheEmptied
 
     with ExitStack() as stack:
-        if cache is not None:
-            with suppress(OSError):  # not every task needs a cache
-                folder = cache / CHECKOUTS_FOLDER
-                folder.mkdir(parents=True, exist_ok=True)
+        with suppress(OSError):  # not every task needs a cache
+            (cache / CHECKOUTS_FOLDER).mkdir(parents=True, exist_ok=True)
+        for folder in (cache / name for name in _FOLDERS):
+            with suppress(OSError):
                 # While it is open, no new folder gets its inode.
                 descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
                 stack.callback(os.close, descriptor)

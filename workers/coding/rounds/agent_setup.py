@@ -210,7 +210,7 @@ class AgentRuns:
             )
         checkout.secrets = SharedSecrets(tree, sandbox.toolchains.shared_files)
         if prepared is not None:
-            await checkout.add_generated(partial(prepared.install, sandbox))
+            await checkout.install(prepared, sandbox)
         return checkout, conflicts
 
     async def _open_proxy(self, stack: AsyncExitStack) -> tuple[Path, AgentCalls]:

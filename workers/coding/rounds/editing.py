@@ -20,7 +20,7 @@ from functools import partial
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, CacheEmptied, Refused, TooLarge, Unavailable
+from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.proposals import LeftOut, Proposed, ScriptRun, StoredResult
 from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.tasks import EditWork
@@ -224,7 +224,6 @@ class EditRound:
 
     async def _judge_turn(self, ended: Ended) -> Reconciled | Asked | Objection:
         self._is_unjudged = False
-        self.checkout.last_collected = None  # it is from the middle of the turn
         try:
             return await self._judge.judge(ended)
         except Exception as error:  # the task waits, moves or is repeated, unless its round ends
@@ -300,15 +299,6 @@ class EditRound:
             logger.exception("the draft of task %s is stored as its agent left it", self.task.task_id)
             return Reconciled(collected, (), (), (), "")
 
-    async def _collect_unproposed(self) -> tuple[Collected, tuple[LeftOut, ...]]:
-        try:
-            return await collect_unfinished(self.checkout)
-        except CacheEmptied:
-            collected = self.checkout.last_collected
-            if not self._is_unjudged or collected is None or collected.left_out:
-                raise
-            return collected, ()
-
     async def collect_draft(self) -> StoredResult:
         # The conversation comes first: it must not report an edit that the files lack.
         session = await asyncio.to_thread(self.run.conversation.read, self.others.known)
@@ -316,7 +306,7 @@ class EditRound:
         left_out: tuple[LeftOut, ...] = ()
         objection = self._state.objection
         if proposed is None:
-            collected, left_out = await self._collect_unproposed()
+            collected, left_out = await collect_unfinished(self.checkout)
             reconciled = await self._reconcile_draft(collected)
             proposed = await self._proposer.propose(reconciled)
             if reconciled.questions:

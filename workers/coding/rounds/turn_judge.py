@@ -27,7 +27,7 @@ from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
 )
-from codeconvoy.workers.relocation import suspect_worker
+from codeconvoy.workers.relocation import current_relocation, suspect_worker
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
@@ -131,6 +131,7 @@ class TurnJudge:
         failure = await check.failure(tree, collected.edits)
         if not failure:
             return None
+        current_relocation().check_cache()
         if failure.outcome.may_lack_tool:  # the finished turn moves as a draft
             suspect_worker("the check after a turn", failure.outcome.cause)
         objection = failed_check(failure)

@@ -60,7 +60,10 @@ def test_it_costs_neither_a_round_nor_a_turn(shared, tmp_path, monkeypatch, owne
     place = Place(fleet, None, tmp_path)
     # A running agent is inspected once a second.
     files = place.run(
-        sed("sleep 2; echo '# more' >> calc.py"), check="git log -1", prepare="git log -1", max_rounds=1
+        sed("echo '# more' >> calc.py; git commit -qam more; sleep 2"),
+        check="git log -1",
+        prepare="git log -1",
+        max_rounds=1,
     )
     assert files == {**FILES, "calc.py": FILES["calc.py"] + b"# more\n"}
     assert (emptied, turns) == ([cache], ["turn"])

@@ -14,6 +14,7 @@ from codeconvoy.workers.checkouts.sandboxed_git import GitRunner, UnreadableChec
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.git_directory import current_branch, detached_head
+from codeconvoy.workers.snapshots.shared_objects import WORK_BRANCH
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _GIT_SECONDS = 60.0
@@ -97,6 +98,7 @@ class OwnCommits:
         self._git = git
         self._history = tree.history
         self._shared = tree.shared
+        self._repositories = tree.repositories
         self.snapshot = tree.commit()
         """The commit that stands for the checkout's snapshot."""
         self._replaced: dict[str, str] = {}
@@ -128,6 +130,9 @@ class OwnCommits:
         """
         with Directory(self._path) as directory:
             has_used_git = any(directory.blocking_path(path) == path for path in _SIGNS_OF_USE)
+            # git can't run after the cache was emptied. Commit messages alone are not worth another turn.
+            if not self._repositories.is_on_disk and _has_used_only_work_branch(directory):
+                return self._graph
         if not has_used_git:
             self._graph = CommitGraph()
             return self._graph
@@ -180,3 +185,13 @@ class OwnCommits:
             return ""
         shown = {*history.bases.tips.values(), *history.tags.values()}
         return next((fork for fork in forks if fork in shown), "")
+
+
+def _has_used_only_work_branch(directory: Directory) -> bool:
+    """Return whether the reflogs show neither a stash nor another branch, which could hold further work."""
+    try:
+        with directory.folder(".git/logs/refs") as refs, directory.folder(".git/logs/refs/heads") as heads:
+            has_one_log = os.listdir(refs) == ["heads"] and os.listdir(heads) == [WORK_BRANCH]
+    except OSError:
+        return False
+    return has_one_log and current_branch(directory)[0] == f".git/refs/heads/{WORK_BRANCH}"

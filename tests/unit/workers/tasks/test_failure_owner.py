@@ -19,6 +19,7 @@ from codeconvoy.schemas.errors import (
     Unavailable,
 )
 from codeconvoy.schemas.tasks import EditWork, ImportWork
+from codeconvoy.workers.git.allowed import AllowedPlaces
 from codeconvoy.workers.git.forge.api import ForgeRefusal
 from codeconvoy.workers.relocation import FailedTry, Relocation, relocatable
 from codeconvoy.workers.tasks.git_work import executor
@@ -90,7 +91,8 @@ def test_an_import_moves_if_the_git_host_denies_access(tmp_path, monkeypatch):
 
     async def run():
         world = TaskWorld({"a": b"1"})
-        worker = world.handler(executor.GitTasks(SimpleNamespace(workspaces=world.log, cache=tmp_path)))
+        access = SimpleNamespace(workspaces=world.log, cache=tmp_path, allowed=AllowedPlaces())
+        worker = world.handler(executor.GitTasks(access))
         with relocatable(beside_another()), pytest.raises(Relocated):
             await worker.handle(task_record(a_task(work)))
         [void] = await worker.handle(task_record(a_task(work)))

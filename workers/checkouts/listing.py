@@ -112,8 +112,8 @@ class _Walk:
         """List the files of a directory. Returns the directories in it that are to be visited."""
         below: list[str] = []
         try:
-            with self._directory.folder(folder) as descriptor:
-                names = set(os.listdir(descriptor))
+            with self._directory.folder(folder) as descriptor, os.scandir(descriptor) as entries:
+                names = {entry.name for entry in entries}
                 names.update(name for name in set(expected) - names if _mode_of(descriptor, name))
                 own = self._overlay.own_names(folder) if self._overlay else names
                 if folder and not self._tracked.has_folder(folder):

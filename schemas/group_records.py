@@ -29,13 +29,15 @@ class StartCause(StrEnum):
     AFRESH = "afresh"
     """Begin at the base, in a new workspace."""
     AFTER_MERGE = "after_merge"
-    """The same, without a request: the finder has to confirm a merge."""
+    """The same, without a request: a merge has left problems."""
     RETRY = "retry"
     INSTRUCT = "instruct"
     """Take a rule or a changed goal to the authors of finished work."""
     APPLY = "apply"
     """Check and publish finished work with the present options. An agent works only if that fails."""
     UPDATE = "update"
+    COUNT = "count"
+    """Only run the finder on the base of a target that is done. Neither a check nor an agent runs."""
 
 
 class WantedVersion(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -139,7 +139,8 @@ def awaits_ci(record: PullRecord, now: int) -> bool:
 
 async def with_delays(fleet: Fleet, view: GroupView) -> GroupView:
     """Add what the targets at work wait for. That reads their whole jobs."""
-    jobs = await fleet.jobs().load([row.job_id for row in view.targets if row.state == "working"])
+    at_work = (row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state != "waiting")
+    jobs = [job for job in await fleet.jobs().load([row.job_id for row in at_work]) if not job.ended]
     running = await running_workers(fleet, {role for job in jobs for role in awaited_roles(job)})
     delays = {job.job_id: _delay_of(job, running, fleet.now()) for job in jobs}
     rows = [replace(row, reason=delays.get(row.job_id) or row.reason) for row in view.targets]

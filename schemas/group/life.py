@@ -85,10 +85,11 @@ class TargetStep:
     """`convoy retry GROUP` continues it."""
     failure: str = ""
     """Equal for targets that have failed in the same way."""
+    is_running: bool = False
 
     @property
     def is_busy(self) -> bool:
-        return self.action is not None or self.state == "working"
+        return self.action is not None or self.is_running
 
     @property
     def is_done(self) -> bool:
@@ -108,7 +109,7 @@ _PULL_TURNS = {
     PullStage.REVIEW: WhoseTurn.REVIEWERS,
     PullStage.MERGE: WhoseTurn.REVIEWERS,
 }
-_WORKING = TargetStep("working", WhoseTurn.FLEET)
+_WORKING = TargetStep("working", WhoseTurn.FLEET, is_running=True)
 _DUE = TargetStep("waiting", WhoseTurn.FLEET, "for a git worker")
 
 
@@ -129,6 +130,10 @@ def plan_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> dict[str, Ta
             steps[job.target] = TargetStep(
                 "waiting", turn, reason, limit=limit, is_success=limit is Limit.PILOT
             )
+    for name, target in group.targets.items():
+        if _is_being_counted(target, steps[name]):
+            state = _done_state(target, pulls)
+            steps[name] = replace(steps[name], state=state, reason="its base is being counted again")
     return steps
 
 
@@ -147,6 +152,11 @@ def plan_resumption(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> Sta
 def needs_command(steps: Mapping[str, TargetStep]) -> bool:
     """Return whether no job works or starts until a user gives a command."""
     return not any(step.is_busy or step.limit is Limit.PULL_REQUESTS for step in steps.values())
+
+
+def _is_being_counted(target: GroupTarget, step: TargetStep) -> bool:
+    has_open_count = target.current.only_counts and not target.current.status.ended
+    return not target.is_dropped and (has_open_count or step.action == StartJob(StartCause.COUNT))
 
 
 def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetStep:
@@ -173,7 +183,7 @@ def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecor
             outcome.state, WhoseTurn.FLEET, "it waits for the forge: its pull request may be closed"
         )
     if cause is StartCause.AFTER_MERGE and target.further_pulls >= MAX_FURTHER_PULLS:
-        reason = "its base had new problems after each merge, and was not counted again"
+        reason = "its base has had new problems after each merge"
         return TargetStep(outcome.state, WhoseTurn.USER, reason, needs_retry=True)
     return replace(_DUE, action=StartJob(cause))
 
@@ -181,6 +191,11 @@ def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecor
 def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetStep:
     """Return what has become of a target whose jobs have all ended."""
     job = target.current
+    if job.only_counts:
+        state = _done_state(target, pulls)
+        if job.has_succeeded or job.problems:
+            return _done(state)
+        return TargetStep(state, WhoseTurn.USER, f"its base was not counted: {job.reason}", needs_retry=True)
     stage = _stage_of(target.present_pull, pulls)
     if stage is PullStage.MERGED and not target.has_unpushed_work:
         return _done("merged")
@@ -203,9 +218,13 @@ def _unchanged(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetSt
     if not target.has_finder:
         reason = f"its agent has changed nothing: {target.current.note or 'it gave no reason'}"
         return TargetStep("clean", WhoseTurn.USER, reason, is_success=True)
+    return _done(_done_state(target, pulls))
+
+
+def _done_state(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> str:
     if _stage_of(target.pull, pulls) is PullStage.MERGED:
-        return _done("merged")
-    return _done("applied" if any(job.is_applied for job in target.jobs) else "clean")
+        return "merged"
+    return "applied" if any(job.is_applied for job in target.jobs) else "clean"
 
 
 def _done(state: str) -> TargetStep:
@@ -244,6 +263,9 @@ def _cause_of_next_job(
 
 def _cause_of_new_start(group: JobGroup, target: GroupTarget) -> StartCause | None:
     """Return why a target that seems done begins at its base again. With a finder, a clean base is free."""
+    if target.current.only_counts and (target.current.problems or not target.has_finder):
+        is_requested = any(job.request in _LOOKS for job in target.jobs[-2:])
+        return StartCause.AFRESH if is_requested else StartCause.AFTER_MERGE
     is_unchanged = not (target.has_changes or target.present_pull)
     if is_unchanged and target.latest.is_resumption and any(job.has_changes for job in target.attempt):
         return StartCause.AFRESH  # the work of a closed pull request could not be carried
@@ -253,9 +275,9 @@ def _cause_of_new_start(group: JobGroup, target: GroupTarget) -> StartCause | No
         is_retried = target.latest.request is TargetRequest.RETRY and (lacks_rule or target.is_outdated)
         return StartCause.AFRESH if is_unchanged and (target.lacks_goal or is_retried) else None
     if target.latest.request in _LOOKS:
-        return StartCause.AFRESH
+        return StartCause.COUNT
     # Neither a producer nor the user of an earlier version has asked for further pull requests.
-    return StartCause.AFTER_MERGE if target.present_pull and group.command else None
+    return StartCause.COUNT if target.present_pull and group.command else None
 
 
 def _continuation_of(target: GroupTarget) -> StartCause:
@@ -294,7 +316,10 @@ def _is_paused(group: JobGroup, steps: Mapping[str, TargetStep]) -> bool:
 
 
 class _Room:
-    """The use of a group's limits. A job at work counts for the pilot and as an open pull request."""
+    """The use of a group's limits. A job at work counts for the pilot and as an open pull request.
+
+    One that only counts costs nothing and opens none, so it needs only a place among the targets at work.
+    """
 
     def __init__(
         self, group: JobGroup, pulls: Mapping[str, PullRecord], steps: Mapping[str, TargetStep]
@@ -312,13 +337,14 @@ class _Room:
 
     def take(self, job: GroupMember) -> None:
         self._working.append(job)
-        self.begun.add(job.target)
+        if not job.only_counts:
+            self.begun.add(job.target)
         if self._wants_pull(job):
             self._with_pull.add(job.target)
 
     def limit_for(self, job: GroupMember) -> Limit | None:
         group = self._group
-        is_new = job.target not in self.begun
+        is_new = job.target not in self.begun and not job.only_counts
         adds_pull = self._wants_pull(job) and job.target not in self._with_pull
         has_to_follow = job.is_by_fleet and any(other.target == job.target for other in self._working)
         reserved = self._due if is_new else 0  # work that has begun comes first
@@ -335,7 +361,7 @@ class _Room:
         return None
 
     def _wants_pull(self, job: GroupMember) -> bool:
-        return job.wants_pull or self._group.targets[job.target].wanted.wants_pull
+        return not job.only_counts and (job.wants_pull or self._group.targets[job.target].wanted.wants_pull)
 
     def _can_afford_another(self) -> bool:
         """Until the cost of a target is known, only one runs at a time."""
@@ -343,9 +369,10 @@ class _Room:
         if not group.spec.usd:
             return True
         rest = group.spec.usd - group.ledger.total.usd
-        if not self._working:
+        paid = [job for job in self._working if not job.only_counts]
+        if not paid:
             return rest > (group.usd_per_target or 0)
         if group.usd_per_target is None:
             return False
-        expected = max(group.usd_per_target, *(job.ledger.spent.usd for job in self._working))
-        return rest > MARGIN * expected * (len(self._working) + 1)
+        expected = max(group.usd_per_target, *(job.ledger.spent.usd for job in paid))
+        return rest > MARGIN * expected * (len(paid) + 1)

@@ -110,6 +110,10 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return self.is_upkeep or self.cause is not None
 
     @property
+    def only_counts(self) -> bool:
+        return self.cause is StartCause.COUNT
+
+    @property
     def is_working(self) -> bool:
         return not (self.is_waiting or self.status.ended)
 
@@ -295,7 +299,7 @@ class GroupTarget:
     @property
     def further_pulls(self) -> int:
         """The number of times in a row that the fleet has begun again after a merge."""
-        starts = (job for job in reversed(self.jobs) if not job.is_continuation)
+        starts = (job for job in reversed(self.jobs) if not (job.is_continuation or job.only_counts))
         return len([*takewhile(lambda job: job.cause is StartCause.AFTER_MERGE, starts)])
 
     @cached_property
@@ -421,7 +425,7 @@ class JobGroup:
 
     @cached_property
     def usd_per_target(self) -> float | None:
-        ended = (target for target in self.targets.values() if target.current.status.ended)
+        ended = (one for one in self.targets.values() if one.current.status.ended or one.current.only_counts)
         costs = [target.usd for target in ended if target.has_work]
         if costs:
             return mean(costs)

@@ -12,7 +12,8 @@ def restate(
     target: GroupTarget, step: TargetStep, before: JobSpec, now: JobSpec, commit: str
 ) -> TargetChanged:
     """Return the wish of a repeated command, which has found the target's base at `commit`."""
-    is_counted = not target.has_changes and (target.latest.commit, before.until) == (commit, now.until)
+    is_same_count = (target.latest.commit, before.until) == (commit, now.until)
+    is_counted = is_same_count and not (target.has_changes or step.needs_retry)
     looks = step.is_done and bool(now.until) and not (is_counted or target.is_stopped)
     request = TargetRequest.LOOK if looks else TargetRequest.NONE
     if asks_for_same(before, now, has_changes=target.has_changes):

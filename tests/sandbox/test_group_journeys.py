@@ -85,6 +85,9 @@ def test_a_target_is_done_only_when_its_base_is_clean(stub, server, fleet, tmp_p
     git(tmp_path / "a", "push", "--quiet", str(server), "main")
     assert row(fleet, *command)["state"] == "open"
     merge()
+    git(tmp_path / "a", "pull", "--quiet", str(server), "main")
+    commit(tmp_path / "a", {"convoy.toml": b'check = "false"\n'})  # a count needs no green base
+    git(tmp_path / "a", "push", "--quiet", str(server), "main")
     merged = row(fleet, "update", "modern")
     assert (merged["state"], merged["problems"], len(stub.pulls)) == ("merged", 0, 3)
     assert git(server, "show", "main:app", "main:later").split() == ["modern", "modern"]

@@ -77,6 +77,9 @@ class MigrationFleet:
                 await advance_group(self)
 
     def _finish(self, job):
+        if job.member.only_counts and job.member.problems:
+            job.end(JobStatus.PARTIAL)
+            return
         if not job.needs_agent:
             job.publish(JobStatus.SUCCEEDED)
             return
@@ -112,7 +115,7 @@ class MigrationFleet:
         current = self.jobs[target.current.job_id]
         spec = current.state.spec
         wanted = await self.wanted(target)
-        if cause in (StartCause.AFRESH, StartCause.AFTER_MERGE):
+        if cause in (StartCause.AFRESH, StartCause.AFTER_MERGE, StartCause.COUNT):
             fresh = as_wanted(replace(spec, retry=Retry()), wanted)
             return replace(fresh, workspace=f"{target.jobs[0].workspace}-{key[:6]}", group=group.spec), None
         if cause is StartCause.RETRY:
@@ -166,7 +169,11 @@ class MigrationFleet:
         working = [one.repository.path for one in self.working if not one.state.is_cancel_requested]
         assert len(working) <= self.limits.max_targets, "too many targets are at work"
         assert working.count(job.repository.path) == 1, f"{job.repository.path} has two jobs at work"
+        if job.member.only_counts:
+            return
         if not job.repository.pulls:  # each job at work may open one
+            counting = {one.repository.path for one in self.working if one.member.only_counts}
+            working = set(working) - counting
             opened = (one.path for one in self.repositories.values() if one.open_pull and not one.is_dropped)
             assert len({*opened, *working}) <= self.limits.max_pull_requests, "no room for a pull request"
         is_new = job.repository.path not in self._paid
@@ -181,6 +188,7 @@ class MigrationFleet:
             StartCause.UPDATE: commands[TargetRequest.UPDATE],
             StartCause.APPLY: commands["check"],
             StartCause.RETRY: (commands["goal"], commands["check"], commands[TargetRequest.RETRY]),
+            StartCause.COUNT: (commands.total(), len(repository.pulls)),
             StartCause.AFRESH: commands.total(),
         }[cause]
         cancelled = len([job for job in repository.jobs if job.state.is_cancel_requested])

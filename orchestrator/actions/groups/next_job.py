@@ -68,7 +68,7 @@ class NextJob:
         jobs = self.fleet.jobs()
         job = await find_job(jobs, self.target.current.job_id)
         match cause:
-            case StartCause.AFRESH | StartCause.AFTER_MERGE:
+            case StartCause.AFRESH | StartCause.AFTER_MERGE | StartCause.COUNT:
                 return await self._afresh()
             case StartCause.UPDATE:
                 spec = (await update(self.fleet, job, follows_user=self.follows_user)).successor

@@ -242,7 +242,9 @@ class GroupCommands:
         return view, view.is_working or is_ci_due
 
     async def _explained_view(self, steering: GroupSteering) -> GroupView:
-        view = await self._view(steering)
+        return await self._with_delays(steering, await self._view(steering))
+
+    async def _with_delays(self, steering: GroupSteering, view: GroupView) -> GroupView:
         return await self._control.read_through_outage(lambda: with_delays(steering.fleet, view))
 
     async def _follow(self, steering: GroupSteering, *, waits_for_ci: bool = False) -> GroupView:
@@ -256,8 +258,9 @@ class GroupCommands:
             if self._output is Output.TEXT:
                 self._print_changes(view, shown)
             if next(polls) % POLLS_PER_EXPLANATION == 0:
-                for row in (await self._explained_view(steering)).targets:
-                    if row.state == "working" and row.reason:
+                explained = await self._with_delays(steering, view)
+                for plain, row in zip(view.targets, explained.targets, strict=True):
+                    if row.reason != plain.reason:
                         note_once(f"{row.name}: {row.reason}")
             await asyncio.sleep(POLL_SECONDS)
 

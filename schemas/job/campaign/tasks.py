@@ -164,6 +164,10 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
             lists=_with_list(campaign.lists, found.digest),
         )
     )
+    if step.job.membership.only_counts and found.count:
+        step.ends(JobStatus.PARTIAL, "this job only counts, and its group starts another for them")
+    elif step.job.membership.only_counts:
+        step.ends(JobStatus.SUCCEEDED, "")
     if step.job.ends_as is None and not why_stopped(step.spec, step.job.campaign):
         needs_groundwork = step.spec.groundwork or (step.spec.script and found.count)
         if needs_groundwork and not campaign.curve and not found.has_groundwork:

@@ -257,8 +257,10 @@ def plan_or_begin(step: Step) -> None:
     if step.job.ends_as is not None or step.job.following.delays_start or step.spec.retry.is_update:
         return
     if step.spec.until:
-        if not start_preflight(step):
+        if step.job.membership.only_counts or not start_preflight(step):
             begin_campaign(step)
+    elif step.job.membership.only_counts:
+        step.ends(JobStatus.SUCCEEDED, "its group no longer has a finder")
     elif step.spec.planner and step.job.planned is None:
         if start_preflight(step):
             return

@@ -168,6 +168,10 @@ class Membership(Part, frozen=True, kw_only=True):
     has_new_check: bool = False
     """Finished work has to pass a changed check, even if its base does not."""
 
+    @property
+    def only_counts(self) -> bool:
+        return self.cause is StartCause.COUNT
+
 
 class PullNotes(Part, frozen=True, kw_only=True):
     """The facts about a pull request that are on this job's log. The rules are in `pull_notes`."""

@@ -43,6 +43,8 @@ GOAL = {"wanted": WantedVersion(number=1, goal_since=1)}
 RULE = {"told": ("Be brief",)}
 FOLLOWS = {"is_follow_up": True, "version": 1, "given_rules": (rule_digest("Be brief"),)}
 RETRY, DROP, STOP = ({"request": request} for request in (Request.RETRY, Request.DROP, Request.STOP))
+COUNT = {**CLEAN, "cause": Cause.COUNT, "workspace": "count"}
+LEFT = {**COUNT, "status": JobStatus.PARTIAL, "problems": 1}
 AGAIN = [{**MERGED, "cause": Cause.AFTER_MERGE, "workspace": name} for name in "xyz"]
 
 
@@ -65,9 +67,10 @@ def group_of(*jobs):
         ([OPTION | RETRY], Cause.AFRESH),
         ([OPEN | RULE], Cause.INSTRUCT),
         ([OPEN | RULE, FOLLOWS | {"is_upkeep": True}], Cause.INSTRUCT),  # a fix reaches only one author
-        ([MERGED], Cause.AFTER_MERGE),
-        ([MERGED, *AGAIN[:2]], Cause.AFTER_MERGE),
-        ([CLEAN | RETRY], Cause.AFRESH),
+        ([MERGED], Cause.COUNT),
+        ([MERGED, *AGAIN, LEFT | RETRY], Cause.AFRESH),
+        ([MERGED, *AGAIN[:2], LEFT], Cause.AFTER_MERGE),
+        ([CLEAN | RETRY], Cause.COUNT),
         ([FAILED | RETRY], Cause.RETRY),
         ([OPEN | {"request": Request.UPDATE}], Cause.UPDATE),
     ],
@@ -92,7 +95,8 @@ def test_the_fleet_starts_the_job_that_a_target_lacks(jobs, cause):
         ([READY | RULE | {"is_applied": True}], "applied", "nobody", True),
         ([MERGED | RULE, CLEAN | {"workspace": "next"}], "merged", "nobody", True),
         ([MERGED | {"command": None}], "merged", "nobody", True),
-        ([MERGED, *AGAIN], "merged", "you", False),
+        ([MERGED, *AGAIN, LEFT], "merged", "you", False),
+        ([MERGED, COUNT | {"status": JobStatus.FAILED}], "merged", "you", False),
         ([CLOSED | RETRY | GOAL], "closed", "you", False),
         ([FAILED | DROP | RULE | GOAL], "dropped", "nobody", True),
         ([OPEN | STOP | RULE], "open", "you", False),
@@ -105,6 +109,20 @@ def test_the_fleet_starts_the_job_that_a_target_lacks(jobs, cause):
 def test_a_target_rests(jobs, state, turn, is_success):
     step = plan_group(group_of(*jobs), PULLS)["/a"]
     assert (step.action, step.state, step.turn, step.is_success) == (None, state, turn, is_success)
+
+
+@pytest.mark.parametrize("count", [[], [COUNT | WAITS], [COUNT | {"status": JobStatus.RUNNING}]])
+def test_a_target_stays_merged_while_its_base_is_counted(count):
+    view = view_group(group_of(MERGED, *count), PULLS)
+    assert (view.merged, view.is_working, view.is_finished) == (1, True, False)
+
+
+@pytest.mark.parametrize("limits", [{"pilot": 1}, {"max_pull_requests": 1}, {"usd": 1}])
+def test_only_the_work_after_a_count_waits_for_the_limits(limits):
+    other = OPEN | {"target": "/b", "status": JobStatus.RUNNING}
+    waits = WAITS | {"group": replace(GROUP, **limits), "wants_pull": True}
+    assert plan_group(group_of(other, CLEAN, COUNT | waits), PULLS)["/a"].action == AdmitJob("2")
+    assert plan_group(group_of(other, CLEAN, LEFT, waits), PULLS)["/a"].limit is not None
 
 
 def test_a_later_fix_does_not_hide_a_persons_failed_retry_of_a_new_goal():

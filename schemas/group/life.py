@@ -245,7 +245,7 @@ def _open_pull(record: PullRecord | None) -> TargetStep:
 def _cause_of_next_job(
     group: JobGroup, target: GroupTarget, outcome: TargetStep, pulls: Mapping[str, PullRecord]
 ) -> StartCause | None:
-    request = target.latest.request
+    request = target.request
     if outcome.state == "closed":
         return None
     if outcome.is_done:
@@ -272,9 +272,9 @@ def _cause_of_new_start(group: JobGroup, target: GroupTarget) -> StartCause | No
     if not target.has_finder:
         # Its agent may have given up. Most such targets are clean, so the same try is not paid for twice.
         lacks_rule = any(rule_digest(rule) not in target.latest.given_rules for rule in group.told)
-        is_retried = target.latest.request is TargetRequest.RETRY and (lacks_rule or target.is_outdated)
+        is_retried = target.request is TargetRequest.RETRY and (lacks_rule or target.is_outdated)
         return StartCause.AFRESH if is_unchanged and (target.lacks_goal or is_retried) else None
-    if target.latest.request in _LOOKS:
+    if target.request in _LOOKS:
         return StartCause.COUNT
     # Neither a producer nor the user of an earlier version has asked for further pull requests.
     return StartCause.COUNT if target.present_pull and group.command else None

@@ -303,6 +303,24 @@ class GroupTarget:
         return len([*takewhile(lambda job: job.cause is StartCause.AFTER_MERGE, starts)])
 
     @cached_property
+    def request_holder(self) -> GroupMember:
+        """The job that has the pending request, if there is one. An upkeep's job serves none."""
+        asked = (
+            job for job in reversed(self.jobs) if job.request is not TargetRequest.NONE or not job.is_upkeep
+        )
+        return next(asked, self.latest)
+
+    @property
+    def request(self) -> TargetRequest:
+        """The pending request. A retry does not reach a failure that has come after it."""
+        holder = self.request_holder
+        if holder.request is TargetRequest.RETRY and holder is not self.latest:
+            then = GroupTarget(self.jobs[: self.jobs.index(holder) + 1])
+            if then.current.has_succeeded or self.current.has_succeeded:
+                return TargetRequest.NONE
+        return holder.request
+
+    @cached_property
     def _requests(self) -> Sequence[TargetRequest]:
         """The requests since a person or a producer last submitted a job, the oldest first."""
         start = max((index for index, job in enumerate(self.jobs) if not job.is_by_fleet), default=0)

@@ -27,9 +27,13 @@ def restate(
 
 def request_all(group: JobGroup, request: TargetRequest) -> dict[str, TargetChanged]:
     """Return the facts of a request for a group, by job. A failure that is yet to come is not retried."""
-    return {
-        target.latest.job_id: TargetChanged(request=request)
-        for target in group.targets.values()
-        if not target.is_dropped
-        and (request is TargetRequest.STOP or target.is_stopped or target.current.status.ended)
-    }
+    facts = {}
+    for target in group.targets.values():
+        if target.is_dropped:
+            continue
+        if request is TargetRequest.STOP or target.is_stopped:
+            facts[target.latest.job_id] = TargetChanged(request=request)
+        elif all(job.status.ended or job.is_upkeep for job in target.jobs):
+            holder = next((job for job in reversed(target.jobs) if job.status.ended), target.latest)
+            facts[holder.job_id] = TargetChanged(request=request)
+    return facts

@@ -84,7 +84,8 @@ async def _take_steps(fleet: GroupFleet, group: JobGroup, steps: Mapping[str, Ta
     for target, cause in starts[:STARTS_PER_TURN]:
         try:
             if not await fleet.start(group, target, cause):
-                await fleet.write([(target.latest.job_id, TargetChanged(request=TargetRequest.SERVED))])
+                served = TargetChanged(request=TargetRequest.SERVED)
+                await fleet.write([(target.request_holder.job_id, served)])
         except BadInput as error:
             await fleet.write([(target.latest.job_id, TargetChanged(problem=str(error)[:REASON_CHARS]))])
 

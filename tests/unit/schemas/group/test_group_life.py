@@ -132,6 +132,20 @@ def test_a_later_fix_does_not_hide_a_persons_failed_retry_of_a_new_goal():
     assert (view.targets[0].state, view.targets[0].job_id, view.next) == ("failed", "2", "convoy retry types")
 
 
+@pytest.mark.parametrize(
+    ("job", "wish", "fix", "action"),
+    [
+        (OPEN, Request.UPDATE, {}, StartJob(Cause.UPDATE)),
+        (FAILED, Request.RETRY, {}, StartJob(Cause.RETRY)),
+        (OPEN, Request.RETRY, FAILED, None),
+    ],
+)
+def test_a_request_outlasts_the_job_of_an_upkeep(job, wish, fix, action):
+    upkeep = FOLLOWS | {"is_upkeep": True}
+    assert request_all(group_of(job, upkeep | WAITS), wish) == {"0": TargetChanged(request=wish)}
+    assert plan_group(group_of(job | {"request": wish}, upkeep | fix), PULLS)["/a"].action == action
+
+
 def test_only_a_persons_job_takes_a_dropped_target_back():
     assert request_all(group_of(OPEN | DROP), Request.RETRY) == {}
     fixed = group_of(OPEN | DROP, WAITS | {"is_upkeep": True})

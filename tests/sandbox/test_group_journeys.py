@@ -77,6 +77,7 @@ def test_a_target_is_done_only_when_its_base_is_clean(stub, server, fleet, tmp_p
     stub.pulls[0].update(state="closed")
     closed = row(fleet, "retry", "modern", status=1)
     assert (closed["state"], closed["problems"], len(stub.pulls)) == ("closed", 1, 1)
+    assert row(fleet, "watch", "modern", status=1)["state"] == "closed"
     assert "1 goal updated" in fleet.convoy("retry", closed["job_id"]).good().out
 
     merge()
@@ -101,7 +102,7 @@ def test_a_closed_pull_request_is_replaced_only_while_its_base_needs_the_change(
     commit(tmp_path / "a", {"app": b"the owner's way\n"})
     git(tmp_path / "a", "push", "--quiet", str(server), "main")
     fleet.convoy("retry", "modern:a").good()
-    assert (row(fleet, "status", "modern")["state"], len(stub.pulls)) == ("clean", 1)
+    assert (row(fleet, "watch", "modern")["state"], len(stub.pulls)) == ("clean", 1)
 
 
 def test_a_changed_goal_reaches_an_unlisted_target_which_is_done_when_it_is_applied(fleet, tmp_path):

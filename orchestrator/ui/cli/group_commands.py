@@ -25,7 +25,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, result_cell
 from codeconvoy.orchestrator.views.group import GroupView, awaits_ci, view_group, with_delays
-from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.group.life import Limit, TargetStep, plan_group
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.group_records import TargetRequest
@@ -51,6 +51,14 @@ class GroupCommands:
 
     def status(self) -> None:
         self._print(self.steer(self._explained_view))
+
+    def observe(self, *, has_workers: bool) -> None:
+        """Follow the group like `watch`, but start no worker."""
+        view = self.steer(self._follow_with_pulls if has_workers else self._view)
+        if view.is_working:
+            reason = f"none is working on group {self._name}"
+            raise Unavailable("fleet", reason, f"Continue it: convoy retry {self._name}")
+        self._judge(view)
 
     def tell(self, text: str, budget: float | None) -> None:
         if budget is not None:
@@ -186,7 +194,9 @@ class GroupCommands:
 
     def watch(self, kind: FleetKind) -> None:
         """Follow the group until it needs a person. Exit with 1 unless all targets are finished."""
-        view = self._await_rest(kind)
+        self._judge(self._await_rest(kind))
+
+    def _judge(self, view: GroupView) -> None:
         self._end(view)
         if not view.is_finished:
             raise typer.Exit(1)

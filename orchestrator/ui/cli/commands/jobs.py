@@ -46,7 +46,7 @@ def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: Ver
     """Watch a job to its end.
 
     The exit code is 0 if the job succeeded, else 1. If CI is its last check, the command waits for that,
-    and the pull request must be green or merged.
+    and the pull request must be green or merged. A group is followed until no target can work.
 
     ```sh
     convoy watch
@@ -55,6 +55,11 @@ def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: Ver
     """
     from codeconvoy.orchestrator.ui.cli.watching import watch_job  # `convoy jobs` must be quick
 
+    has_workers = terminal_control().is_working  # the search for a group may start a fleet
+    with named_group(job, output) as group:
+        if group is not None:
+            group.observe(has_workers=has_workers)
+            return
     watch_job(job, output, is_verbose=is_verbose)
 
 

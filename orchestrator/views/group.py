@@ -137,12 +137,22 @@ def awaits_ci(record: PullRecord, now: int) -> bool:
     return now < since + 1000 * record.ci.deadline_seconds
 
 
+def reached_bound_key(fleet: Fleet, owner: str) -> str:
+    """Return the key that has CONVOY_MAX_OPEN_JOBS while that holds jobs back. A client lacks the setting."""
+    return f"{{{fleet.redis_prefix}:reached-bound}}:{owner}"
+
+
 async def with_delays(fleet: Fleet, view: GroupView) -> GroupView:
     """Add what the targets at work wait for. That reads their whole jobs."""
     at_work = (row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state != "waiting")
     jobs = [job for job in await fleet.jobs().load([row.job_id for row in at_work]) if not job.ended]
     running = await running_workers(fleet, {role for job in jobs for role in awaited_roles(job)})
     delays = {job.job_id: _delay_of(job, running, fleet.now()) for job in jobs}
+    if most := await fleet.redis.get(reached_bound_key(fleet, view.owner)):
+        reason = f"its owner has reached CONVOY_MAX_OPEN_JOBS, which is {int(most)}. See: convoy jobs"
+        due = (row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state == "waiting")
+        waiting = (*(row.job_id for row in due), *(job.job_id for job in jobs if job.waits_for_group))
+        delays |= dict.fromkeys(waiting, reason)
     rows = [replace(row, reason=delays.get(row.job_id) or row.reason) for row in view.targets]
     return replace(view, targets=rows)
 

@@ -7,6 +7,7 @@ import pytest
 from tests.support.processes.fleets import CORE
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
+from tests.support.waits import wait_until
 from tests.support.worlds.hosted_fleet import HostedFleet
 
 EDIT = "grep -o 'NEW[A-Z]*' | xargs -r touch; git ls-files | xargs sed -i s/legacy/modern/"
@@ -116,6 +117,16 @@ def test_a_changed_goal_reaches_an_unlisted_target_which_is_done_when_it_is_appl
     fleet.directory = first
     fleet.convoy("apply", pilot["job_id"]).good()
     assert row(fleet, "status", "modern")["state"] == "applied"
+
+
+@pytest.mark.extended
+def test_a_target_names_the_operators_bound_that_it_waits_for(redis_server, tmp_path):
+    for name in "ab":
+        repository(tmp_path / name, FILES)
+    with HostedFleet(redis_server, tmp_path, roles=ROLES, environment={"CONVOY_MAX_OPEN_JOBS": "1"}) as fleet:
+        fleet.share(*CORE)  # without an agent, the first job stays open
+        fleet.convoy(*RUN, "a", "b", "--detach", GOAL).good()
+        wait_until(lambda: "which is 1" in fleet.convoy("status", "modern", CONVOY_MAX_OPEN_JOBS="0").out)
 
 
 def test_held_pushes_pause_the_group_until_one_command_allows_them(stub, fleet, tmp_path):

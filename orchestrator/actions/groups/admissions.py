@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.actions.groups.next_job import NextJob, read_spec, 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.service.submissions import submitted_job
+from codeconvoy.orchestrator.views.group import reached_bound_key
 from codeconvoy.orchestrator.views.pull_status import read_group_pulls
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError, TooLarge, Unencodable
@@ -34,6 +35,7 @@ SOURCE = "admissions"
 BUSY_SECONDS = 0.3
 IDLE_SECONDS = 2.0
 LOCK_SECONDS = 30.0
+NOTICE_SECONDS = 5
 
 logger = logging.getLogger(__name__)
 
@@ -122,6 +124,8 @@ class _LoggedGroup(GroupFleet):
             room = max(0, most - len(await self.jobs.open_jobs(self.owner)))
             admissions = [(job_id, fact) for job_id, fact in facts if isinstance(fact, JobAdmitted)]
             facts = [fact for fact in facts if fact not in admissions[room:]]
+            if admissions[room:]:
+                await self.fleet.redis.set(reached_bound_key(self.fleet, self.owner), most, ex=NOTICE_SECONDS)
         await self._lock.reacquire()  # raises if the lock has expired, or was lost with Redis
         await self._append(facts, self.fleet.now())
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.groups.next_job import read_wanted
+from codeconvoy.orchestrator.actions.pull_requests.wishes import request_report
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.actions.submit import Preview, submit
 from codeconvoy.orchestrator.actions.vote import approve_pilot
@@ -28,7 +29,7 @@ from codeconvoy.schemas.group.record import (
 )
 from codeconvoy.schemas.group.wishes import request_all, restate
 from codeconvoy.schemas.group_records import StatedCommand, TargetRequest
-from codeconvoy.schemas.job_facts import GroupChanged, JobStatus, PullLinked, TargetChanged
+from codeconvoy.schemas.job_facts import GroupChanged, JobStatus, TargetChanged
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.pull_request.record import REASON_CHARS, PullRecord
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
@@ -63,16 +64,10 @@ class GroupSteering:
         return group, await read_group_pulls(self._jobs, group)
 
     async def request_reports(self) -> bool:
-        """Have the git worker look at the open pull requests now. Return whether there are any.
-
-        The last report may be days old if the fleet was stopped. Stating a link again outdates it.
-        """
+        """Have the git worker look at the unmerged pull requests now. Return whether there are any."""
         _, pulls = await self.read_with_pulls()
-        resting = [pull for pull in pulls.values() if not (pull.running or pull.report.stage.has_ended)]
-        for pull in resting:
-            holder = next(job for job in pull.jobs if job.link is pull.link)
-            await write_fact(self.fleet, holder.job_id, PullLinked(link=pull.link), uuid.uuid4().hex)
-        return bool(resting)
+        requested = [await request_report(self.fleet, pull) for pull in pulls.values()]
+        return any(requested)
 
     async def wanted_specs(self, group: JobGroup) -> dict[str, JobSpec]:
         return {name: await read_wanted(self._jobs, target) for name, target in group.targets.items()}

@@ -295,7 +295,11 @@ def _lacks_publication(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> 
 
 
 def _stage_of(pull: MemberPull | None, pulls: Mapping[str, PullRecord]) -> PullStage:
-    return pulls[pull.url].report.stage if pull and pull.url in pulls else PullStage.UNKNOWN
+    if pull is None or (record := pulls.get(pull.url)) is None:
+        return PullStage.UNKNOWN
+    if record.last_report.stage is PullStage.CLOSED and not record.running:
+        return PullStage.CLOSED  # also while the fleet looks whether it was reopened
+    return record.report.stage
 
 
 def _is_unreadable(pull: MemberPull | None, pulls: Mapping[str, PullRecord]) -> bool:

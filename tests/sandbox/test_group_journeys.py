@@ -79,6 +79,9 @@ def test_a_target_is_done_only_when_its_base_is_clean(stub, server, fleet, tmp_p
     closed = row(fleet, "retry", "modern", status=1)
     assert (closed["state"], closed["problems"], len(stub.pulls)) == ("closed", 1, 1)
     assert row(fleet, "watch", "modern", status=1)["state"] == "closed"
+    stub.pulls[0].update(state="open")
+    assert row(fleet, "retry", "modern")["state"] == "open"
+    stub.pulls[0].update(state="closed")  # the retry has to notice that by itself
     assert "1 goal updated" in fleet.convoy("retry", closed["job_id"]).good().out
 
     merge()

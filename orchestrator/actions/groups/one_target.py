@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.groups.next_job import NextJob, read_wanted
-from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
+from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps, current_records, request_report
 from codeconvoy.orchestrator.actions.retry import retry
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -27,6 +27,9 @@ from codeconvoy.schemas.job_facts import TargetChanged
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
+
+REPORT_SECONDS = 30.0
+POLL_SECONDS = 0.2
 
 
 async def drop_target(fleet: Fleet, job: JobState, reason: str) -> str:
@@ -51,6 +54,9 @@ async def retry_target(
     is_one_of_several = group.command is None and not target.is_dropped and target.has_several_submissions
     if is_one_of_several:  # a producer's jobs on one repository may have different goals
         return await retry(fleet, job.job_id, usd)
+    if target.present_pull:
+        await _refresh_pull(fleet, target.present_pull.workspace, on_note)
+        group, target = await _find_target(fleet, job)
     if not target.current.status.ended:
         return await retry(fleet, target.current.job_id, usd)
     job = await find_job(fleet.jobs(), target.current.job_id)
@@ -69,6 +75,22 @@ async def retry_target(
     budget = spec.budget if usd is None else replace(spec.budget, usd=usd)
     successor = replace(spec, budget=budget, retry=replace(spec.retry, resumes_target=True))
     return Continuation(job, successor=successor)
+
+
+async def _refresh_pull(fleet: Fleet, workspace: str, on_note: Callable[[str], None]) -> None:
+    """Wait for a new report, since the user may have closed the pull request a moment ago."""
+    record = (await current_records(fleet, [workspace])).get(workspace)
+    if record is None or not await request_report(fleet, record):
+        return
+    on_note("Looking at its pull request…")
+    try:
+        async with asyncio.timeout(REPORT_SECONDS):
+            records = await current_records(fleet, [workspace])
+            while not all(one.report.at for one in records.values()):
+                await asyncio.sleep(POLL_SECONDS)
+                records = await fleet.jobs().pull_requests([workspace])
+    except TimeoutError:
+        on_note("Note: no git worker has looked at it, so its last known state applies")
 
 
 async def _has_clean_base(

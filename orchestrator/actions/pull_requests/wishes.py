@@ -7,8 +7,8 @@ from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import UpkeepAsked, UpkeepEnded
-from codeconvoy.schemas.pull_records import Upkeep
+from codeconvoy.schemas.job_facts import PullLinked, UpkeepAsked, UpkeepEnded
+from codeconvoy.schemas.pull_records import PullStage, Upkeep
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 
 
@@ -29,6 +29,18 @@ async def current_records(fleet: Fleet, workspaces: Collection[str]) -> Mapping[
     finally:
         await reader.close()
     return await fleet.jobs().pull_requests(workspaces, ends)
+
+
+async def request_report(fleet: Fleet, record: PullRecord) -> bool:
+    """Have the git worker look at a pull request, unless it is merged or has a job. Return whether it will.
+
+    The last report may be days old, and a closed one may have been reopened. Stating its link outdates it.
+    """
+    if record.running or record.report.stage is PullStage.MERGED:
+        return False
+    holder = next(job for job in record.jobs if job.link is record.link)
+    await write_fact(fleet, holder.job_id, PullLinked(link=record.link), uuid.uuid4().hex)
+    return True
 
 
 async def ask_for_upkeep(fleet: Fleet, record: PullRecord, upkeep: Upkeep) -> None:

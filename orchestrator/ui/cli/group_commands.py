@@ -153,7 +153,7 @@ class GroupCommands:
         self._end(self.steer(self._view))
 
     def _refresh(self) -> None:
-        """Have the fleet look at the open pull requests, and wait for that."""
+        """Have the fleet look at the unmerged pull requests, and wait for that."""
         if self.steer(GroupSteering.request_reports):
             self.steer(self._await_reports)
 

@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.views.pull_status import PullStatus, status_of
 from codeconvoy.orchestrator.views.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn, plan_group
-from codeconvoy.schemas.group.record import JobGroup
+from codeconvoy.schemas.group.record import GroupTarget, JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import PullStage
@@ -101,7 +101,7 @@ def view_group(
             failure="" if name in unusable else step.failure,
             reason=unusable.get(name, reason),
             job_id=target.current.job_id,
-            problems=target.branch_problems if step.is_done else target.base_problems,
+            problems=_problems_on_base(target, step),
             branch_problems=target.branch_problems,
             spent_usd=target.usd,
             branch=next((job.branch for job in reversed(target.jobs) if job.branch), ""),
@@ -125,6 +125,13 @@ def view_group(
         merged=len([step for step in steps.values() if step.state == "merged"]),
         problems=sum(counts) if counts else None,
     )
+
+
+def _problems_on_base(target: GroupTarget, step: TargetStep) -> int | None:
+    if not step.is_done:
+        return target.base_problems
+    is_count_owed = target.has_changes and not step.is_success
+    return None if is_count_owed else target.branch_problems
 
 
 def awaits_ci(record: PullRecord, now: int) -> bool:

@@ -125,6 +125,10 @@ def test_only_the_work_after_a_count_waits_for_the_limits(limits):
     assert plan_group(group_of(other, CLEAN, LEFT, waits), PULLS)["/a"].limit is not None
 
 
+def test_a_base_that_was_not_counted_after_its_merge_shows_no_count():
+    assert view_group(group_of(MERGED | STOP), PULLS).problems is None
+
+
 def test_a_later_fix_does_not_hide_a_persons_failed_retry_of_a_new_goal():
     told = FAILED | FOLLOWS | {"cause": Cause.INSTRUCT, "planned_version": 1}
     group = group_of(OPEN | GOAL, told, FAILED | FOLLOWS | {"retry_of": "1"}, FOLLOWS | {"is_upkeep": True})

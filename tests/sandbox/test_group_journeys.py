@@ -4,10 +4,9 @@ import json
 
 import pytest
 
-from tests.support.processes.fleets import CORE
+from tests.support.processes.fleets import CORE, until
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
-from tests.support.waits import wait_until
 from tests.support.worlds.hosted_fleet import HostedFleet
 
 EDIT = "grep -o 'NEW[A-Z]*' | xargs -r touch; git ls-files | xargs sed -i s/legacy/modern/"
@@ -129,7 +128,10 @@ def test_a_target_names_the_operators_bound_that_it_waits_for(redis_server, tmp_
     with HostedFleet(redis_server, tmp_path, roles=ROLES, environment={"CONVOY_MAX_OPEN_JOBS": "1"}) as fleet:
         fleet.share(*CORE)  # without an agent, the first job stays open
         fleet.convoy(*RUN, "a", "b", "--detach", GOAL).good()
-        wait_until(lambda: "which is 1" in fleet.convoy("status", "modern", CONVOY_MAX_OPEN_JOBS="0").out)
+        until(
+            lambda: "which is 1" in fleet.convoy("status", "modern", CONVOY_MAX_OPEN_JOBS="0").out,
+            "the bound",
+        )
 
 
 def test_held_pushes_pause_the_group_until_one_command_allows_them(stub, fleet, tmp_path):

@@ -10,7 +10,11 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.groups.next_job import NextJob, read_wanted
-from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps, current_records, request_report
+from codeconvoy.orchestrator.actions.pull_requests.wishes import (
+    cancel_upkeeps,
+    current_records,
+    request_report,
+)
 from codeconvoy.orchestrator.actions.retry import retry
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet

@@ -47,8 +47,6 @@ class WorkRules:
     """Rounds beyond the job's `max_rounds`."""
     continues_round: bool = False
     """The work continues an author's round, so it waits out every outage instead of wasting that round."""
-    waits_for: tuple[str, ...] = ()
-    """Services of git whose outage delays the task. Other outages of git or the sandbox end its round."""
     failure: type[Void | Unmerged] | None = Void
     """The record that reports a failure. None: a failure must not end the round, so the work is repeated."""
     is_shared: bool = False
@@ -118,7 +116,6 @@ _KINDS: Mapping[type[tasks.Work], WorkRules] = {
         follows_close=True,
         survives_cancel=True,
         extra_rounds=3,
-        waits_for=("git remote", "git mirror"),  # the import has reached them, and all work is done
     ),
 }
 
@@ -136,8 +133,7 @@ def kind_of(work: tasks.Work) -> WorkRules:
         case tasks.ReviewWork(ballots=ballots) if ballots:
             return replace(kind, label="arbitration")
         case tasks.PublishWork(is_interim=True):  # the job publishes again at its end
-            kind = replace(kind, may_pause=False)
-            return replace(kind, follows_close=False, survives_cancel=False, extra_rounds=0, waits_for=())
+            return replace(kind, follows_close=False, survives_cancel=False, extra_rounds=0, may_pause=False)
         case tasks.MergeWork(merge=merge) if merge.strategy is Strategy.SEMANTIC:
             return replace(kind, is_stored=True)
         case tasks.MergeWork(merge=merge) if merge.strategy is Strategy.LAST_WRITER_WINS:

@@ -41,8 +41,6 @@ def owners_of(error: Exception, kind: WorkRules) -> FailureOwners:
     match error:
         case Outage() | DiskFull() | Exhausted():  # one host's broken network looks like an outage
             return FailureOwners(FailureOwner.WORKER, FailureOwner.SERVICE)
-        case NotStarted() | GitUnavailable() if error.service in kind.waits_for:
-            return FailureOwners(FailureOwner.WORKER, FailureOwner.SERVICE)
         case NotStarted() | GitUnavailable():
             return FailureOwners(FailureOwner.WORKER, lasting)
         case Unavailable():

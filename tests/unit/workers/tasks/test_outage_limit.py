@@ -8,9 +8,11 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import NotStarted, Outage, Unavailable, Unreachable
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import ImportWork, PublishWork
 from codeconvoy.workers.runtime.projection import job_index
+from codeconvoy.workers.tasks.failure_owner import FailureOwner, owners_of
 from codeconvoy.workers.tasks.git_work import executor
 from codeconvoy.workers.tasks.outage_limit import OutageLimit
 from tests.support.models.scripted_provider import virtually
@@ -81,3 +83,4 @@ def test_only_work_that_a_running_job_needs_is_paused(task, is_cancelled):
     with pytest.raises(Unavailable) as raised:
         asyncio.run(OutageLimit(failing, jobs).execute(task))
     assert raised.type is NotStarted
+    assert owners_of(raised.value, kind_of(task.work)).last is FailureOwner.WORK

@@ -354,7 +354,6 @@ MERGE = MergeWork(proposal=2, merge=FIRST, files=("a",))
 @pytest.mark.parametrize(
     ("work", "error"),
     [
-        (PublishWork(), GitUnavailable("git remote", "away", "Wait")),
         (PublishWork(), Exhausted("No space left on device")),
         (MERGE, GitUnavailable("git remote", "away", "Wait")),
         (MERGE, GitUnavailable("git", "`git cat-file` took over 60 seconds", "Try again")),

@@ -300,12 +300,9 @@ class AgentRuns:
             return
         is_due = task.job_id not in self.tools.tried_hooks and current_relocation().is_possible
         if is_due or has_failed_elsewhere(HOOKS_STEP):
-            try:
-                await HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE).describe(
-                    tree
-                )
-            finally:
-                self.tools.tried_hooks[task.job_id] = None
+            await HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE).describe(tree)
+            # If the trial has moved this task, the job's next task needs one too.
+            self.tools.tried_hooks[task.job_id] = None
 
     async def _prepare_or_relocate(self, tree: SnapshotTree) -> Prepared | None:
         try:

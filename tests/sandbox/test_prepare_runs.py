@@ -14,7 +14,7 @@ from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.hooks.managers import MANAGERS, HookManager
 from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.checks.preflight.preflight import run_preflight
-from codeconvoy.workers.checks.runs import preparation
+from codeconvoy.workers.checks.runs import install_outages, preparation
 from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.sandbox import addresses
@@ -163,7 +163,7 @@ def test_hooks_wait_for_an_outage_although_the_head_is_in_the_cache(project, mir
     assert statuses == []
 
 
-@pytest.mark.parametrize(("answers", "error"), [([503] * 4, Outage), ([404, 200, 404], AgentError)])
+@pytest.mark.parametrize(("answers", "error"), [([503] * 4, Outage), ([404, 200, 404, 404], AgentError)])
 def test_earlier_downloads_do_not_hide_an_outage_from_a_new_dependency(project, mirror, answers, error):
     statuses, download = mirror
     statuses += [200, *answers]
@@ -177,6 +177,23 @@ def test_earlier_downloads_do_not_hide_an_outage_from_a_new_dependency(project, 
         with pytest.raises(error):
             asyncio.run(commands.prepare(edited(project, {"package.json": b"[]"})))
     assert statuses == []
+
+
+def test_one_failed_download_does_not_skip_the_hooks(project, mirror):
+    statuses, command = mirror
+    statuses += [503, 200, 200]
+    hooks = HookRunner("true", as_worker(project, command), 60)
+    assert not asyncio.run(hooks.run(project.tree(), edited(project, {"package.json": b"[]"}))).problem
+
+
+def test_an_outage_that_outlasts_the_wait_is_not_held_against_a_change(project, mirror, monkeypatch):
+    statuses, command = mirror
+    statuses += [200, 503, 503]
+    monkeypatch.setattr(Outage, "SHORT_PATIENCE", 0)
+    monkeypatch.setattr(install_outages, "PATIENCE_SECONDS", 0)
+    project.prepare(command)
+    tree = edited(project, {"package.json": b"[]"})
+    assert asyncio.run(as_worker(project, command).run("true", tree, 60)).is_lasting_outage
 
 
 def test_a_first_install_of_hooks_waits_while_prepare_fails_too(project, mirror, monkeypatch):

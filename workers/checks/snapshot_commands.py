@@ -19,6 +19,7 @@ from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.causes import shorten
+from codeconvoy.workers.checks.runs.install_outages import InstallVerdict
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Provenance
 from codeconvoy.workers.checks.runs.passes import CommandPasses, Reuse
 from codeconvoy.workers.checks.runs.preparation import (
@@ -112,11 +113,17 @@ class SnapshotCommands:
         except PrepareFailed as failed:
             outages = self.preparations.outages
             is_in_doubt = failed.may_be_outage and not failed.remedy
-            if outages and is_in_doubt and await outages.should_wait(self, failed.command, tree, began):
+            if not (outages and is_in_doubt):
+                raise
+            verdict = await outages.judge(self, failed.command, tree, began)
+            if verdict is InstallVerdict.REPEAT:
+                return await self._prepare(tree)
+            if verdict is InstallVerdict.WAIT:
                 reason = f"prepare fails without any change: {failed.cause}"
                 raise Outage(
                     "package index", reason, "It is retried, since the index may be down"
                 ) from failed
+            failed.is_lasting_outage = verdict is InstallVerdict.LASTING_OUTAGE
             raise
 
     def without_downloads(self) -> Self:

@@ -231,6 +231,8 @@ def _judge_first(evidence: Evidence) -> Move:
     if evidence.is_due(1):
         return _RUN_ALONE
     last = alone[-1]
+    if last.is_lasting_outage:  # the head passes only because of earlier downloads
+        return SendBack(last, Doubt.HEAD)
     first = evidence.first
     doubt = _doubt_about(last)
     if doubt is Doubt.SLOW and not (first.has_agent and is_overdue(last, control)):

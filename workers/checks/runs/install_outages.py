@@ -1,12 +1,13 @@
 """Decides by a control run whether an install that has used the network has failed in an outage.
 
 1. If changed files fail, the base commit is installed without earlier downloads, which would hide an outage.
-2. If that passes, the files are at fault. If they fail again, they get no second control run.
+2. If that passes, the files are tried once more, since one download may have failed. Then they are at fault.
 3. If the base commit fails, the task waits: long if the command is known to have worked, and else briefly,
-   since it may be wrong. After that, the failure counts.
+   since it may be wrong. After that, the failure counts. A long outage is not held against the change.
 """
 
 import asyncio
+from enum import Enum, auto
 from typing import NamedTuple, Protocol
 
 from cachetools import LRUCache, TTLCache
@@ -35,6 +36,17 @@ class Installer(Protocol):
         ...
 
 
+class InstallVerdict(Enum):
+    """The consequence of a failed install."""
+
+    FAILED = auto()
+    REPEAT = auto()
+    """The control run has passed, but an outage may have ended just before it."""
+    WAIT = auto()
+    LASTING_OUTAGE = auto()
+    """The wait is over, and the base commit still fails, although it has worked."""
+
+
 class _Failing(NamedTuple):
     """Times on the loop's clock."""
 
@@ -55,29 +67,33 @@ class InstallOutages:
     def note_pass(self, command: str, tree: SnapshotTree) -> None:
         self._failing.pop((tree.repositories.workspace, command), None)
 
-    async def should_wait(self, installer: Installer, command: str, tree: SnapshotTree, began: float) -> bool:
+    async def judge(
+        self, installer: Installer, command: str, tree: SnapshotTree, began: float
+    ) -> InstallVerdict:
         """Judge a failed install that `began` at this time of the loop's clock."""
         workspace = tree.repositories.workspace
         if not workspace:
-            return False
+            return InstallVerdict.FAILED
         base = tree
         if tree.edited or tree.committed.changes:
             install = command, await asyncio.to_thread(tree.commit)
             if install in self._at_fault:
-                return False
+                return InstallVerdict.FAILED
             base = await self._snapshots.read(workspace, 0)
             if not await installer.fails_online(base):
                 self._at_fault[install] = None
-                return False
+                return InstallVerdict.REPEAT
         now = asyncio.get_running_loop().time()
         earlier = self._failing.get((workspace, command))
         since = earlier.since if earlier and began - earlier.latest < GAP_SECONDS else now
         self._failing[workspace, command] = _Failing(since, now)
         if now - since < Outage.SHORT_PATIENCE:
-            return True
-        if now - since >= PATIENCE_SECONDS:
-            return False
-        return await installer.has_installed(base) or await self._has_passed_preflight(workspace, command)
+            return InstallVerdict.WAIT
+        if not (await installer.has_installed(base) or await self._has_passed_preflight(workspace, command)):
+            return InstallVerdict.FAILED
+        if now - since < PATIENCE_SECONDS:
+            return InstallVerdict.WAIT
+        return InstallVerdict.LASTING_OUTAGE
 
     async def _has_passed_preflight(self, workspace: str, command: str) -> bool:
         """Return whether the command has worked for a running job, perhaps on another machine."""

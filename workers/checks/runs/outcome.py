@@ -88,6 +88,8 @@ class CommandOutcome:
     """The command has exited with 0, and fails only because of its reports."""
     may_be_outage: bool = False
     """`prepare` has used the network and failed. No wording shows whether the files are at fault."""
+    is_lasting_outage: bool = False
+    """`prepare` fails on the base commit too, and the wait for the package index is over."""
     earlier_failure: str = ""
     """Why this command, which has now passed, once failed on the same files. If set, it is flaky."""
     failed_commands: frozenset[str] = frozenset()

@@ -58,6 +58,7 @@ class PrepareFailed(AgentError):
         self.exit_code = exit_code
         self.output = output
         self.may_be_outage = may_be_outage
+        self.is_lasting_outage = False
         self.remedy = remedy
         """Empty unless the worker knows the remedy without reading the output."""
         super().__init__(self.describe(repr(command)))
@@ -97,7 +98,12 @@ def outcome_of_prepare(error: AgentError) -> CommandOutcome:
             Prerequisite.PREPARE, error.reason, f"prepare failed: {shorten(error.reason)}"
         )
     outcome = CommandOutcome.without(Prerequisite.PREPARE, error.reason, f"prepare failed: {error.cause}")
-    return replace(outcome, may_be_outage=error.may_be_outage, remedy=error.remedy)
+    return replace(
+        outcome,
+        may_be_outage=error.may_be_outage,
+        is_lasting_outage=error.is_lasting_outage,
+        remedy=error.remedy,
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -201,6 +201,8 @@ class AgentCheck:
             durations.update(first.durations | durations)
         if self.is_gated and (first.timed_out or first.may_be_outage):  # the gate asks for free
             return None
+        if first.is_lasting_outage:
+            return None
         if first.timed_out and limit < self.seconds:
             without = await run_check(commands, tree, self.seconds, Reuse.NONE)
             durations.update(without.durations)

@@ -34,7 +34,7 @@ async def waits(tree, *, base_fails=True, has_installed=False, preflight="", hoo
     seconds = []
     for _ in range(2):
         waited = 0
-        while await outages.should_wait(installer, "install", tree, clock()):
+        while await outages.judge(installer, "install", tree, clock()) is install_outages.InstallVerdict.WAIT:
             await asyncio.sleep(70)
             waited += 70
         seconds.append(waited)

@@ -1,9 +1,11 @@
 """Failures that may be an outage: the change waits, the others pass, and nobody loses a round."""
 
+from dataclasses import replace
 from random import Random
 
 import pytest
 
+from codeconvoy.workers.gate.evidence import Evidence
 from tests.simulation.gate_job import GateJob, Goal
 from tests.simulation.gate_project import Outage, Project, Trait
 
@@ -41,6 +43,18 @@ def test_a_change_that_cannot_be_installed_returns_after_one_control_run(tries, 
     job = play([Goal("typo", 0, [*[Trait.UNINSTALLABLE] * tries, Trait.SOUND])])
     assert job.lost_rounds == lost_rounds
     assert [request.prefix for request in job.requests] == [1, 0, 1, *[1] * tries]
+
+
+def test_a_lasting_outage_of_the_index_ends_the_job_although_the_head_passes(monkeypatch):
+    verdicts = Evidence.verdicts
+
+    def in_outage(evidence, prefix):
+        return [replace(run, is_lasting_outage=not run.has_passed) for run in verdicts(evidence, prefix)]
+
+    monkeypatch.setattr(Evidence, "verdicts", in_outage)
+    goals = [Goal("adds", 0, [Trait.UNINSTALLABLE, Trait.SOUND])]
+    job = GateJob(Project(Random(0), seconds=1), GREEN, goals).play()
+    assert job.answer("adds").reason.startswith("the check fails without any change")
 
 
 def test_a_second_version_that_hangs_gets_only_the_short_time_limit():

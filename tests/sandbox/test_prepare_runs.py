@@ -3,6 +3,7 @@
 import asyncio
 import http.server
 import os
+import re
 import socket
 import threading
 from unittest.mock import AsyncMock
@@ -19,6 +20,10 @@ from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.sandbox import addresses
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from tests.support.agents.agent_roles import SED_ROLE, sed
+from tests.support.processes.agent_jobs import Place
+from tests.support.processes.fleets import CORE
+from tests.support.worlds.hosted_fleet import HostedFleet
 from tests.support.worlds.preparing import Project, plant
 
 FILES = {"package.json": b"{}", "README.md": b"# Shop\n", "web/a.js": b"one\n", "web/deps.txt": b"one\n"}
@@ -207,6 +212,19 @@ def test_a_first_install_of_hooks_waits_while_prepare_fails_too(project, mirror,
     assert not asyncio.run(hooks.passed_install(project.tree()))
     assert asyncio.run(hooks.describe(project.tree())).startswith("Hooks:")
     assert asyncio.run(hooks.passed_install(project.tree()))
+
+
+def test_a_script_waits_for_the_index_and_calls_no_agent(mirror, redis_server, tmp_path_factory):
+    statuses, command = mirror
+    statuses += [200, 503, 503, *[200] * 9]  # the script and its control run fail
+    download = command.removeprefix("mkdir deps && ")
+    variables = {"CONVOY_SANDBOX_MIRRORS": re.search(r'http://[^"]+', command)[0]}
+    folder = tmp_path_factory.mktemp("script")
+    with HostedFleet(redis_server, folder, roles=SED_ROLE, environment=variables) as fleet:
+        fleet.share(*CORE, "sed")
+        script = f"echo one >> new && {download}"
+        files = Place(fleet, None, folder).run(sed("touch paid"), prepare=download, script=script)
+    assert (files["new"], "paid" in files, 503 in statuses) == (b"one\n", False, False)
 
 
 def test_the_preflight_names_the_network(project, mirror):

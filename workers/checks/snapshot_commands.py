@@ -6,7 +6,7 @@ import os
 import posixpath
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple, Self
@@ -129,6 +129,11 @@ class SnapshotCommands:
     def without_downloads(self) -> Self:
         """Return the commands for a control run, whose `prepare` needs the package index."""
         return replace(self, is_fresh=True, reuses_downloads=False)
+
+    async def check_index(self, tree: SnapshotTree) -> None:
+        """Run `prepare` as the control for another command's downloads. Raise `Outage` if it shows one."""
+        with suppress(AgentError):
+            await self.without_downloads().prepare(tree)
 
     async def fails_online(self, tree: SnapshotTree) -> bool:
         self.log.note("[prepare runs again, on the base commit]")

@@ -5,7 +5,6 @@ import os
 import posixpath
 import re
 from collections.abc import Collection, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -168,8 +167,7 @@ class HookRunner:
             has_control = self.commands.setup.prepare and self.commands.preparations.outages
             if failed.remedy or not (failed.may_be_outage and has_control):
                 raise
-        with suppress(AgentError):  # only an `Outage` counts
-            await self.commands.without_downloads().prepare(tree)
+        await self.commands.check_index(tree)
         return await self._installer.prepare(tree)  # an outage may have ended just before the control run
 
     @property

@@ -176,6 +176,7 @@ class AgentRuns:
                 inbox=self._inbox(),
                 record=await self._start_transcript(stack),
                 refusals=Refusals(forwarding.failures),
+                has_used_network=lambda: forwarding.was_used,
                 folders=tools.folders,
             )
             try:

@@ -247,7 +247,7 @@ class EditRound:
     async def _run_script(self) -> ScriptRun | None:
         if not self.task.script:
             return None
-        return await run_script(self.task.script, self.run, self._state.check.commands.log, self.tools.redact)
+        return await run_script(self.task.script, self.run, self._state.check.commands, self.tools.redact)
 
     async def _continue_script(self, script: ScriptRun, description: str, message: str) -> Reconciled | Asked:
         """Accept the edits of a script. The agent runs only if something is left to do."""

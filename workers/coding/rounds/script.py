@@ -13,6 +13,7 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, MAX_REASON_CHARS, last_lines, without_colours
 from codeconvoy.schemas.proposals import ScriptRun
 from codeconvoy.workers.campaigns import shell
+from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.wording.messages import listed
@@ -47,18 +48,20 @@ class _Exit(NamedTuple):
     output: str
 
 
-async def run_script(command: str, run: AgentRun, log: CommandLog, redact: Redact) -> ScriptRun:
+async def run_script(command: str, run: AgentRun, commands: SnapshotCommands, redact: Redact) -> ScriptRun:
     """Run the script, and leave its edits in the checkout.
 
     Raises:
         AgentError: it can't run, takes too long, or fails without an edit.
         Relocated: another worker tries it first.
+        Outage: it has failed while the package index is down.
     """
 
     async def show_activity() -> bool:
         await run.reporter.show(Activity(step="running the script"))
         return True
 
+    log = commands.log
     log.note(f"$ {command}")
     ended = await run_while(show_activity, _execute(command, run, log), math.inf)
     assert ended is not None, "the run is always wanted"
@@ -71,12 +74,15 @@ async def run_script(command: str, run: AgentRun, log: CommandLog, redact: Redac
     if status in NOT_STARTED_STATUSES:
         suspect_worker(_STEP, f"it can't run {ending}")
         raise script_error(f"can't run {ending}", _MISSING_REMEDY)
+    # A fixer exits with 1 if it leaves problems, which a campaign's finder then hands out.
+    leaves_problems = status == 1 and run.task.terms.quota is not None
+    has_failed = status != 0 and not (paths and leaves_problems)
+    if has_failed and run.has_used_network():
+        await commands.check_index(run.checkout.tree)
     if status and not paths and not _has_found_no_match(command, status, output):
         suspect_worker(_STEP, f"it has failed {ending}")  # a missing module gives any status
         raise script_error(f"has failed without an edit {ending}", _FAILED_REMEDY)
     note_success(_STEP)
-    # A fixer exits with 1 if it leaves problems, which a campaign's finder then hands out.
-    leaves_problems = status == 1 and run.task.terms.quota is not None
     return ScriptRun(
         command=command,
         exit_code=status,

@@ -86,6 +86,7 @@ class AgentRun:
     record: Callable[[EntryKind, str], None] = lambda kind, text: None
     """Adds a text to the transcript."""
     refusals: Refusals = field(default_factory=Refusals)
+    has_used_network: Callable[[], bool] = lambda: False
     folders: Sequence[Path] = ()
     """The folders that the fleet writes to on this machine. A full disk there must not end the agent."""
     reporter: RunReporter = field(init=False)

@@ -11,6 +11,7 @@ from codeconvoy.schemas.errors import NotStarted, Outage, Unavailable, Unreachab
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import ImportWork, PublishWork
+from codeconvoy.workers.git.allowed import AllowedPlaces
 from codeconvoy.workers.runtime.projection import job_index
 from codeconvoy.workers.tasks.failure_owner import FailureOwner, owners_of
 from codeconvoy.workers.tasks.git_work import executor
@@ -48,7 +49,9 @@ def test_an_import_waits_long_unless_the_address_may_be_wrong(
 
     async def run():
         world = TaskWorld({"a": b"1"})
-        git_tasks = executor.GitTasks(SimpleNamespace(workspaces=world.log, cache=tmp_path), jobs)
+        git_tasks = executor.GitTasks(
+            SimpleNamespace(workspaces=world.log, cache=tmp_path, allowed=AllowedPlaces()), jobs
+        )
         worker = world.handler(OutageLimit(git_tasks, None))
         record = task_record(
             a_task(

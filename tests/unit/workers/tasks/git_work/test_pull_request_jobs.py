@@ -458,7 +458,7 @@ def test_labels_and_reviewers_outlast_a_failure_after_the_pull_request_was_opene
         github.failures.append(Failure("POST .*/labels", Reply(502, {})))
 
     with while_working(jobs, lose_the_reply):
-        jobs.fail("a.txt", pull_request=PullRequestSpec(body="Why", labels=("deps",), reviewers=("ann",)))
+        jobs.run("a.txt", pull_request=PullRequestSpec(body="Why", labels=("deps",), reviewers=("ann",)))
     run_presented(jobs, "b.txt")
     [pull] = github.pulls
     assert (pull["body"].count("Why"), github.labels, github.requested) == (1, ["deps"], ["ann"])

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import TypeVar
 
 import msgspec
+import yaml
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
@@ -37,7 +38,7 @@ def clone_prefix(environment: Mapping[str, str]) -> str:
 
 def _read(file: Path, shape: type[T]) -> T:
     try:
-        content = msgspec.yaml.decode(file.read_bytes()) if file.exists() else None
+        content = yaml.safe_load(file.read_bytes()) if file.exists() else None
         return decoding.convert(content or {}, shape)
-    except (OSError, msgspec.MsgspecError):  # the parser's message may quote a token
+    except (OSError, yaml.YAMLError, msgspec.MsgspecError):  # the parser's message may quote a token
         raise BadInput(str(file), "gh's settings can't be read", "Repair them, or list URLs") from None

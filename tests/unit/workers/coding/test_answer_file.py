@@ -31,7 +31,7 @@ def ask(script, **options):
     )
     checkout = SimpleNamespace(tree=SimpleNamespace(shared=()))
     calls = SimpleNamespace(
-        failure=None, in_flight=0, recent_requests=[], cut_by="", note_own_failure=AsyncMock()
+        failure=None, spent=None, in_flight=0, recent_requests=[], cut_by="", note_own_failure=AsyncMock()
     )
 
     async def run():

@@ -13,7 +13,7 @@ from codeconvoy.schemas.proposals import IN_GIT, MAX_EDITS, MAX_PROPOSAL_BYTES, 
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
-from codeconvoy.workers.tasks.git_work import enter_workspace, import_files, workspace_access
+from codeconvoy.workers.tasks.git_work import enter_workspace, import_files, list_tree, workspace_access
 from codeconvoy.workers.tasks.git_work.executor import GitTasks
 from tests.support.samples.git_repos import commit, git, repository, tree_of
 from tests.support.worlds.git_world import GitWorld
@@ -104,7 +104,7 @@ def test_all_contents_are_carried_though_the_worker_dies_between_two_parts(
 
 def test_a_workspace_is_opened_as_it_was_begun(repo: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its first worker died between two parts of the tree, and the ref has moved since."""
-    monkeypatch.setattr(enter_workspace, "MAX_PROPOSAL_BYTES", 2 * enter_workspace._LISTED_BYTES)
+    monkeypatch.setattr(list_tree, "MAX_PROPOSAL_BYTES", 2 * list_tree.LISTED_BYTES)
     monkeypatch.setattr(enter_workspace, "_OPEN_SECONDS", 0.0)
     first = GitWorld(repo)
     world = GitWorld(repo)

@@ -26,9 +26,7 @@ from codeconvoy.workers.runtime.projection.protocol import Jobs
 
 # The first sentence of each may become the message of a commit.
 NEW_GOAL = "Adapt the change to a new goal. Leave what meets it already. The goal is now:"
-NEW_RULE = (
-    "Adapt the change to a new rule. It was added after you had finished. Leave what follows all rules."
-)
+NEW_RULE = "Adapt the change to a new rule. If your work obeys all rules already, change nothing."
 _STEM_CHARS = 80
 
 

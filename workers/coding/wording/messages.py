@@ -52,6 +52,8 @@ def scope_of(task: Task, work: EditWork) -> str:
         return f"Work on {listed((task.path, *work.also))}, and edit no other files."
     if work.writes:
         scope = f"Edit only files that match {listed(work.writes)}."
+        if any(pattern.startswith("/") for pattern in work.writes):
+            scope += " A leading / is the top of the repository."
         if locks := tuple(filter(is_lock_file, work.writes)):
             return f"{scope} If you change dependencies, update {listed(locks)} with the package manager."
         return scope
@@ -203,7 +205,7 @@ def red_head_message(command: str, output: str, cause: str) -> str:
 
 def still_red_message(command: str, output: str, cause: str) -> str:
     return (
-        "Mend those failures of the project's check that belong to your task. It fails after the script: "
+        "Fix those failures of the project's check that belong to your task. It fails after the script: "
         f"{command}\n\n{_failure(output, cause)}"
     )
 

@@ -17,7 +17,7 @@ def script_message(script: ScriptRun, *, is_groundwork: bool = False) -> str:
         fenced("The user's script has already run for this task:", script.command),
         f"It ended with exit status {script.exit_code}, and changed {script.files or 'nothing'}.",
         fenced("The end of its output:", script.output) if script.output else "",
-        _KEEP if script.files else "",
+        f"Its edits count as yours. {_KEEP}" if script.files else "",
         _ONLY_REPAIR if is_groundwork and script.files else "",
     )
     return "\n".join(filter(None, parts))

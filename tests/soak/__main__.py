@@ -5,7 +5,8 @@
 Faults and jobs are drawn from the seed. With `--brokers 3` one broker after the other is killed, and nothing
 else is done. With `--scaling`, workers come and go and Redis fails over, while coding agents work. With
 `--own-fleet`, the fleet that `convoy run` starts has to recover without help. With `--owners`, three owners
-share a fleet and its ceilings.
+share a fleet and its ceilings. With `--hosts`, two hosts and their git server get each of their faults once,
+however many minutes that takes.
 
 The exit status is 1 if anything was lost, doubled, half visible or standing still, or if there was no fault
 or no audit; the logs of the run are kept then.
@@ -25,6 +26,7 @@ from rich.console import Console
 
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
+from tests.soak.hosts.scenario import run_hosts
 from tests.soak.own_fleet import run_own_fleet
 from tests.soak.owners import run_owners
 from tests.soak.run import run
@@ -42,6 +44,7 @@ def main() -> int:
     scenario.add_argument("--scaling", action="store_true", help="scale workers instead of killing parts")
     scenario.add_argument("--own-fleet", action="store_true", help="strike the fleet of `convoy run`")
     scenario.add_argument("--owners", action="store_true", help="three owners spend up to the ceilings")
+    scenario.add_argument("--hosts", action="store_true", help="hosts fall sick, and the git server fails")
     given = parser.parse_args()
     console = Console(stderr=given.output == "json")
     began = time.monotonic()
@@ -56,6 +59,7 @@ def main() -> int:
             soak = run_scaling if given.scaling else partial(run, is_cluster=given.brokers > 1)
             soak = run_own_fleet if given.own_fleet else soak
             soak = run_owners if given.owners else soak
+            soak = run_hosts if given.hosts else soak
             report = soak(given.seed, given.minutes, directory, say)
     except ConvoyError as error:
         print(error, file=sys.stderr)

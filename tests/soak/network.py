@@ -3,7 +3,8 @@
 import socket
 import sys
 import time
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from signal import SIGCONT, SIGSTOP
 
@@ -31,18 +32,24 @@ class Network:
 
     def cut(self, how: Cut, seconds: float) -> None:
         """Let it fail for so long; dropped connections can be made again at once."""
+        with self.failing(how):
+            if how in (Cut.HANG, Cut.REFUSE):
+                time.sleep(seconds)
+
+    @contextmanager
+    def failing(self, how: Cut) -> Iterator[None]:
+        """Let it fail until the block ends."""
         assert self._proxy is not None
         assert self._proxy.pid is not None
-        if how is Cut.HANG:
-            process = psutil.Process(self._proxy.pid)
-            process.send_signal(SIGSTOP)
-            time.sleep(seconds)
-            process.send_signal(SIGCONT)
-            return
-        self._proxy.kill()
-        if how is Cut.REFUSE:
-            time.sleep(seconds)
-        self._proxy.start(self._listens)
+        with ExitStack() as repair:
+            if how is Cut.HANG:
+                process = psutil.Process(self._proxy.pid)
+                process.send_signal(SIGSTOP)
+                repair.callback(process.send_signal, SIGCONT)
+            else:
+                self._proxy.kill()
+                repair.callback(self._proxy.start, self._listens)
+            yield
 
     def close(self) -> None:
         """End it."""

@@ -5,10 +5,8 @@ spend. Workers and Redis are killed during model calls, and again at the ceiling
 the bill, and also charges for replies that nobody receives.
 """
 
-import json
 import math
 import re
-import subprocess
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -18,6 +16,7 @@ from threading import Event
 
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from tests.soak.report import Report
+from tests.soak.submitter import Submitter
 from tests.support.models.llm_server import DROP, ModelServer, helpful
 from tests.support.models.llm_shapes import Said
 from tests.support.processes.fault_world import HUBS, own_services
@@ -76,30 +75,12 @@ def owner_of(key):
     return key.partition("-")[0]
 
 
-class Producers:
+class Producers(Submitter):
     """The programs of the three owners."""
 
     def __init__(self, kafka, prefix, repo):
-        self._kafka = kafka
-        self._topic = f"{prefix}.submissions"
+        super().__init__(kafka, prefix)
         self.repo = repo
-        self.keys = []
-        self.job_ids = {}
-        self.ends = {}
-
-    def _kcat(self, *arguments, text=""):
-        command = ["kcat", "-b", self._kafka, *arguments]
-        return subprocess.run(
-            command, input=text, text=True, stdout=subprocess.PIPE, check=True, timeout=WAIT_SECONDS
-        ).stdout
-
-    def _send(self, key, value):
-        self._kcat("-P", "-t", self._topic, "-k", key, text=json.dumps(value))
-
-    def _read(self, suffix):
-        for line in self._kcat("-C", "-t", f"{self._topic}.{suffix}", "-e", "-q", "-J").splitlines():
-            record = json.loads(line)
-            yield record["key"], json.loads(record["payload"])
 
     def submit(self, owner):
         key = f"{owner}-{len(self.keys)}"
@@ -114,23 +95,10 @@ class Producers:
         }
         if owner == GREEDY:
             job |= {"files": FILES, "budget": {"usd": 1_000}}
-        self.keys.append(key)
-        self._send(key, job)
+        self.send_job(key, job)
 
     def cancel(self, key):
         self._send(f"cancel {key}", {"command": "cancel", "job_id": self.job_ids[key], "by": owner_of(key)})
-
-    def poll(self):
-        for key, answer in self._read("answers"):
-            if key in self.keys:
-                assert "job_id" in answer, f"{key} was refused: {answer}"
-                self.job_ids[key] = answer["job_id"]
-        for key, update in self._read("updates"):
-            if update["event"] == "ended":
-                assert self.ends.setdefault(key, update)["id"] == update["id"], f"{key} has ended twice"
-
-    def open_keys(self, owner=""):
-        return [key for key in self.keys if key not in self.ends and key.startswith(owner)]
 
 
 class SharedFleet:

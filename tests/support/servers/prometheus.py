@@ -67,11 +67,14 @@ def _labels(metric: Mapping[str, str]) -> str:
 
 
 @contextmanager
-def prometheus(directory: Path, targets: Sequence[str], seconds: int = 1) -> Iterator[Prometheus]:
-    """A Prometheus that scrapes these addresses, at an interval of so many seconds."""
+def prometheus(
+    directory: Path, targets: Sequence[str], seconds: int = 1, rules: Sequence[Path] = ()
+) -> Iterator[Prometheus]:
+    """A Prometheus that scrapes these addresses and evaluates these rules, every so many seconds."""
     directory.mkdir(parents=True)
     config = {
-        "global": {"scrape_interval": f"{seconds}s"},
+        "global": {"scrape_interval": f"{seconds}s", "evaluation_interval": f"{seconds}s"},
+        "rule_files": [str(file) for file in rules],
         "scrape_configs": [{"job_name": "codeconvoy", "static_configs": [{"targets": list(targets)}]}],
     }
     (directory / "prometheus.yml").write_text(yaml.safe_dump(config))

@@ -1,0 +1,1 @@
+"""The soak of sick hosts and a failing git server."""

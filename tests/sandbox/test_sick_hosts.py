@@ -3,7 +3,8 @@
 import asyncio
 import os
 import shutil
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
@@ -12,19 +13,34 @@ from prometheus_client import CollectorRegistry
 from codeconvoy.orchestrator.hosting.processes.component_kinds import WORKER
 from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker
 from codeconvoy.workers.runtime.engine import sickness
+from tests.support.models.llm_server import ModelServer
 from tests.support.processes.agent_jobs import Place
 from tests.support.processes.fleets import CORE, until
 from tests.support.worlds.hosted_fleet import HostedFleet
 
 ROLES = '[roles.agent]\nkind = "edit"\nprovider = "agent"\noptions = { argv = ["tool"] }\n'
 WORKS = "#!/bin/sh\necho done > new.txt\n"
+MODEL_ROLES = """
+[roles.agent]
+kind = "edit"
+provider = "agent"
+model = "claude-sonnet-4-5"
+options = { preset = "claude-code", argv = ["tool", "run"], check_at_start = false }
+"""
+ASKS_MODEL = """#!/usr/bin/env python3
+import json, os, urllib.request
+body = {"model": "claude-sonnet-4-5", "max_tokens": 9, "messages": [{"role": "user", "content": "Go"}]}
+urllib.request.urlopen(os.environ["ANTHROPIC_BASE_URL"] + "/v1/messages", json.dumps(body).encode())
+open("new.txt", "a").write("done")
+print(json.dumps({"type": "result", "subtype": "success", "result": "Done"}))
+"""
 MAX_JOBS = 25
 """A task's id decides which host gets it."""
 
 
 @contextmanager
-def host(fleet, folder, role):
-    """Run a worker that has its own `tool`."""
+def host(fleet, folder, role, **options):
+    """Run a worker that has its own `tool`, and its own values for these options of its role."""
     tool = folder / "bin" / "tool"
     tool.parent.mkdir(parents=True)
     tool.write_text(WORKS)
@@ -33,6 +49,9 @@ def host(fleet, folder, role):
     registry = CollectorRegistry()
 
     async def start(parts):
+        if options:
+            own = replace(parts.roles[role], options={**parts.roles[role].options, **options})
+            parts = replace(parts, roles={**parts.roles, role: own})
         component = ComponentMaker(parts, folder.name, registry).make(WORKER, role)
         return component, asyncio.ensure_future((await component.start())(stop))
 
@@ -103,3 +122,31 @@ def test_a_tool_that_one_agent_host_lacks_costs_no_round(redis_server, tmp_path,
                 if moved:
                     break
             assert moved
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("fault", ["key", "network"])
+def test_a_task_leaves_a_host_that_cannot_call_its_model(redis_server, tmp_path, monkeypatch, fault):
+    confirmed = []
+    monkeypatch.setattr(sickness.Sickness, "note_success_elsewhere", lambda *news: confirmed.append(news))
+    keys = {"ANTHROPIC_API_KEY": "secret"}
+    with (
+        ModelServer() as good,
+        ModelServer(key="renewed") as bad,
+        HostedFleet(redis_server, tmp_path, roles=MODEL_ROLES, environment=keys) as fleet,
+        ExitStack() as stack,
+    ):
+        fleet.share(*CORE)
+        place = Place(fleet, None, tmp_path)
+        for name, server in {"good": good, "bad": bad}.items():
+            _, tool = stack.enter_context(host(fleet, tmp_path / name, "agent", base_url=server.url))
+            tool.write_text(ASKS_MODEL)
+        if fault == "network":
+            stack.enter_context(bad.refusing())
+        for number in range(MAX_JOBS):
+            task = {"role": "agent", "goal": "Add a file"}
+            assert place.run(task, workspace=f"w{number}", max_rounds=1)["new.txt"] == b"done"
+            assert len(good.asked) == number + 1
+            if confirmed:
+                break
+        assert confirmed

@@ -313,6 +313,11 @@ class CallFailed(AgentError):
     def __str__(self) -> str:
         return self.reason
 
+    @property
+    def is_unreachable(self) -> bool:
+        """Whether this worker could not connect to the server, or had no credentials for it."""
+        return self.failure in (Failure.CONNECTION, Failure.TIMEOUT) and not self.is_sent
+
     def append(self, text: str) -> None:
         self.cause += text
         self.reason += text

@@ -15,6 +15,7 @@ from codeconvoy.schemas.errors import (
     Unavailable,
 )
 from codeconvoy.schemas.job.work_kinds import WorkRules
+from codeconvoy.workers.llm.provider import CallFailed, Failure
 
 
 class FailureOwner(Enum):
@@ -48,6 +49,8 @@ def owners_of(error: Exception, kind: WorkRules) -> FailureOwners:
         case OSError() | NoAccess() if kind.is_shared:
             return FailureOwners(FailureOwner.WORKER, FailureOwner.SERVICE)
         case OSError() | NoAccess():
+            return FailureOwners(FailureOwner.WORKER, FailureOwner.WORK)
+        case CallFailed() if error.failure is Failure.KEY or error.is_unreachable:
             return FailureOwners(FailureOwner.WORKER, FailureOwner.WORK)
         case AgentError() | BadInput() if kind.is_shared:
             return FailureOwners(FailureOwner.SERVICE, FailureOwner.SERVICE)

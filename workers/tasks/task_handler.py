@@ -340,6 +340,7 @@ class TaskHandler(Handler):
                 is_paused=partial(self._pauses.is_paused, task),
             )
         except AgentError as error:
+            _settle_owner(task, error)
             if kind_of(task.work).continues_round and error.retryable and clock() < ends:
                 # A strategy is given up for what is in the conflict, not for an outage of its merger.
                 raise Unavailable(task.role, error.reason, "It is retried") from error

@@ -3,11 +3,12 @@
 import time
 from collections.abc import Awaitable, Callable
 
-from codeconvoy.schemas.errors import Paused, Unavailable
+from codeconvoy.schemas.errors import Outage, Paused, Unavailable
 from codeconvoy.workers.llm.provider import Call, CallFailed, ModelUnavailable, Provider, Reply
 from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
 from codeconvoy.workers.llm.safeguards.rate_limit import LineTooLong
 from codeconvoy.workers.llm.safeguards.retry import retrying
+from codeconvoy.workers.relocation import current_relocation
 
 WAIT_SECONDS = 240.0
 """Maximum time that a request waits until a call can be made. After that, its agent retries."""
@@ -25,6 +26,8 @@ class Waits:
         """`seconds` is how long a request is retried."""
         self._server = server
         self._seconds = seconds
+        self._relocation = current_relocation()
+        self._has_reply = False
         self._receivers: set[HttpReceiver] = set()
         self._last: CallFailed | Unavailable | None = None
         """The latest failure. It is kept until a reply comes, to explain waits between requests."""
@@ -43,11 +46,18 @@ class Waits:
         return ""
 
     async def call(self, provider: Provider, call: Call, receiver: HttpReceiver) -> Reply:
-        """Make a call, again and again until one succeeds or the agent has got a part of the reply."""
+        """Make a call, again and again until one succeeds or the agent has got a part of the reply.
+
+        Raises:
+            Outage: the agent has not reached the server yet, and another worker can try.
+        """
 
         def should_retry(error: CallFailed | Unavailable) -> bool:
             if isinstance(error, Paused) or (receiver.is_gone() and isinstance(error, Unavailable)):
                 return False
+            is_unreached = isinstance(error, CallFailed) and error.is_unreachable and not self._has_reply
+            if is_unreached and self._relocation.is_possible:
+                raise Outage("model server", error.reason, "Check this worker's network") from error
             # A long line is only the effect of a rate limit: the server's own words explain more.
             if not (isinstance(error, LineTooLong) and type(self._last) is ModelUnavailable):
                 self._last = error
@@ -59,4 +69,5 @@ class Waits:
         finally:
             self._receivers.discard(receiver)
         self._last = None
+        self._has_reply = True
         return reply

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.life_cycle.submission_replies import has_free_key
 from codeconvoy.schemas.job.steering.follow_up import follow_up_key
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, MessageSent
@@ -67,7 +68,21 @@ class OpenJobs:
     async def _without_existing(self, started: Mapping[str, _NewJob]) -> dict[str, _NewJob]:
         """Leave out repeated submissions, which get the first one's answer."""
         existing = set(await self._jobs.find([job_index.SUMMARY + job.job_id for job in started.values()]))
-        return {fact_id: job for fact_id, job in started.items() if job.job_id not in existing}
+        new: dict[str, _NewJob] = {}
+        for fact_id, job in started.items():
+            if job.job_id not in existing:
+                new[fact_id] = job
+            elif successor := await self._unused_successor(job.job_id):
+                new[fact_id] = job._replace(job_id=successor)
+        return new
+
+    async def _unused_successor(self, job_id: str) -> str | None:
+        """Return the id of the next job under this job's key, if an outage has left that free."""
+        while (job := await self._jobs.job(job_id)) is not None:
+            if not has_free_key(job):
+                return None
+            job_id = ids.next_job_id(job_id)
+        return job_id
 
     async def _job_started_by(self, fact: JobFact) -> _NewJob | None:
         """The jobs of a group are left out, because `Admissions` lets them wait for room."""

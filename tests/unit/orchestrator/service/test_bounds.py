@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from unittest.mock import patch
 
 import msgspec
 import pytest
@@ -11,7 +12,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Outage
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.tasks import Task
@@ -19,6 +20,7 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.bus.ranges import read_range
+from codeconvoy.workers.tasks.git_work import executor
 from tests.support.samples.git_repos import repository
 from tests.support.worlds.daily_jobs import daily_jobs
 from tests.support.worlds.memory_fleet import CODEC
@@ -114,3 +116,18 @@ def test_jobs_and_follow_ups_beyond_the_limit_are_refused_and_keep_their_keys(tm
         for key in (*(burst.keys() - refused), min(refused)):
             send({key: burst[key]})
             assert jobs.end_of(ids.job_id(key.encode(), 0, 0)).status is JobStatus.SUCCEEDED
+
+
+@pytest.mark.extended
+def test_keys_that_an_outage_has_left_free_count_against_the_limit(tmp_path):
+    outage = Outage("git remote", "it is down", "Wait")
+    outage.patience = 0
+    with daily_jobs(repository(tmp_path / "shop", {"a.txt": b"a"})) as jobs:
+        jobs.set_bounds(max_open_jobs=1)
+        with patch.object(executor, "import_files", side_effect=outage):
+            for key in "xy":
+                assert "it is down" in jobs.fail("a.txt", key=key)
+        jobs.write = lambda context: asyncio.Event().wait()
+        for key, refused in (("x", set()), ("y", {"y"}), ("x", {"y"})):
+            jobs.submit("a.txt", key=key)
+            assert jobs.wait(refused_keys(jobs.fleet)) == refused

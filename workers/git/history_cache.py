@@ -34,6 +34,8 @@ _MAX_PACKS = 50
 git searches each pack for an object.
 """
 _PACKS = "objects/pack"
+_PACK_LIST = "convoy-packs"
+"""Names the files of a copy's packs. Copies by earlier versions lack it."""
 _PACK_OBJECTS = ("pack-objects", "--quiet", "--revs", "--delta-base-offset", "--window=0", "--compression=1")
 """git's arguments for packing. With `--window=0`, it reuses existing deltas and searches for no new ones."""
 
@@ -50,6 +52,8 @@ def keep_history(repo: pygit2.Repository, commit: str, cache: Path) -> Path:
     if not _has_own(repo, commit):
         kept = find_history(commit, cache) or kept
     try:
+        if kept.exists() and not _is_whole(kept):
+            _remove(kept)
         if not kept.exists():
             kept.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             _remove_unused(kept.parent)
@@ -66,7 +70,16 @@ def keep_history(repo: pygit2.Repository, commit: str, cache: Path) -> Path:
 
 def find_history(commit: str, cache: Path) -> Path | None:
     """Return a copy of a commit's history, if the cache has one."""
-    return next(cache.glob(f"history/{commit}-*"), None)
+    return next(filter(_is_whole, cache.glob(f"history/{commit}-*")), None)
+
+
+def _is_whole(copy: Path) -> bool:
+    """Return whether a copy has all its packs. A cleaner of old files takes the inherited ones first."""
+    try:
+        names = (copy / _PACK_LIST).read_text().split()
+    except FileNotFoundError:
+        return (copy / "HEAD").exists() and any((copy / _PACKS).glob("*.pack"))
+    return all((copy / _PACKS / name).exists() for name in names)
 
 
 def _has_own(repo: pygit2.Repository, commit: str) -> bool:
@@ -116,7 +129,7 @@ def _nearest_ancestor(repo: pygit2.Repository, wanted: Path) -> Path | None:
     for other in sorted(known, key=lambda other: other.commit_time, reverse=True):
         if commit in repo and repo.descendant_of(commit, other.id):
             copy = copies[str(other.id)]
-            if len(list((copy / _PACKS).glob("*.pack"))) < _MAX_PACKS:
+            if _is_whole(copy) and len(list((copy / _PACKS).glob("*.pack"))) < _MAX_PACKS:
                 return copy
             return None
     return None
@@ -142,6 +155,7 @@ def _copy(source: Path, commit: str, ancestor: Path | None, kept: Path) -> None:
         (new / "objects/info/alternates").unlink()
         for file in (new / _PACKS).iterdir():
             file.chmod(0o444)  # a sandbox may run as another user
+        (new / _PACK_LIST).write_text("\n".join(os.listdir(new / _PACKS)))
         try:
             new.rename(kept)
         except OSError:
@@ -179,6 +193,10 @@ def _remove_unused(directory: Path) -> None:
         with contextlib.suppress(FileNotFoundError):
             sizes |= {file.name: file.stat().st_size for file in (path / _PACKS).glob("*.pack")}
             if ages[path] > (MIN_SECONDS if sum(sizes.values()) > MAX_BYTES else MAX_SECONDS):
-                # Moved first, so that a half-removed copy is never taken for a whole one.
-                with TemporaryDirectory(dir=directory) as name:
-                    path.rename(Path(name, "old"))
+                _remove(path)
+
+
+def _remove(copy: Path) -> None:
+    # Moved first, so that a half-removed copy is never taken for a whole one.
+    with contextlib.suppress(FileNotFoundError), TemporaryDirectory(dir=copy.parent) as name:
+        copy.rename(Path(name, "old"))

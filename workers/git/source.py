@@ -398,6 +398,23 @@ def remove_mirror(mirror: Path) -> None:
         shutil.rmtree(mirror.rename(mirror.with_name(f"removed-{time.time_ns()}.git")))
 
 
+def _make_whole(mirror: Path) -> None:
+    """Create a mirror, or replace one that has lost files. A fetch would not bring those back."""
+    oldest = mirror / "objects/info/convoy-whole"
+    if oldest.exists() and (mirror / "HEAD").exists():
+        return
+    if mirror.exists():
+        try:
+            git(mirror, ["rev-list", "--quiet", "--objects", "--all"])
+        except GitFailed:
+            shutil.rmtree(mirror)
+    if not mirror.exists():
+        init_bare(mirror)
+    oldest.parent.mkdir(exist_ok=True)
+    oldest.touch()
+    os.utime(oldest, (0, 0))  # so a cleaner of old files takes this one whenever it takes any
+
+
 def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, str | None]:
     """Return the mirror of a URL, made or brought up to date, and what the ref names in it."""
     mirror = mirror_of(url, cache)
@@ -406,8 +423,7 @@ def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, st
     if not refs:
         raise BadInput("repository", "it has no commits", "Push a first commit to it")
     with _locked(mirror.with_suffix(".lock")):
-        if not (mirror / "HEAD").exists():
-            init_bare(mirror)
+        _make_whole(mirror)
         os.utime(mirror)  # unused mirrors are removed
         _fetch(mirror, url, refs)
         repo = pygit2.Repository(str(mirror), RepositoryOpenFlag.BARE)

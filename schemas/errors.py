@@ -37,6 +37,10 @@ class NoAccess(BadInput):
     """A git host or a forge refuses this worker, or it has no token. Another worker may have access."""
 
 
+class DoubtfulRefusal(NoAccess):
+    """A git host refuses in a way that it also does while it restarts, or has a full disk."""
+
+
 class SetupProblem(NamedTuple):
     """A mistake in a machine's setup that is reported as a warning, and stops nothing."""
 

@@ -6,7 +6,7 @@ from cachetools import LRUCache
 from typing_extensions import override
 
 from codeconvoy.schemas.answers import Refusal
-from codeconvoy.schemas.errors import AgentError, NotStarted, Outage
+from codeconvoy.schemas.errors import AgentError, DoubtfulRefusal, NotStarted, Outage
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import ImportWork, Task
@@ -37,11 +37,17 @@ class OutageLimit(Executor):
     async def execute(self, task: Task) -> ProposalPayload | None:
         try:
             return await self._executor.execute(task)
+        except DoubtfulRefusal as doubtful:
+            # Before the import, a wrong address is far more likely.
+            if isinstance(task.work, ImportWork) or not await self._may_pause(task):
+                raise
+            if self._waited_for(doubtful.field, task) >= Outage.SHORT_PATIENCE:
+                raise
+            raise Outage("git remote", doubtful.reason, "Check the server") from doubtful
         except Outage as outage:
-            if not (kind_of(task.work).may_pause and await may_wait(self._jobs, task)):
+            if not await self._may_pause(task):
                 raise NotStarted(outage.service, outage.reason, outage.remedy) from outage
-            now = asyncio.get_running_loop().time()
-            waited = now - self._since.setdefault((task.task_id, task.round, outage.service), now)
+            waited = self._waited_for(outage.service, task)
             if waited < outage.patience:
                 raise
             reason = f"{outage} (retried for {waited:.0f} s)"
@@ -50,6 +56,13 @@ class OutageLimit(Executor):
             remedy = "Submit it again once the host answers, or with the right address. Its key is still free"
             refusal = Refusal(field="job", reason=reason, remedy=remedy, is_outage=True)
             return failure(task, reason, refusal=refusal)
+
+    async def _may_pause(self, task: Task) -> bool:
+        return kind_of(task.work).may_pause and await may_wait(self._jobs, task)
+
+    def _waited_for(self, service: str, task: Task) -> float:
+        now = asyncio.get_running_loop().time()
+        return now - self._since.setdefault((task.task_id, task.round, service), now)
 
     @override
     async def close(self) -> None:

@@ -119,7 +119,7 @@ async def _open(access: WorkspaceAccess, view: WorkspaceView) -> Source:
     except BadInput as error:
         if not changes:
             raise
-        kind = NoAccess if isinstance(error, NoAccess) else BadInput
+        kind = type(error) if isinstance(error, NoAccess) else BadInput
         raise kind(error.field, error.reason, f"{error.remedy}. {how_to_get(view.name, changes)}") from error
     return source
 

@@ -7,12 +7,13 @@ from threading import Thread
 
 import pytest
 
-from codeconvoy.schemas.errors import NoAnswer
+from codeconvoy.schemas.errors import DoubtfulRefusal, NoAnswer
 from codeconvoy.workers import run_program
 from codeconvoy.workers.git import silence
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.host_reply import HostReply
-from codeconvoy.workers.git.push import push_arguments
+from codeconvoy.workers.git.push import push, push_arguments
+from codeconvoy.workers.git.source import open_source, remote_refs_of
 from tests.support.samples.git_repos import repository
 
 pytestmark = pytest.mark.extended
@@ -113,3 +114,16 @@ def test_a_process_that_reads_is_not_silent(monkeypatch):
     monkeypatch.setattr(silence, "SILENT_SECONDS", 0)
     watch = silence.SilenceWatch("fetch")
     assert [watch.check(os.getpid()) for _ in range(3)] == [None] * 3  # each check reads files
+
+
+def test_a_missing_page_may_come_from_the_proxy_of_a_restarting_host(clone):
+    with host("http", lambda request: response(404, b"")) as url, pytest.raises(DoubtfulRefusal):
+        remote_refs_of(url)
+
+
+def test_a_push_that_the_server_cannot_unpack_may_meet_a_full_disk(clone, tmp_path):
+    server = repository(tmp_path / "server", {"b": b"b"}, bare=True)
+    git(server, ["config", "receive.maxInputSize", "1"])
+    source = open_source(str(clone), "HEAD", tmp_path)
+    with pytest.raises(DoubtfulRefusal):
+        push(source, server.as_uri(), "new", None, source.commit)

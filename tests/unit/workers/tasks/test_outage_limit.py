@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.schemas.errors import NotStarted, Outage, Unavailable, Unreachable
+from codeconvoy.schemas.errors import DoubtfulRefusal, NotStarted, Outage, Unavailable, Unreachable
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import ImportWork, PublishWork
@@ -87,3 +87,19 @@ def test_only_work_that_a_running_job_needs_is_paused(task, is_cancelled):
         asyncio.run(OutageLimit(failing, jobs).execute(task))
     assert raised.type is NotStarted
     assert owners_of(raised.value, kind_of(task.work)).last is FailureOwner.WORK
+
+
+def test_a_doubtful_refusal_is_waited_for_briefly_and_only_after_the_import():
+    failing = SimpleNamespace(execute=AsyncMock(side_effect=DoubtfulRefusal("repository", "404", "Look")))
+    limit = OutageLimit(failing, None)
+    work = ImportWork(repository=URL, ref="main", branch="result", check="", files=(), exclude=(), paths=())
+
+    async def run():
+        with pytest.raises(DoubtfulRefusal):
+            await limit.execute(a_task(work))
+        for expected in (Outage, Outage, DoubtfulRefusal):
+            with pytest.raises(expected):
+                await limit.execute(a_task(PublishWork()))
+            await asyncio.sleep(30)
+
+    virtually(run)

@@ -3,6 +3,7 @@
 import uuid
 
 from codeconvoy.orchestrator.actions.own_rounds import run_task
+from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report
 from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.pull_request_checks import presentation_problems
@@ -50,6 +51,8 @@ async def publish_work_of(fleet: Fleet, job: JobState, pull_request: PullRequest
         link = view.published.pull_request if view and view.published else None
         if link and link.number:
             await write_fact(fleet, job.job_id, PullLinked(link=link), uuid.uuid4().hex)
+            if group:  # a fleet on demand stops with the command, and the row's state would stay unknown
+                await await_report(fleet, job.spec.workspace)
     return outcome
 
 

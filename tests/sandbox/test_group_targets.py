@@ -68,4 +68,4 @@ def test_one_command_publishes_the_workflow_files_of_all_targets(stub, fleet, tm
     assert [pull["draft"] for pull in stub.pulls] == [False, False]
     rows = fleet.convoy("status", "modern", "-o", "json").json()["targets"]
     assert git(server, "show", f"{stub.pulls[1]['head']['ref']}:{workflow}") == "runs-on: modern"
-    assert {row["state"] for row in rows} <= {"open", "published"}
+    assert {row["state"] for row in rows} == {"open"}

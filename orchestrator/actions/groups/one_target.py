@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.groups.next_job import NextJob, read_wanted
 from codeconvoy.orchestrator.actions.pull_requests.wishes import (
+    await_report,
     cancel_upkeeps,
     current_records,
     request_report,
@@ -31,9 +32,6 @@ from codeconvoy.schemas.job_facts import TargetChanged
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
-
-REPORT_SECONDS = 30.0
-POLL_SECONDS = 0.2
 
 
 async def drop_target(fleet: Fleet, job: JobState, reason: str) -> str:
@@ -87,13 +85,7 @@ async def _refresh_pull(fleet: Fleet, workspace: str, on_note: Callable[[str], N
     if record is None or not await request_report(fleet, record):
         return
     on_note("Looking at its pull request…")
-    try:
-        async with asyncio.timeout(REPORT_SECONDS):
-            records = await current_records(fleet, [workspace])
-            while not all(one.report.at for one in records.values()):
-                await asyncio.sleep(POLL_SECONDS)
-                records = await fleet.jobs().pull_requests([workspace])
-    except TimeoutError:
+    if not await await_report(fleet, workspace):
         on_note("Note: no git worker has looked at it, so its last known state applies")
 
 

@@ -1,5 +1,6 @@
 """Asks the fleet to look after a pull request, and takes that back."""
 
+import asyncio
 import uuid
 from collections.abc import Collection, Mapping, Sequence
 
@@ -10,6 +11,9 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import PullLinked, UpkeepAsked, UpkeepEnded
 from codeconvoy.schemas.pull_records import PullStage, Upkeep
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+
+REPORT_SECONDS = 30.0
+POLL_SECONDS = 0.2
 
 
 async def record_of(fleet: Fleet, job: JobState) -> PullRecord | None:
@@ -40,6 +44,19 @@ async def request_report(fleet: Fleet, record: PullRecord) -> bool:
         return False
     holder = next(job for job in record.jobs if job.link is record.link)
     await write_fact(fleet, holder.job_id, PullLinked(link=record.link), uuid.uuid4().hex)
+    return True
+
+
+async def await_report(fleet: Fleet, workspace: str) -> bool:
+    """Wait until the git worker has looked at a pull request as it is now. Return False if none does."""
+    try:
+        async with asyncio.timeout(REPORT_SECONDS):
+            records = await current_records(fleet, [workspace])
+            while not all(one.report.at for one in records.values()):
+                await asyncio.sleep(POLL_SECONDS)
+                records = await fleet.jobs().pull_requests([workspace])
+    except TimeoutError:
+        return False
     return True
 
 

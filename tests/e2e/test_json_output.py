@@ -15,8 +15,8 @@ from tests.support.processes.fleets import CORE, Done, ProcessFleet, until
 from tests.support.samples.git_repos import repository
 
 COMMANDS = {command for commands, _, _ in OUTPUTS for command in commands}
-NEEDS_A_FORGE = {"pr fix"}
-"""tests/integration/test_pull_requests.py compares these."""
+NEEDS_A_FORGE = {"pr fix", "pr merge", "pr close"}
+"""test_pull_requests.py and test_group_journeys.py compare these. The last two print the same table."""
 SCRIPT = """vote() { printf '{"approved": %%s, "comments": ["so"]}' "$1" > ~/convoy-vote.json; }
 eval "$(sed -n 's/^%s: //p' | tail -1)"
 """

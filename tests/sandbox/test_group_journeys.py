@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.reference.json_output import output_differences
 from tests.support.processes.fleets import CORE, until
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
@@ -103,7 +104,8 @@ def test_a_closed_pull_request_is_replaced_only_while_its_base_needs_the_change(
     stub, server, fleet, tmp_path
 ):
     row(fleet, *RUN, "a", *UNTIL, "--pr", GOAL)
-    fleet.convoy("pr", "close", "modern", "--yes").good()
+    table = fleet.convoy("pr", "close", "modern", "--yes", "-o", "json").good().json()
+    assert not list(output_differences("pr close", table))
     commit(tmp_path / "a", {"app": b"the owner's way\n"})
     git(tmp_path / "a", "push", "--quiet", str(server), "main")
     fleet.convoy("retry", "modern:a").good()

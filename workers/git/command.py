@@ -11,11 +11,12 @@ import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import NamedTuple
 
-from codeconvoy.schemas.errors import BadInput, Exhausted, GitUnavailable, NoAnswer
+from codeconvoy.schemas.errors import BadInput, DoubtfulRefusal, Exhausted, GitUnavailable, NoAccess, NoAnswer
 from codeconvoy.workers.git.host_reply import HostReply, TracedRun, find_reply, trace_variables
 from codeconvoy.workers.git.silence import SilenceWatch
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
@@ -71,6 +72,8 @@ _HARMLESS = {
 
 _FULL = re.compile(r"(?m)^(?!remote:).*(No space left on device|Disk quota exceeded)")
 """Matches git's messages about a full disk, except those of a remote, which has another disk."""
+_NOT_STORED = ("unpacker error", "unable to migrate objects to permanent storage")
+"""The statuses of a ref if the server's disk fails. The first also stands for objects that it forbids."""
 
 
 class GitFailed(Exception):
@@ -85,6 +88,14 @@ class GitFailed(Exception):
         self.http_status = 0
         self.rejection = ""
         """The status of a ref that a push could not move."""
+
+    @property
+    def refusal(self) -> type[NoAccess]:
+        """The type of error if the host has refused."""
+        # Some proxies answer with 404 while the server behind them restarts.
+        if self.http_status == HTTPStatus.NOT_FOUND or self.rejection in _NOT_STORED:
+            return DoubtfulRefusal
+        return NoAccess
 
 
 class ConfigEntry(NamedTuple):

@@ -9,15 +9,13 @@ from pathlib import Path
 
 import pygit2
 
-from codeconvoy.schemas.errors import CheckedOut, DoubtfulRefusal, NoAccess, Unreachable
+from codeconvoy.schemas.errors import CheckedOut, Unreachable
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.source import Remote, Source, remote_refs_of
 
 PUSH = ("push", "--quiet", "--porcelain", "--no-verify", "--no-follow-tags", "--recurse-submodules=no")
 _DRY_RUN_SECONDS = 60.0
-_NOT_STORED = ("unpacker error", "unable to migrate objects to permanent storage")
-"""The statuses of a ref if the server's disk fails. The first also stands for objects that it forbids."""
 _REFUSED = "refs/convoy/refused"
 """The mirror's ref for commits that the remote has refused."""
 
@@ -39,7 +37,7 @@ def check_push(source: Source, branch: str) -> None:
     except GitFailed as failed:
         _raise_if_outage(failed)
         remedy = "Give the git worker write access, or run the job on a local clone"
-        raise NoAccess("repository", f"pushing to it is refused:\n{failed.output}", remedy) from failed
+        raise failed.refusal("repository", f"pushing to it is refused:\n{failed.output}", remedy) from failed
 
 
 def push(source: Source, url: str, branch: str, current: str | None, tip: str) -> bool:
@@ -64,8 +62,7 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
         fetch = shlex.join(("git", "fetch", str(mirror), kept))
         reason = f"the push of {branch!a} is refused:\n{failed.output}\n"
         reason += f"The commits are on host {socket.gethostname()}: `{fetch}`"
-        refusal = DoubtfulRefusal if failed.rejection in _NOT_STORED else NoAccess
-        raise refusal("push", reason, "Remove the cause, then run `convoy publish`") from failed
+        raise failed.refusal("push", reason, "Remove the cause, then run `convoy publish`") from failed
     return True
 
 

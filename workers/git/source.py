@@ -14,7 +14,6 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from hashlib import sha256
-from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 from weakref import WeakKeyDictionary
@@ -26,9 +25,7 @@ from pygit2.enums import RepositoryOpenFlag
 from codeconvoy.schemas.errors import (
     AccessDenied,
     BadInput,
-    DoubtfulRefusal,
     GitUnavailable,
-    NoAccess,
     Unavailable,
     Unreachable,
 )
@@ -311,9 +308,7 @@ def explained(failed: GitFailed) -> BadInput | Unavailable:
     if failed.reply is not HostReply.REFUSED:
         return Unreachable("git remote", failed.reason, "Check the network, and git's credentials for it")
     if _NO_REPOSITORY.search(failed.reason):
-        # Some proxies answer with 404 while the server behind them restarts.
-        refusal = DoubtfulRefusal if failed.http_status == HTTPStatus.NOT_FOUND else NoAccess
-        return refusal("repository", failed.reason, "Check the URL, and that git may read it")
+        return failed.refusal("repository", failed.reason, "Check the URL, and that git may read it")
     return AccessDenied(failed.output)
 
 

@@ -156,7 +156,7 @@ class GitServer:
                     "git remote", redact(failed.reason), "Check the network and the server" + self._ignored()
                 ) from failed
             reason = f"{doing} {without_login(self.url)} is refused:\n{redact(failed.output)}\n"
-            raise BadInput("pull_request", reason, self._remedy(failed.output)) from failed
+            raise failed.refusal("pull_request", reason, self._remedy(failed.output)) from failed
 
     def _run(
         self, source: Source, arguments: Sequence[str], seconds: float, token: str, wanted: Sequence[str]

@@ -7,13 +7,14 @@ from threading import Thread
 
 import pytest
 
-from codeconvoy.schemas.errors import DoubtfulRefusal, NoAnswer
+from codeconvoy.schemas.errors import DoubtfulRefusal, NoAccess, NoAnswer
 from codeconvoy.workers import run_program
 from codeconvoy.workers.git import silence
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.host_reply import HostReply
 from codeconvoy.workers.git.push import push, push_arguments
 from codeconvoy.workers.git.source import open_source, remote_refs_of
+from codeconvoy.workers.git.transfer import GitServer
 from tests.support.samples.git_repos import repository
 
 pytestmark = pytest.mark.extended
@@ -127,3 +128,11 @@ def test_a_push_that_the_server_cannot_unpack_may_meet_a_full_disk(clone, tmp_pa
     source = open_source(str(clone), "HEAD", tmp_path)
     with pytest.raises(DoubtfulRefusal):
         push(source, server.as_uri(), "new", None, source.commit)
+    with pytest.raises(DoubtfulRefusal):
+        GitServer(server.as_uri()).push(source, "new", None, source.commit)
+
+
+def test_another_worker_may_have_access_to_the_remote_of_a_pull_request(clone, tmp_path):
+    with host("http", lambda request: response(403, b"")) as url, pytest.raises(NoAccess) as raised:
+        GitServer(url).branches(open_source(str(clone), "HEAD", tmp_path))
+    assert raised.type is NoAccess

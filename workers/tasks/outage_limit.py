@@ -14,6 +14,8 @@ from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.tasks.task_handler import Executor, failure
 
 _MAX_TASKS = 100_000
+_DOUBT = "doubtful refusal"
+"""Takes the place of a service, so that this wait is timed separately."""
 
 
 async def may_wait(jobs: Jobs | None, task: Task) -> bool:
@@ -41,12 +43,14 @@ class OutageLimit(Executor):
             # Before the import, a wrong address is far more likely.
             if isinstance(task.work, ImportWork) or not await self._may_pause(task):
                 raise
-            if self._waited_for(doubtful.field, task) >= Outage.SHORT_PATIENCE:
+            if self._waited_for(_DOUBT, task) >= Outage.SHORT_PATIENCE:
                 raise
             raise Outage("git remote", doubtful.reason, "Check the server") from doubtful
         except Outage as outage:
             if not await self._may_pause(task):
                 raise NotStarted(outage.service, outage.reason, outage.remedy) from outage
+            # A proxy may answer with 404 at both ends of a long restart.
+            self._since.pop((task.task_id, task.round, _DOUBT), None)
             waited = self._waited_for(outage.service, task)
             if waited < outage.patience:
                 raise

@@ -103,3 +103,17 @@ def test_a_doubtful_refusal_is_waited_for_briefly_and_only_after_the_import():
             await asyncio.sleep(30)
 
     virtually(run)
+
+
+def test_an_outage_does_not_use_up_the_wait_for_a_doubtful_refusal():
+    missing = DoubtfulRefusal("repository", "404", "Look")
+    errors = [missing, Outage("git remote", "502", "Wait"), missing, missing]
+    limit = OutageLimit(SimpleNamespace(execute=AsyncMock(side_effect=errors)), None)
+
+    async def run():
+        for expected in (Outage, Outage, Outage, DoubtfulRefusal):
+            with pytest.raises(expected):
+                await limit.execute(a_task(PublishWork()))
+            await asyncio.sleep(60)
+
+    virtually(run)

@@ -40,12 +40,13 @@ class OutageLimit(Executor):
         try:
             return await self._executor.execute(task)
         except DoubtfulRefusal as doubtful:
-            # Before the import, a wrong address is far more likely.
-            if isinstance(task.work, ImportWork) or not await self._may_pause(task):
+            if not await self._may_pause(task):
                 raise
-            if self._waited_for(_DOUBT, task) >= Outage.SHORT_PATIENCE:
-                raise
-            raise Outage("git remote", doubtful.reason, "Check the server") from doubtful
+            if self._waited_for(_DOUBT, task) < Outage.SHORT_PATIENCE:
+                raise Outage("git remote", doubtful.reason, "Check the server") from doubtful
+            if isinstance(task.work, ImportWork):
+                return _refusal_with_free_key(task, str(doubtful))
+            raise
         except Outage as outage:
             if not await self._may_pause(task):
                 raise NotStarted(outage.service, outage.reason, outage.remedy) from outage
@@ -57,9 +58,7 @@ class OutageLimit(Executor):
             reason = f"{outage} (retried for {waited:.0f} s)"
             if not isinstance(task.work, ImportWork):
                 raise AgentError(reason) from outage
-            remedy = "Submit it again once the host answers, or with the right address. Its key is still free"
-            refusal = Refusal(field="job", reason=reason, remedy=remedy, is_outage=True)
-            return failure(task, reason, refusal=refusal)
+            return _refusal_with_free_key(task, reason)
 
     async def _may_pause(self, task: Task) -> bool:
         return kind_of(task.work).may_pause and await may_wait(self._jobs, task)
@@ -71,3 +70,9 @@ class OutageLimit(Executor):
     @override
     async def close(self) -> None:
         await self._executor.close()
+
+
+def _refusal_with_free_key(task: Task, reason: str) -> ProposalPayload:
+    remedy = "Submit it again once the host answers, or with the right address. Its key is still free"
+    refusal = Refusal(field="job", reason=reason, remedy=remedy, is_outage=True)
+    return failure(task, reason, refusal=refusal)

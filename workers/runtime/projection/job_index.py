@@ -77,6 +77,11 @@ def by_host(repository: str, *, with_forge: bool) -> str:
     return f"{INDEX}h:{ids.sha256(ascii(address).encode())[:_ID_CHARS]}{_END}"
 
 
+def by_repository(repository: str) -> str:
+    """Return the index prefix of the jobs that have read a URL, or the remote of a clone."""
+    return f"{INDEX}url:{ids.sha256(ascii(repository).encode())[:_ID_CHARS]}{_END}"
+
+
 def by_workspace(name: str) -> str:
     return f"{INDEX}w:{name}{_END}"
 
@@ -215,6 +220,8 @@ def _of_task(job: JobState, state: TaskState | None) -> Iterator[str]:
     task = state.task
     yield by_task(task.task_id) + _END + job.job_id
     if isinstance(work := task.work, ImportWork) and state.status is TaskStatus.DONE:
+        if host_part(work.repository) or work.pull_request is not None:
+            yield by_repository(work.repository) + job.job_id
         if host_part(work.repository):
             yield by_host(work.repository, with_forge=False) + job.job_id
         if work.pull_request is not None:

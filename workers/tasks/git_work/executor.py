@@ -14,6 +14,7 @@ from codeconvoy.schemas.errors import (
     AgentError,
     BadInput,
     CheckedOut,
+    DoubtfulRefusal,
     NoAccess,
     Outage,
     Unreachable,
@@ -25,7 +26,7 @@ from codeconvoy.schemas.tasks import CarryWork, FollowWork, ImportWork, PublishW
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.forge.api import SERVICE
 from codeconvoy.workers.git.host_pause import HostPause
-from codeconvoy.workers.runtime.projection.job_index import by_host
+from codeconvoy.workers.runtime.projection.job_index import by_host, by_repository
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.git_work.carry_change import carry_change
@@ -96,10 +97,17 @@ class GitTasks(Executor):
                     task, import_files(self._access, task, work, self._environment)
                 )
         except Unreachable as outage:
-            reached = by_host(work.repository, with_forge=outage.service == SERVICE)
-            if not (self._jobs and await self._jobs.find([reached], limit=1)):
+            if not await self._has_job(by_host(work.repository, with_forge=outage.service == SERVICE)):
                 outage.patience = Outage.SHORT_PATIENCE
             raise
+        except DoubtfulRefusal as doubtful:
+            if await self._has_job(by_repository(work.repository)):
+                raise
+            # A wrong address is far more likely.
+            raise NoAccess(doubtful.field, doubtful.reason, doubtful.remedy) from doubtful
+
+    async def _has_job(self, prefix: str) -> bool:
+        return bool(self._jobs and await self._jobs.find([prefix], limit=1))
 
     async def _publish(self, task: Task, work: PublishWork) -> ProposalPayload | None:
         # A restarted orchestrator repeats its last tasks. The user may have deleted the branch since.

@@ -89,18 +89,17 @@ def test_only_work_that_a_running_job_needs_is_paused(task, is_cancelled):
     assert owners_of(raised.value, kind_of(task.work)).last is FailureOwner.WORK
 
 
-def test_a_doubtful_refusal_is_waited_for_briefly_and_only_after_the_import():
+def test_a_doubtful_refusal_is_waited_for_briefly_and_spends_no_key():
     failing = SimpleNamespace(execute=AsyncMock(side_effect=DoubtfulRefusal("repository", "404", "Look")))
     limit = OutageLimit(failing, None)
     work = ImportWork(repository=URL, ref="main", branch="result", check="", files=(), exclude=(), paths=())
 
     async def run():
-        with pytest.raises(DoubtfulRefusal):
-            await limit.execute(a_task(work))
-        for expected in (Outage, Outage, DoubtfulRefusal):
-            with pytest.raises(expected):
-                await limit.execute(a_task(PublishWork()))
+        for _ in range(2):
+            with pytest.raises(Outage):
+                await limit.execute(a_task(work))
             await asyncio.sleep(30)
+        assert (await limit.execute(a_task(work))).refusal.is_outage
 
     virtually(run)
 

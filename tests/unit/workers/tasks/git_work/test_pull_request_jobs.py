@@ -483,3 +483,16 @@ def test_only_the_listed_commit_is_merged_and_no_rule_is_bypassed(jobs, github, 
     github.failures.append(Failure("PUT .*/merge", Reply(502, {}), takes_effect=True))
     assert not jobs.wait(ending.end(jobs.wait(ending.look(record))))
     assert github.merged_by == "squash"
+
+
+def answer_git_with_404(github, times=2):
+    """One try makes two requests, with its control run."""
+    github.failures.append(Failure("GET .*/info/refs", Reply(404, b""), times))
+
+
+def test_a_submission_waits_after_a_404_only_if_its_repository_was_read_before(jobs, github):
+    answer_git_with_404(github)
+    assert "not found" in jobs.fail("a.txt", **PR)
+    jobs.run("a.txt", **PR)
+    answer_git_with_404(github)
+    jobs.run("b.txt", **PR)

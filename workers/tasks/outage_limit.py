@@ -18,6 +18,14 @@ _DOUBT = "doubtful refusal"
 """Takes the place of a service, so that this wait is timed separately."""
 
 
+class PartlyDone(DoubtfulRefusal):
+    """A doubtful refusal has stopped a part of a task. If it lasts, `payload` is the task's outcome."""
+
+    def __init__(self, refusal: DoubtfulRefusal, payload: ProposalPayload) -> None:
+        super().__init__(refusal.field, refusal.reason, refusal.remedy)
+        self.payload = payload
+
+
 async def may_wait(jobs: Jobs | None, task: Task) -> bool:
     """Return whether a task may pause. A command without a job shows no notice, and a cancelled job ends."""
     if not task.job_id:
@@ -40,11 +48,11 @@ class OutageLimit(Executor):
         try:
             return await self._executor.execute(task)
         except DoubtfulRefusal as doubtful:
-            if not await self._may_pause(task):
-                raise
-            if self._waited_for(_DOUBT, task) < Outage.SHORT_PATIENCE:
+            if await self._may_pause(task) and self._waited_for(_DOUBT, task) < Outage.SHORT_PATIENCE:
                 raise Outage("git remote", doubtful.reason, "Check the server") from doubtful
-            if isinstance(task.work, ImportWork):
+            if isinstance(doubtful, PartlyDone):
+                return doubtful.payload
+            if isinstance(task.work, ImportWork) and await self._may_pause(task):
                 return _refusal_with_free_key(task, str(doubtful))
             raise
         except Outage as outage:

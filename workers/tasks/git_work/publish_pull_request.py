@@ -11,7 +11,15 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.errors import AccessDenied, BadInput, NoAccess, Outage, RateLimited, Unavailable
+from codeconvoy.schemas.errors import (
+    AccessDenied,
+    BadInput,
+    DoubtfulRefusal,
+    NoAccess,
+    Outage,
+    RateLimited,
+    Unavailable,
+)
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.proposals import Proposed
@@ -32,6 +40,7 @@ from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge, mis
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote, link_of, open_remote
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.outage_limit import PartlyDone
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 _PROJECTION_SECONDS = 60.0
@@ -118,7 +127,10 @@ async def publish_pull_request(
             f"{step}: {failure.reason[:_MAX_PROBLEM_CHARS]}. {failure.remedy}. Continue with `{command}`"
         )
         link = replace(link, problem=problem)
-    return replace(proposed, result=replace(published, pull_request=link))
+    proposed = replace(proposed, result=replace(published, pull_request=link))
+    if may_wait and isinstance(failure, DoubtfulRefusal):
+        raise PartlyDone(failure, proposed) from failure
+    return proposed
 
 
 def _suspect_credentials(error: Exception) -> None:

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, 
 from codeconvoy.orchestrator.actions.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import AgentError, BadInput
+from codeconvoy.schemas.errors import AgentError, BadInput, Outage
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, PullReported
 from codeconvoy.schemas.job_spec import Budget, CiSpec, GroupSpec, PullRequestSpec
 from codeconvoy.schemas.pull_records import PullReport, PullRequestState, PullStage
@@ -496,3 +496,14 @@ def test_a_submission_waits_after_a_404_only_if_its_repository_was_read_before(j
     jobs.run("a.txt", **PR)
     answer_git_with_404(github)
     jobs.run("b.txt", **PR)
+
+
+def test_a_push_waits_after_a_404_and_keeps_the_local_branch_if_that_lasts(jobs, github, server, monkeypatch):
+    with while_working(jobs, lambda: answer_git_with_404(github)):
+        branch, _ = jobs.run("a.txt", "one", **PR)
+    assert (texts_of(server, branch)["a.txt"], len(github.pulls)) == ("one", 1)
+    assert git(server, "rev-list", "--count", f"main..{branch}") == "1"
+    monkeypatch.setattr(Outage, "SHORT_PATIENCE", 0)
+    with while_working(jobs, lambda: answer_git_with_404(github, times=100)):
+        assert "the pull request was not updated" in jobs.fail("b.txt", **PR)
+    assert texts_of(jobs.repo, branch)["b.txt"] == "agent"

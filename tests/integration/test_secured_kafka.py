@@ -28,7 +28,7 @@ from codeconvoy.workers.runtime.bus.ranges import read_range
 from tests.support.processes.fleets import CORE, ProcessFleet, until
 from tests.support.samples.git_repos import repository
 from tests.support.samples.submitted import submitted
-from tests.support.servers.secured_kafka import SecuredKafka, bindings_of, secured_kafka
+from tests.support.servers.secured_kafka import ADMIN, SecuredKafka, bindings_of, secured_kafka
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.job_world import spec
 
@@ -61,6 +61,7 @@ def fleet(kafka: SecuredKafka, redis_url: str, prefix: str, tmp_path: Path) -> I
         kafka.bootstrap, redis_url, prefix, tmp_path / "fleet", environment=environment
     ) as made:
         yield made
+        made.environment["CONVOY_KAFKA_OPTIONS"] = options(kafka, ADMIN)  # nobody else may delete topics
 
 
 def printed(fleet: ProcessFleet, *processes: str) -> list[Grant]:

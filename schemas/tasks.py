@@ -386,6 +386,11 @@ class Task(_Part, frozen=True, kw_only=True):
         return ""
 
     @property
+    def import_work(self) -> ImportWork | None:
+        """The work, if the task reads its job's repository."""
+        return self.work if isinstance(self.work, ImportWork) else None
+
+    @property
     def was_overtaken(self) -> bool:
         return isinstance(self.work, EditWork) and self.work.was_overtaken
 

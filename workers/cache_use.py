@@ -11,6 +11,8 @@ from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
+CHECKOUTS_FOLDER = "checkouts"
+"""The folder of the cache with the git objects that running tasks use."""
 _LOCK = threading.RLock()  # a finalizer may run while its thread has the lock
 _OPEN: set["FolderUse"] = set()
 _LOSSES = Counter[Path]()

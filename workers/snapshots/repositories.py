@@ -13,7 +13,7 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.paths import is_normal
-from codeconvoy.workers.cache_use import FolderUse
+from codeconvoy.workers.cache_use import CHECKOUTS_FOLDER, FolderUse
 from codeconvoy.workers.git.base_branches import HEADS, BaseBranches, find_base_branches
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.history_cache import find_history, keep_history
@@ -34,8 +34,6 @@ from codeconvoy.workers.snapshots.submodules import (
     read_declared,
 )
 
-CHECKOUTS_FOLDER = "checkouts"
-"""The folder of the cache with the git objects that running tasks use."""
 MAX_TREE_BYTES = 2 * 1024**3
 MAX_TREE_FILES = 200_000
 _LAYERS = weakref.WeakValueDictionary[tuple[Path, str], Layers]()

@@ -9,7 +9,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import AgentError, DoubtfulRefusal, NotStarted, Outage
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import ProposalPayload
-from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.tasks.task_handler import Executor, failure
 
@@ -52,7 +52,7 @@ class OutageLimit(Executor):
                 raise Outage("git remote", doubtful.reason, "Check the server") from doubtful
             if isinstance(doubtful, PartlyDone):
                 return doubtful.payload
-            if isinstance(task.work, ImportWork) and await self._may_pause(task):
+            if task.import_work and await self._may_pause(task):
                 return _refusal_with_free_key(task, str(doubtful))
             raise
         except Outage as outage:
@@ -64,7 +64,7 @@ class OutageLimit(Executor):
             if waited < outage.patience:
                 raise
             reason = f"{outage} (retried for {waited:.0f} s)"
-            if not isinstance(task.work, ImportWork):
+            if task.import_work is None:
                 raise AgentError(reason) from outage
             return _refusal_with_free_key(task, reason)
 

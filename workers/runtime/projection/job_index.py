@@ -27,7 +27,6 @@ from codeconvoy.schemas.git_hosts import host_part
 from codeconvoy.schemas.group.record import GroupMember, member_of
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.pull_request.record import PullJob, pull_job_of
-from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.workers.runtime.store.partition_state import INDEX
 
 SUMMARY = f"{INDEX}j:"
@@ -219,7 +218,7 @@ def _of_task(job: JobState, state: TaskState | None) -> Iterator[str]:
         return
     task = state.task
     yield by_task(task.task_id) + _END + job.job_id
-    if isinstance(work := task.work, ImportWork) and state.status is TaskStatus.DONE:
+    if (work := task.import_work) and state.status is TaskStatus.DONE:
         if host_part(work.repository) or work.pull_request is not None:
             yield by_repository(work.repository) + job.job_id
         if host_part(work.repository):

@@ -87,7 +87,7 @@ class GitTasks(Executor):
         await self._access.workspaces.catch_up(task.workspace)
         if (view := await self._access.workspaces.view(task.workspace)) is not None:
             allowed.check_repository(view.base.repository)
-            if not isinstance(task.work, ImportWork):  # which may choose another workspace
+            if task.import_work is None:  # an import may choose another workspace
                 allowed.check_branch(view.base.branch)
 
     async def _import(self, task: Task, work: ImportWork) -> ProposalPayload:

@@ -17,6 +17,7 @@ from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.named_checks import ProjectCheck
+from codeconvoy.schemas.project_setup import SetupRequest
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.schemas.votes import PERSON
 
@@ -445,6 +446,19 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     request a clone's git directory, and then the folder."""
     lock_files: tuple[str, ...] = ()
     """The lock files above `directory` that a group's agents may also write, from the repository's top."""
+    setup: SetupRequest | None = None
+    """The job only finds the project's settings. In a group, the next job does its work with them."""
+
+    @property
+    def changes_nothing(self) -> bool:
+        """Whether the job ends with a plan or with settings, and has no branch."""
+        return self.plan_only or self.setup is not None
+
+    @property
+    def first_agent(self) -> str:
+        """The role that plans the job, or else has its first task."""
+        roles = (self.planner, *(task.role for task in self.tasks), *self.pipeline.generate)
+        return next(filter(None, roles), "")
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

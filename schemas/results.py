@@ -9,6 +9,7 @@ from codeconvoy.schemas.campaign_records import LeftProblem, Share
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.named_checks import ProjectCheck
+from codeconvoy.schemas.project_setup import CheckCounts, ProjectSetup
 from codeconvoy.schemas.votes import HeldProposal
 
 MAX_ANSWER_CHARS = 100_000
@@ -134,12 +135,15 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The workspace has been green, so this snapshot is published only if it passes."""
     hooks_install: str = ""
     """The command with which a preflight has installed the tools of the hooks, if that has worked."""
+    counts: CheckCounts | None = None
+    """The tests in a preflight's report, if it has one."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):
-    """A planner's tasks."""
+    """A planner's tasks, or a project's settings."""
 
     tasks: tuple[TaskSpec, ...]
+    setup: ProjectSetup | None = None
 
 
 class SkippedFile(_Result, frozen=True, kw_only=True):

@@ -14,6 +14,7 @@ from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import OnMove, PullRequestSpec, StrategyOverride
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.named_checks import ProjectCheck, shell_line
+from codeconvoy.schemas.project_setup import SetupRequest
 from codeconvoy.schemas.proposals import MergeTry, Terms
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
 from codeconvoy.schemas.services import ServiceSpec
@@ -149,6 +150,12 @@ class PlanWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     roles: tuple[str, ...]
     prepare: str = ""
     """The job's `prepare` command, for the checkout of a coding agent."""
+    setup: SetupRequest | None = None
+    """Find the project's settings instead of tasks."""
+    setup_key: str = ""
+    """Identifies the owner's earlier setups of the project."""
+    search: Finder | None = None
+    """A finder that needs no settings. If it lists nothing, none are looked for."""
 
 
 class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ImportWork"):

@@ -108,7 +108,10 @@ def _is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:
 def _has_worked_on(job: JobState, view: WorkspaceView) -> bool:
     spec = job.spec
     return (
-        spec is not None and spec.workspace == view.name and job.imported is not None and not spec.plan_only
+        spec is not None
+        and spec.workspace == view.name
+        and job.imported is not None
+        and not spec.changes_nothing
     )
 
 

@@ -9,7 +9,9 @@ from codeconvoy.orchestrator.views.group import short_names
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.command import (
+    AGENT_SETUP,
     ALLOW_CI_CHANGES,
+    COMMAND_FLAGS,
     check_difference,
     describe_difference,
     infer_options,
@@ -88,6 +90,8 @@ async def read_repeat(steering: GroupSteering, options: Mapping[str, str]) -> Re
     )
     if ALLOW_CI_CHANGES in before and "--pr" in options:
         options = {**options, ALLOW_CI_CHANGES: before[ALLOW_CI_CHANGES]}
+    if AGENT_SETUP in before and not COMMAND_FLAGS & options.keys():
+        options = {**options, AGENT_SETUP: before[AGENT_SETUP]}
     if any(job.has_work or job.is_working for job in group.members):
         check_difference(before, options)
     return RepeatedCommand(

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -25,7 +26,9 @@ from codeconvoy.orchestrator.actions.project.detection import (
     choose_agent,
     detect_defaults,
     files_of,
+    request_setup,
 )
+from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
 from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, Warn, read_project
 from codeconvoy.orchestrator.actions.project.local_commands import local_tree
 from codeconvoy.orchestrator.actions.project.survey import survey
@@ -41,6 +44,7 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job.campaign_finder import repairs_check
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, PullRequestSpec
+from codeconvoy.schemas.project_setup import SetupRequest
 from codeconvoy.workers.ecosystems.catalog import lock_files_above
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.forge.servers import open_servers
@@ -49,6 +53,11 @@ from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
 _READ_AT_ONCE = 4
+
+
+class _TargetSettings(NamedTuple):
+    defaults: JobDefaults
+    setup: SetupRequest | None = None
 
 
 @dataclass(frozen=True)
@@ -64,6 +73,8 @@ class TargetPlanner:
     """A job of each target that the group has already. Such a target keeps its first clone or URL."""
     readings: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The result of `list_targets`. The reason why a target is unusable begins with its sentence."""
+    may_set_up: bool = False
+    """An agent may write the settings of a target that has none."""
 
     def plan(self, targets: Collection[str]) -> tuple[dict[str, Preview], dict[str, str]]:
         """Return the jobs, and the reasons why the other targets have none; both by target."""
@@ -141,14 +152,19 @@ class TargetPlanner:
         return choose_agent(self.control.settings, roles_of(self.control.settings), self.control.on_note)
 
     def _preview(
-        self, start: StartingPoint, defaults: JobDefaults, wanted: PullRequestSpec | None
+        self, start: StartingPoint, found: _TargetSettings, wanted: PullRequestSpec | None
     ) -> Preview:
+        defaults, setup = found
         if not (defaults.agents or self.options.get("agent")):
             defaults = replace(defaults, agent=self._default_agent)
-        spec = replace(make_job_at(start, defaults, self.goal, self.options), pull_request=wanted)
-        if not spec.check and self.options.get("check") is None and not (wanted and wanted.ci):
+        spec = replace(
+            make_job_at(start, defaults, self.goal, self.options), pull_request=wanted, setup=setup
+        )
+        if not (spec.check or setup) and self.options.get("check") is None and not (wanted and wanted.ci):
             raise BadInput(
-                "check", "none was found", f"Add a {FILE_NAME}, or give --check; '' checks nothing"
+                "check",
+                "none was found",
+                f"Add --agent-setup or a {FILE_NAME}, or give --check; '' checks nothing",
             )
         spec = replace(spec, group=self.group, workspace=_workspace_of(spec, self.group.name))
         settings = self.control.settings
@@ -166,13 +182,13 @@ class TargetPlanner:
             reason = f"{base.wanted.base} of {base.url} has no such folder"
             raise BadInput("target", reason, "Check the path, or push the folder")
         start = StartingPoint(repository, base.source.commit, folder)
-        defaults = self._read_commit(start, warn)
-        if os.path.isabs(target) and _own_defaults(start) not in (None, defaults):
+        found = self._read_commit(start, warn)
+        if os.path.isabs(target) and _own_defaults(start) not in (None, found.defaults):
             warn(f"Note: the clone's {FILE_NAME} is ignored. The remote's {base.wanted.base} counts")
-        job = self._preview(start, defaults, base.wanted)
+        job = self._preview(start, found, base.wanted)
         return dataclasses.replace(job, spec=replace(job.spec, ref=base.ref))
 
-    def _read(self, target: str, warn: Warn) -> tuple[StartingPoint, JobDefaults]:
+    def _read(self, target: str, warn: Warn) -> tuple[StartingPoint, _TargetSettings]:
         settings = self.control.settings
         start = StartingPoint(target, "HEAD", "")
         if os.path.isabs(target) and not _is_bare(Path(target)):
@@ -184,18 +200,21 @@ class TargetPlanner:
             if start.path != Path(target):
                 raise BadInput("target", "the folder has no committed file", "Commit it, or leave it out")
             if file is not None:
-                return start, defaults
+                return start, _TargetSettings(defaults)
         return start, self._read_commit(start, warn)
 
-    def _read_commit(self, start: StartingPoint, warn: Warn) -> JobDefaults:
+    def _read_commit(self, start: StartingPoint, warn: Warn) -> _TargetSettings:
         """Return the settings that a commit has for a folder, or else the detected ones."""
         files = files_of(local_tree(self.control.settings, start.repository, start.ref))
         folder = PurePath(start.directory)
         paths = (str(ancestor / FILE_NAME) for ancestor in (folder, *folder.parents))
         if path := next(filter(files.has, paths), None):
-            return _parse_defaults(path, files.read(path), start.directory)
-        detected = detect_defaults(files, start.directory, warn)
-        return detected if self.group.usd else replace(detected, budget=DEFAULT_BUDGET)
+            return _TargetSettings(_parse_defaults(path, files.read(path), start.directory))
+        budget = 0.0 if self.group.usd else DEFAULT_BUDGET
+        if self.may_set_up:
+            defaults = JobDefaults(budget=budget, hooks=detect_hooks(files))
+            return _TargetSettings(defaults, request_setup(files, start.directory))
+        return _TargetSettings(replace(detect_defaults(files, start.directory, warn), budget=budget))
 
 
 def _spelling_of(spec: JobSpec) -> str:
@@ -263,6 +282,8 @@ class TargetTrial:
 def try_target(settings: Settings, job: Preview) -> TargetTrial:
     """Run a target's check and its finder in the sandbox of this machine."""
     spec = job.spec
+    if spec.setup:
+        return TargetTrial("setup")
     try:
         outcome = None
         if spec.preflight and spec.check:

@@ -5,12 +5,12 @@ in the words of the file.
 """
 
 import math
-import posixpath
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import asdict, replace
 
 from codeconvoy.orchestrator.job_file.accept_checks import accept_problems
 from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
@@ -22,9 +22,9 @@ from codeconvoy.orchestrator.job_file.plans import planning_problems
 from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
 from codeconvoy.orchestrator.job_file.script import script_problems
-from codeconvoy.schemas.errors import BadInput, NeedsField
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
-from codeconvoy.schemas.globs import compile_glob, compile_globs, from_directory
+from codeconvoy.schemas.globs import compile_glob, compile_globs
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_spec import (
@@ -40,8 +40,10 @@ from codeconvoy.schemas.job_spec import (
 from codeconvoy.schemas.messages import new_rule
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.paths import check_workspace, normalise
+from codeconvoy.schemas.project_setup import ProjectSettings
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
+from codeconvoy.workers.checks.check_setup import check_prepare_inputs, check_reporting
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
 from codeconvoy.workers.sandbox.services.ready_made import service_problems
@@ -175,7 +177,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         ),
         partial(_check_spelling, spec.test_directory, "test_directory", spec.test_directory.rstrip("/")),
         partial(check_reporting, spec.check, spec.check_report, spec.recheck, spec.directory),
-        partial(_check_prepare_inputs, spec),
+        partial(check_prepare_inputs, spec.prepare, spec.prepare_inputs, spec.directory),
     )
     for text in texts:
         try:
@@ -191,6 +193,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         yield from _task(task, f"tasks[{i}]", roles)
     yield from order_problems(spec.tasks[:MAX_TASKS_PER_JOB])
     yield from planning_problems(spec, roles)
+    yield from _setup(spec, roles)
     yield from _pipeline(spec, roles)
     yield from _escalation(spec, roles)
     yield from script_problems(spec)
@@ -211,30 +214,13 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from lock_file_problems(spec.lock_files)
 
 
-def check_reporting(check: ProjectCheck, report: str, recheck: str, directory: str) -> None:
-    """Check a job's `check_report` and `recheck`.
-
-    Raises:
-        BadInput: one lacks what it builds on, or the report is not a file in the repository.
-    """
-    if recheck and not report:
-        raise NeedsField("recheck", "only a report names the failed tests", needed="check_report")
-    if not report:
+def _setup(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    if spec.setup is None:
         return
-    if not check:
-        raise NeedsField("check_report", "there is no check that could write it", needed="check")
-    if report.startswith("/") or report.endswith("/"):
-        reason = f"{report!r} is not a relative path of files"
-        raise BadInput("check_report", reason, "Write it like junit.xml or reports/*.xml")
-    compile_glob(posixpath.normpath(posixpath.join(directory, report)), "check_report")
-
-
-def _check_prepare_inputs(spec: JobSpec) -> None:
-    if spec.prepare_inputs and not spec.prepare:
-        raise NeedsField("prepare_inputs", "there is no `prepare` that could read them", needed="prepare")
-    # A glob that can't match would match nothing below a folder either, but would no longer look wrong.
-    compile_globs([glob.rpartition("../")[2] for glob in spec.prepare_inputs], "prepare_inputs")
-    compile_globs([from_directory(glob, spec.directory) for glob in spec.prepare_inputs], "prepare_inputs")
+    if JobMode.FILES in spec.mode or ProjectSettings.of(spec) != ProjectSettings():
+        yield BadInput("setup", "it needs a coding agent, and a job without commands", "Leave it out")
+    else:
+        yield from problems(replace(spec, setup=None, **asdict(spec.setup.detected)), roles)
 
 
 def _work(spec: JobSpec) -> Iterator[BadInput]:

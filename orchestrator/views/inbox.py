@@ -377,7 +377,7 @@ async def read_inboxes(
         jobs: the jobs, the latest first.
         directory: where the user is. Default: in the repository of each job.
     """
-    specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.plan_only]
+    specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.changes_nothing]
     workspaces = await _read_workspaces(fleet, [name for job, _ in specs for name in _workspace_names(job)])
     finder = BranchFinder()
     pulls = await read_job_pulls(fleet.jobs(), jobs)

@@ -177,7 +177,9 @@ async def _last_jobs(projection: Jobs, prefix: str) -> Sequence[JobState]:
     count = _LAST_JOBS
     while True:
         jobs = await projection.load((await projection.find([prefix], count))[:count])
-        if len(jobs) < count or any(job.imported and job.spec and not job.spec.plan_only for job in jobs):
+        if len(jobs) < count or any(
+            job.imported and job.spec and not job.spec.changes_nothing for job in jobs
+        ):
             return jobs
         count *= 2
 

@@ -1,7 +1,7 @@
 """Compares a repeated command with the earlier one, and gives a target's jobs the wanted options."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
@@ -10,6 +10,9 @@ from codeconvoy.schemas.job_spec import GivenSettings, JobSpec, PullRequestSpec
 
 GOAL = "GOAL"
 ALLOW_CI_CHANGES = "--allow-ci-changes"
+AGENT_SETUP = "--agent-setup"
+COMMAND_FLAGS = frozenset(("--prepare", "--check", "--check-report", "--recheck", "--no-preflight"))
+"""The options that leave an agent nothing to set up."""
 _FIXED = ("--until", "--plan", "--groundwork", "--no-gate", "--script")
 _DESTINATION = ("--pr-base", "--pr-remote", "--pr-fork")
 _PERMANENT = ("--pr", "--ci")
@@ -30,6 +33,11 @@ def options_of(goal: str, options: Mapping[str, object]) -> dict[str, str]:
         if value or is_switched_off or is_emptied:
             named[f"--{name.replace('_', '-')}"] = json.dumps(value, ensure_ascii=False)
     return named
+
+
+def check_agent_setup(flags: Collection[str]) -> None:
+    if AGENT_SETUP in flags and (others := COMMAND_FLAGS.intersection(flags)):
+        raise BadInput(AGENT_SETUP, f"it can't be combined with {min(others)}", "Leave out one of them")
 
 
 def infer_options(spec: JobSpec, now: Mapping[str, str]) -> dict[str, str]:
@@ -72,7 +80,7 @@ def goal_of(spec: JobSpec) -> str:
 
 def asks_for_same(before: JobSpec, now: JobSpec, *, has_changes: bool) -> bool:
     """Compare two first jobs of a target. Work that `has_changes` follows convoy.toml by itself."""
-    ignored = (*_IDENTITY, *_DERIVED, *(_from_project(before, now) if has_changes else ()))
+    ignored = (*_IDENTITY, *_DERIVED, *(("setup", *_from_project(before, now)) if has_changes else ()))
     return replace(_keeping(before, now, ignored), labels=before.labels | now.labels) == before
 
 
@@ -86,6 +94,7 @@ def as_wanted(spec: JobSpec, wanted: JobSpec) -> JobSpec:
     changed = _keeping(spec, wanted, (*_IDENTITY, *own_work, *_from_project(spec, wanted)))
     return replace(
         changed,
+        setup=spec.setup and wanted.setup,
         # It may have only the rest of a budget, or one that its user has just named.
         budget=replace(spec.budget, task_usd=wanted.budget.task_usd),
         pull_request=_wanted_pull(spec.pull_request, wanted.pull_request),

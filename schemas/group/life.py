@@ -142,7 +142,7 @@ def plan_resumption(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> Sta
     outcome = _outcome_of(target, pulls)
     if outcome.is_done:
         return StartCause.AFRESH if target.has_finder or outcome.state == "clean" else None
-    if not target.current.has_succeeded:
+    if target.current.is_setup or not target.current.has_succeeded:
         return _continuation_of(target)
     if outcome.state == "closed" or target.is_dropped or target.is_stopped or target.latest.problem:
         return StartCause.APPLY
@@ -203,6 +203,8 @@ def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetS
         return TargetStep("closed", WhoseTurn.USER)
     if not job.has_succeeded:
         return TargetStep(str(job.status), WhoseTurn.USER, job.reason, needs_retry=True, failure=job.failure)
+    if job.has_settings:
+        return _DUE
     if target.present_pull:
         return _open_pull(pulls.get(target.present_pull.url))
     if not target.has_changes:
@@ -254,6 +256,8 @@ def _cause_of_next_job(
         is_corrected = target.is_outdated and target.current.status is not JobStatus.CANCELLED
         if request is TargetRequest.RETRY or is_corrected:
             return _continuation_of(target)
+    elif target.current.has_settings:
+        return StartCause.AFRESH
     elif target.lacks_goal or target.lacking_rules(group.told):
         return StartCause.INSTRUCT
     elif target.is_outdated or (request is TargetRequest.RETRY and _lacks_publication(target, pulls)):
@@ -281,6 +285,8 @@ def _cause_of_new_start(group: JobGroup, target: GroupTarget) -> StartCause | No
 
 
 def _continuation_of(target: GroupTarget) -> StartCause:
+    if target.current.is_setup:
+        return StartCause.AFRESH
     is_paid = any(job.has_work for job in target.attempt)
     is_worth_keeping = target.has_changes or (is_paid and not target.lacks_goal)
     return StartCause.AFRESH if target.is_outdated and not is_worth_keeping else StartCause.RETRY

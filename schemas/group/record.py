@@ -81,6 +81,10 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     unsettled: str = ""
     """Its revision, until the fleet has found nothing to do for that."""
 
+    is_setup: bool = False
+    has_settings: bool = False
+    """It has found the settings with which the target's work can begin."""
+
     # These are copies from `Membership`.
     command: StatedCommand | None = None
     told: tuple[str, ...] = ()
@@ -159,6 +163,8 @@ def member_of(job: JobState) -> GroupMember | None:
         has_finder=bool(job.spec.until),
         first_count=job.campaign.start if job.campaign.curve else None,
         unsettled=_unsettled_revision(job),
+        is_setup=job.spec.setup is not None and not membership.only_counts,
+        has_settings=job.setup is not None,
         command=membership.command,
         told=membership.told,
         cause=membership.cause,
@@ -444,7 +450,7 @@ class JobGroup:
     @cached_property
     def usd_per_target(self) -> float | None:
         ended = (one for one in self.targets.values() if one.current.status.ended or one.current.only_counts)
-        costs = [target.usd for target in ended if target.has_work]
+        costs = [target.usd for target in ended if target.has_work and not target.current.is_setup]
         if costs:
             return mean(costs)
         return None

@@ -44,6 +44,12 @@ def quota_of(
     )
 
 
+def is_plain_search(finder: str) -> bool:
+    """Return whether a finder only searches the files, and so lists the same without `prepare`."""
+    unquoted = re.sub(r"""'[^']*'|"[^"$`]*\"""", "", finder)
+    return re.fullmatch(r"(?:git grep|[ef]?grep|rg) [^;&|$`\n]*", unquoted) is not None
+
+
 def repairs_check(spec: JobSpec) -> bool:
     """Return whether the check runs the finder or its tool, and so is expected to fail at first."""
     finder = finder_of(spec).command
@@ -55,7 +61,7 @@ def repairs_check(spec: JobSpec) -> bool:
 
 
 def campaign_warnings(spec: JobSpec) -> list[str]:
-    if not spec.until:
+    if not spec.until or spec.setup:
         return []
     if spec.check:
         shared = set(_TYPE_CHECKER.findall(spec.until)) & set(_TYPE_CHECKER.findall(shell_line(spec.check)))

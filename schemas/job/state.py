@@ -25,6 +25,7 @@ from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage, new_rule
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
+from codeconvoy.schemas.project_setup import ProjectSetup
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.reasons import CodedReason, Reason
 from codeconvoy.schemas.results import Imported, Overlap, Planned, Published, Result
@@ -458,6 +459,11 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     campaign: Campaign = Campaign()
     membership: features.Membership = features.Membership()
     pull: features.PullNotes = features.PullNotes()
+
+    @property
+    def setup(self) -> ProjectSetup | None:
+        """The settings that the job has found, if it was asked for them."""
+        return self.planned.setup if self.planned else None
 
     @property
     def waits_for_group(self) -> bool:

@@ -128,6 +128,8 @@ def kind_of(work: tasks.Work) -> WorkRules:
             return replace(kind, label="preflight", follows_close=False)
         case tasks.FindWork(published=change) if change != results.UNKNOWN_SNAPSHOT:
             return replace(kind, follows_close=True, survives_cancel=True)
+        case tasks.PlanWork(setup=setup) if setup:
+            return replace(kind, label="setup", runs_commands=True)
         case tasks.ImportWork(is_again=True):  # if it fails, the result is only behind its ref
             return replace(kind, is_essential=False)
         case tasks.ReviewWork(ballots=ballots) if ballots:

@@ -22,6 +22,7 @@ from codeconvoy.schemas import (
     job_spec,
     job_updates,
     messages,
+    project_setup,
     services,
     submissions,
 )
@@ -158,6 +159,7 @@ def _schemas() -> dict[str, Any]:
         sum(JSON_RECORDS.values(), ()), ref_template="#/components/schemas/{name}"
     )
     modules = (
+        project_setup,
         campaign_records,
         commands,
         messages,

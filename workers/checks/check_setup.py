@@ -3,10 +3,14 @@
 The records keep these fields apart: a task has some, its work has others, and a gate has a copy of its own.
 """
 
+import posixpath
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Self
 
+from codeconvoy.schemas.errors import BadInput, NeedsField
 from codeconvoy.schemas.gate_records import DirectoryCheck
+from codeconvoy.schemas.globs import compile_glob, compile_globs, from_directory
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.services import Services
 from codeconvoy.schemas.tasks import Task
@@ -54,3 +58,29 @@ class CheckSetup:
             fresh_check=gate.fresh_check,
             other_checks=gate.other_checks,
         )
+
+
+def check_reporting(check: ProjectCheck, report: str, recheck: str, directory: str) -> None:
+    """Check a job's `check_report` and `recheck`.
+
+    Raises:
+        BadInput: one lacks what it builds on, or the report is not a file in the repository.
+    """
+    if recheck and not report:
+        raise NeedsField("recheck", "only a report names the failed tests", needed="check_report")
+    if not report:
+        return
+    if not check:
+        raise NeedsField("check_report", "there is no check that could write it", needed="check")
+    if report.startswith("/") or report.endswith("/"):
+        reason = f"{report!r} is not a relative path of files"
+        raise BadInput("check_report", reason, "Write it like junit.xml or reports/*.xml")
+    compile_glob(posixpath.normpath(posixpath.join(directory, report)), "check_report")
+
+
+def check_prepare_inputs(prepare: str, inputs: Sequence[str], directory: str) -> None:
+    if inputs and not prepare:
+        raise NeedsField("prepare_inputs", "there is no `prepare` that could read them", needed="prepare")
+    # A glob that can't match would match nothing below a folder either, but would no longer look wrong.
+    compile_globs([glob.rpartition("../")[2] for glob in inputs], "prepare_inputs")
+    compile_globs([from_directory(glob, directory) for glob in inputs], "prepare_inputs")

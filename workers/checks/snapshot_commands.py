@@ -96,6 +96,7 @@ class SnapshotCommands:
     report_delay: Callable[[str], Awaitable[None]] | None = None
     """Reports why a command starts late, if nobody sees `running`."""
     reuses_downloads: bool = True
+    awaits_outages: bool = True
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))
@@ -111,7 +112,7 @@ class SnapshotCommands:
         try:
             return await self._prepare(tree)
         except PrepareFailed as failed:
-            outages = self.preparations.outages
+            outages = self.preparations.outages if self.awaits_outages else None
             is_in_doubt = failed.may_be_outage and not failed.remedy
             if not (outages and is_in_doubt):
                 raise

@@ -29,6 +29,7 @@ _ASIDE = re.compile(
     re.IGNORECASE,
 )
 _ASIDE_REASON = "it looks like an example, documentation, test data or a copy of another project"
+UNKNOWN_COMMANDS = "its commands are not known"
 _JVM_REPORTS = "/TEST-*.xml"
 _NAME_CHARS = 36
 
@@ -109,7 +110,7 @@ def detect_layout(files: ProjectFiles) -> Layout:
                 layout.projects.append(project)
     for path in sorted(files.paths):
         if _UNSUPPORTED.fullmatch(posixpath.basename(path)):
-            layout.leave_out(path, "its commands are not known")
+            layout.leave_out(path, UNKNOWN_COMMANDS)
     if layout.projects and _only_delegates(top := layout.projects[0], layout.projects[1:], files):
         layout.leave_out(f"`{top.kind.check}`", "the projects below have checks of their own")
         layout.projects[0] = Project("", replace(top.kind, check="", reporting=None))

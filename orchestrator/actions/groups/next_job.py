@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from codeconvoy.orchestrator.actions.retry import plan_retry
 from codeconvoy.orchestrator.actions.submit import submission_key
@@ -41,7 +41,8 @@ async def read_wanted(jobs: Jobs, target: GroupTarget) -> JobSpec:
     holder = await jobs.job(target.holder.job_id) if target.wanted.number else None
     if holder is not None and holder.membership.wanted_spec is not None:
         return holder.membership.wanted_spec
-    return await read_spec(jobs, target.attempt[0].job_id)
+    first = target.jobs[0] if target.jobs[0].is_setup else target.attempt[0]
+    return await read_spec(jobs, first.job_id)
 
 
 @dataclass(frozen=True)
@@ -90,8 +91,15 @@ class NextJob:
             spec = as_wanted(spec, await read_wanted(self.fleet.jobs(), self.target))
         else:
             spec = await self._completed(first, spec)
+        spec = await self._with_found_settings(spec)
         workspace = f"{self.target.jobs[0].workspace[:_STEM_CHARS]}-{self.key[:6]}"
         return replace(spec, workspace=workspace, branch="", retry=Retry(), group=self.group.spec)
+
+    async def _with_found_settings(self, spec: JobSpec) -> JobSpec:
+        setups = [job.job_id for job in self.target.jobs if job.has_settings]
+        if spec.setup and setups and (found := (await find_job(self.fleet.jobs(), setups[-1])).setup):
+            return replace(spec, setup=None, **asdict(found.settings))
+        return spec
 
     async def _instruction(self, job: JobState) -> JobSpec:
         workspace = self.target.workspace

@@ -190,6 +190,7 @@ def _below_options(
     replaces_check = "check" not in given and bool(spec.check or chosen.check)
     return replace(
         spec,
+        setup=None,
         given=GivenSettings(names=given),
         retry=replace(spec.retry, replaces_check=replaces_check),
         **{name: getattr(chosen, name) for name in CHECK_SETTINGS},

@@ -14,9 +14,16 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.project_setup import ProjectSettings, SetupRequest
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.ecosystems.project import ProjectFiles
-from codeconvoy.workers.ecosystems.repository import Layout, Project, detect_layout, join_commands
+from codeconvoy.workers.ecosystems.repository import (
+    UNKNOWN_COMMANDS,
+    Layout,
+    Project,
+    detect_layout,
+    join_commands,
+)
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
@@ -40,6 +47,24 @@ def detect_defaults(files: ProjectFiles, directory: str, warn: Warn) -> JobDefau
     projects = [with_usable_report(project, warn, is_wanted=True) for project in layout.projects]
     services, _ = detect_services(files, directory)
     return JobDefaults(services=services, hooks=detect_hooks(files), **asdict(join_commands(projects)))
+
+
+def request_setup(files: ProjectFiles, directory: str) -> SetupRequest:
+    """Return what detection finds in a folder, for an agent that takes over if that falls short."""
+    try:
+        detected = ProjectSettings.of(detect_defaults(files, directory, lambda _: None))
+    except BadInput as error:
+        return SetupRequest(shortfall=str(error))
+    return SetupRequest(detected=detected, shortfall=detection_gap(detect_layout(files.inside(directory))))
+
+
+def detection_gap(layout: Layout) -> str:
+    """Return why the detected commands can't be the project's whole suite; empty if they may be."""
+    if unknown := layout.left_out.get(UNKNOWN_COMMANDS):
+        return f"no commands are known for {first_names(unknown, _NAMES_SHOWN)}"
+    if not any(project.kind.check for project in layout.projects):
+        return "no tests were found"
+    return ""
 
 
 def report_gaps(layout: Layout, warn: Warn) -> None:

@@ -2,12 +2,16 @@
 
 import codecs
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+
+from rich.console import Console
+from rich.live import Live
+from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.workers.sandbox.command_log import CommandLog
-
-LINES_SHOWN = 20
 
 
 def readable(output: str) -> str:
@@ -25,22 +29,13 @@ def printed_log() -> CommandLog:
     return CommandLog(echo)
 
 
-def abridged_log() -> CommandLog:
-    """Return a log that prints each command with the first lines of its output."""
-    printed = printed_log()
-    lines = 0
+@contextmanager
+def status_log(console: Console) -> Iterator[CommandLog]:
+    """Yield a log whose latest line stands on a terminal until the block ends."""
+    with Live(console=console, transient=True) if console.is_terminal else nullcontext() as live:
 
-    def echo(chunk: bytes) -> None:
-        nonlocal lines
-        if chunk.lstrip().startswith((b"$ ", b"[prepare ")):
-            lines = 0
-        for line in chunk.splitlines(keepends=True):
-            if lines < LINES_SHOWN:
-                printed.write(line)
-                if line.endswith((b"\n", b"\r")):
-                    lines += 1
-            elif lines == LINES_SHOWN:
-                printed.note("[further output is not shown]")
-                lines += 1
+        def echo(chunk: bytes) -> None:
+            if live and (text := readable(chunk.decode(errors="replace")).strip()):
+                live.update(Text(text.rpartition("\n")[2], "dim", no_wrap=True, overflow="ellipsis"))
 
-    return CommandLog(echo)
+        yield CommandLog(echo)

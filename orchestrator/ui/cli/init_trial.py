@@ -2,7 +2,8 @@
 
 import asyncio
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
@@ -12,14 +13,16 @@ from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefau
 from codeconvoy.orchestrator.actions.project.local_commands import check_setup_of, local_commands
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.ui.cli.command_text import abridged_log, readable
+from codeconvoy.orchestrator.ui.cli.command_text import readable, status_log
 from codeconvoy.orchestrator.ui.cli.common import stderr
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.diagnosis import declared_packages
 from codeconvoy.workers.checks.hooks.managers import manager_of
 from codeconvoy.workers.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, run_preflight
+from codeconvoy.workers.checks.preflight.settings_trial import as_measured, shortfall_of
 from codeconvoy.workers.checks.runs.outcome import OUTPUT_CHARS
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
@@ -36,6 +39,29 @@ class _Attempt(NamedTuple):
     result: Checked
 
 
+class DetectedSetup(NamedTuple):
+    """The best settings that detection has found, and their run."""
+
+    defaults: JobDefaults
+    result: Checked
+    warnings: Sequence[str] = ()
+    """One for each project that is left out, because it does not work."""
+
+    @property
+    def shortfall(self) -> str:
+        return shortfall_of(self.result) or "\n".join(self.warnings)
+
+    @property
+    def setup(self) -> ProjectSetup:
+        return as_measured(ProjectSetup(settings=ProjectSettings.of(self.defaults)), self.result)
+
+    def require_start(self, remedy: str) -> None:
+        """Raise `BadInput` if no job could use the settings."""
+        if not self.result.executed:
+            own_remedy = f"{self.result.remedy}. {remedy}"
+            raise BadInput(f"{FILE_NAME} was not written", readable(self.result.reason), own_remedy)
+
+
 @dataclass(frozen=True, slots=True)
 class SetupTrial:
     """Runs preflights on one tree, each at most once."""
@@ -47,34 +73,37 @@ class SetupTrial:
     """Applies the user's options to the detected commands."""
     _results: dict[str, Checked] = field(default_factory=dict)
 
-    def run(self, projects: Sequence[Project]) -> JobDefaults:
-        """Return the defaults for the projects whose commands work, and name the others.
-
-        Raises:
-            BadInput: the project at the top does not work, or none does.
-        """
+    def run(self, projects: Sequence[Project]) -> DetectedSetup:
+        """Return the defaults for the projects whose commands work. That at the top is never left out."""
+        _print("Trying the commands in the sandbox…")
         attempt = self._try(projects)
         warnings: list[str] = []
         if len(projects) == 1:
             attempt = self._try_alone(projects[0])
         elif projects and self._is_in_doubt(attempt.result):
+            top = projects[0]
+            if top.kind.check and not top.folder and not (alone := self._try_alone(top)).result.executed:
+                return DetectedSetup(alone.defaults, alone.result)
             working, warnings = self._sort_out(projects)
             if any(project.kind.check for project in working):
                 attempt = self._try(working)
-        _require_start(attempt.result)
-        chosen = attempt.defaults
+        return DetectedSetup(attempt.defaults, attempt.result, warnings)
+
+    def report(self, detected: DetectedSetup) -> None:
+        """Try the hooks too, and print the result."""
+        chosen = detected.defaults
         if manager_of(chosen.hooks).install:
             _print(
                 f"Installing the hooks of {chosen.hooks}. This downloads their tools, and may take minutes"
             )
-        hooks = HookRunner(chosen.hooks, self._commands(chosen), CHECK_SECONDS)
-        result = asyncio.run(with_hook_trial(attempt.result, hooks, self.tree))
+        with self._commands(chosen) as commands:
+            hooks = HookRunner(chosen.hooks, commands, CHECK_SECONDS)
+            result = asyncio.run(with_hook_trial(detected.result, hooks, self.tree))
         _print(f"{'Trial run' if result.passed else 'Warning'}: {result.reason}")
         if result.remedy:
             _print(f"{result.remedy}. `convoy shell` opens the same sandbox")
-        for warning in warnings:
-            _print(warning)
-        return chosen
+        for warning in detected.warnings:
+            _print(f"Warning: {warning}")
 
     def _is_in_doubt(self, result: Checked) -> bool:
         """Return whether trying each project alone may show that one is set up wrongly."""
@@ -93,14 +122,12 @@ class SetupTrial:
         for project in projects:
             _print(f"Trying {project} alone")
             tried, _, result = self._try_alone(project)
-            if project is projects[0] and project.kind.check and not project.folder:
-                _require_start(result)
             if result.executed:
                 working += tried
             else:
                 cause = readable(result.reason).partition("\n")[0]
                 warnings.append(
-                    f"Warning: {project} is not set up, so nothing tests it: {cause}\n"
+                    f"{project} is not set up, so nothing tests it: {cause}\n"
                     f"{result.remedy}. Then run `convoy init --force`"
                 )
         return working, warnings
@@ -128,7 +155,8 @@ class SetupTrial:
     def _preflight(self, chosen: JobDefaults) -> Checked:
         key = render_defaults(chosen)
         if key not in self._results:
-            result = asyncio.run(run_preflight(self._commands(chosen), self.tree, reuse=Reuse.NONE))
+            with self._commands(chosen) as commands:
+                result = asyncio.run(run_preflight(commands, self.tree, reuse=Reuse.NONE))
             self._results[key] = self._requiring_packages(result)
         return self._results[key]
 
@@ -143,23 +171,15 @@ class SetupTrial:
             result, executed=False, reason=reason, remedy="Install it in `prepare`", needs_report=False
         )
 
-    def _commands(self, chosen: JobDefaults) -> SnapshotCommands:
-        setup = check_setup_of(chosen, self.directory)
-        return local_commands(self.settings, setup, abridged_log())
+    @contextmanager
+    def _commands(self, chosen: JobDefaults) -> Iterator[SnapshotCommands]:
+        with status_log(stderr()) as log:
+            yield local_commands(self.settings, check_setup_of(chosen, self.directory), log)
 
 
 def _missing_packages(result: Checked) -> set[str]:
     output = "" if result.passed else result.detail
     return {name for pattern in _MISSING_PACKAGES for name in re.findall(pattern, output)}
-
-
-def _require_start(result: Checked) -> None:
-    if not result.executed:
-        remedy = (
-            f"{result.remedy}. Other commands can be given with --prepare and --check; "
-            "--no-preflight writes the file without trying them"
-        )
-        raise BadInput(f"{FILE_NAME} was not written", readable(result.reason), remedy)
 
 
 def _print(text: str) -> None:

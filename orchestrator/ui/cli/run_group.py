@@ -36,7 +36,7 @@ from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned, count_cell
 from codeconvoy.orchestrator.views.group import UNUSABLE, short_names
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.group.command import ALLOW_CI_CHANGES, options_of
+from codeconvoy.schemas.group.command import AGENT_SETUP, ALLOW_CI_CHANGES, check_agent_setup, options_of
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.named_checks import shell_line
 
@@ -62,7 +62,8 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
     own_budget = 0.0 if options.budget == 0 else None
     for_each = replace(options, owner=owner, budget=own_budget, pilot=None).for_client()
     commands = GroupCommands(owner, group.name, options.output)
-    stated: Mapping[str, str] = options_of(goal, for_each)
+    stated: Mapping[str, str] = options_of(goal, {**for_each, "agent_setup": options.agent_setup})
+    check_agent_setup(stated)
     with ExitStack() as stack:
         repeat = None
         if control.may_have_jobs:
@@ -73,7 +74,16 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
             for_each["allow_ci_changes"] = ALLOW_CI_CHANGES in stated
             group = msgspec.structs.replace(repeat.group.spec, **limits)
         known = list(repeat.wanted.values()) if repeat else []
-        planner = TargetPlanner(control, group, goal, for_each, options.is_dry_run, known, readings=targets)
+        planner = TargetPlanner(
+            control,
+            group,
+            goal,
+            for_each,
+            options.is_dry_run,
+            known,
+            readings=targets,
+            may_set_up=AGENT_SETUP in stated,
+        )
         jobs, problems = _plan(planner, list(targets), repeat)
         if options.is_dry_run:
             _show_trials(jobs, problems, group, options.output)

@@ -40,6 +40,7 @@ def run_spec(
     job_id: str = "",
     offers_review: bool = False,
     waits_for_ci: bool = False,
+    has_own_summary: bool = False,
 ) -> JobState:
     """Submit a job, unless it is the open job `job_id`, and watch it. Exit with 1 unless it succeeds."""
 
@@ -47,7 +48,9 @@ def run_spec(
         begun = await job.begin(fleet)
         if job.preview is not None and output is Output.TEXT:
             workspace = await workspace_of(fleet, job.preview, begun)
-            if preamble.is_brief:
+            if spec.setup:
+                preamble.note(f"Job {begun[:SHORT_ID]} looks for settings that pass their trial")
+            elif preamble.is_brief:
                 imported = await fleet.jobs().imported(begun) if workspace else None
                 start = imported.start if imported else ""
                 _show_briefly(preamble, job.preview, begun, start, carries=await _carries(fleet, begun))
@@ -62,7 +65,9 @@ def run_spec(
         ended = await attend(
             fleet,
             show_link(begin(fleet)),
-            lambda begun: show_to_end(fleet, begun, output, is_new=True, is_verbose=is_verbose),
+            lambda begun: show_to_end(
+                fleet, begun, output, is_new=True, is_verbose=is_verbose, has_own_summary=has_own_summary
+            ),
             FATES[job.fleet_kind],
         )
         return ended, await show_ci(fleet, ended, output, is_verbose=is_verbose) if waits_for_ci else None

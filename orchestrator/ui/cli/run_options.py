@@ -123,6 +123,14 @@ class RunOptions:
     name: Annotated[
         str | None, typer.Option(metavar="GROUP", help="The group's name.", rich_help_panel=Panel.GROUP)
     ] = None
+    agent_setup: Annotated[
+        bool,
+        typer.Option(
+            "--agent-setup",
+            help="Let an agent write a target's settings if detection falls short.",
+            rich_help_panel=Panel.GROUP,
+        ),
+    ] = False
     max_targets: Annotated[
         int | None,
         typer.Option(
@@ -228,7 +236,7 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     Raises:
         BadInput: the arguments are neither goals for an agent nor one job file.
     """
-    if (options.name, options.max_targets, options.max_prs) != (None, None, None):
+    if (options.name, options.max_targets, options.max_prs) != (None, None, None) or options.agent_setup:
         raise BadInput("--each", "it is missing, and other options need it", "Add --each and the targets")
     if options.until is not None:
         issue_flag = "--issue" if options.issue else ""

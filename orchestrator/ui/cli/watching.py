@@ -96,9 +96,17 @@ async def show_ci(fleet: Fleet, job: JobState, output: Output, *, is_verbose: bo
 
 
 async def show_to_end(
-    fleet: Fleet, job_id: str, output: Output, *, is_new: bool = False, is_verbose: bool = False
+    fleet: Fleet,
+    job_id: str,
+    output: Output,
+    *,
+    is_new: bool = False,
+    is_verbose: bool = False,
+    has_own_summary: bool = False,
 ) -> JobState:
     """Show a job until it has ended, and return it. The end of an `is_new` job is always notified of.
+
+    A caller that `has_own_summary` gets one only if the job does not succeed.
 
     Raises:
         typer.Exit: the user has detached, and the job goes on.
@@ -127,7 +135,7 @@ async def show_to_end(
     if ended is None:
         await _detach(job_id)
     await notifier.finish()
-    if output is Output.TEXT:
+    if output is Output.TEXT and not (has_own_summary and ended.status is JobStatus.SUCCEEDED):
         await _print_summary(fleet, ended, live, is_new=is_new)
     return ended
 

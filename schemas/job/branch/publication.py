@@ -49,7 +49,7 @@ def start_publication(step: Step) -> bool:
     """Dispatch the publication if it is due. Return whether the job has to wait for it."""
     checks = len(_tasks(step, "check"))
     publications = len(_tasks(step, "publish"))
-    if step.job.imported is None or step.spec.plan_only or publications >= max(1, checks):
+    if step.job.imported is None or step.spec.changes_nothing or publications >= max(1, checks):
         return False
     if step.job.membership.request is TargetRequest.DROP:
         return False

@@ -14,6 +14,7 @@ from codeconvoy.schemas.job.branch.gate import gate_settings, wants_gate
 from codeconvoy.schemas.job.campaign.tasks import begin_campaign
 from codeconvoy.schemas.job.campaign_finder import repairs_check
 from codeconvoy.schemas.job.life_cycle.preflight import start_preflight
+from codeconvoy.schemas.job.life_cycle.project_setup import end_setup, start_setup
 from codeconvoy.schemas.job.life_cycle.submission_replies import refuse
 from codeconvoy.schemas.job.reviews.stages import start_units
 from codeconvoy.schemas.job.reviews.test_paths import test_path_for
@@ -256,7 +257,9 @@ def plan_or_begin(step: Step) -> None:
     assert result is not None, "the repository has been read"
     if step.job.ends_as is not None or step.job.following.delays_start or step.spec.retry.is_update:
         return
-    if step.spec.until:
+    if step.spec.setup and not step.job.membership.only_counts:
+        start_setup(step)
+    elif step.spec.until:
         if step.job.membership.only_counts or not start_preflight(step):
             begin_campaign(step)
     elif step.job.membership.only_counts:
@@ -280,7 +283,9 @@ def on_planned(step: Step, result: Planned) -> None:
     if step.job.ends_as is not None:
         return
     known = {*imported.files, *imported.absent}
-    if unknown := tuple(path for path in named_paths(result.tasks) if path not in known):
+    if step.spec.setup:
+        end_setup(step, result.setup)
+    elif unknown := tuple(path for path in named_paths(result.tasks) if path not in known):
         _import(step, (), unknown)
     else:
         _begin(step, imported)

@@ -14,7 +14,7 @@ from codeconvoy.schemas.job_spec import JobMode, TaskSpec
 def listed_goals(job: JobState) -> tuple[TaskSpec, ...]:
     """Return the tasks to which a goal can be added; none for a job on files, a campaign, or a mere plan."""
     spec = job.spec
-    if spec is None or spec.mode != JobMode.GOALS or spec.until or spec.plan_only:
+    if spec is None or spec.mode != JobMode.GOALS or spec.until or spec.changes_nothing:
         return ()
     if job.planned:
         return job.planned.tasks

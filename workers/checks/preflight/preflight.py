@@ -8,6 +8,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.named_checks import check_commands, shell_line
+from codeconvoy.schemas.project_setup import CheckCounts
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.diagnosis import (
@@ -54,10 +55,17 @@ async def run_preflight(
         AgentError: `prepare` could not run now, and may be retried.
         BadInput: the folder in which they start does not exist.
     """
-    setup = commands.setup
-    check_directory(tree, setup.directory)
-    missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
+    check_directory(tree, commands.setup.directory)
     outcome = await run_check(commands, tree, seconds, reuse)
+    checked = await explain_preflight(outcome, commands, tree, seconds)
+    return await with_durations(checked, outcome, commands, tree)
+
+
+async def explain_preflight(
+    outcome: CommandOutcome, commands: SnapshotCommands, tree: SnapshotTree, seconds: float
+) -> Checked:
+    setup = commands.setup
+    missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
     if outcome.failed_prerequisite is Prerequisite.PREPARE:
         output = outcome.output
         remedy = missing + (outcome.remedy or remedy_for_prepare(setup.prepare, output))
@@ -71,8 +79,9 @@ async def run_preflight(
     warnings = "".join(
         f"\nWarning: {problem}" for problem in commands.preparations.policy.toolchains.problems
     )
-    checked = msgspec.structs.replace(verdict, reason=verdict.reason + warnings, remedy=remedy)
-    checked = await with_durations(checked, outcome, commands, tree)
+    checked = msgspec.structs.replace(
+        verdict, reason=verdict.reason + warnings, remedy=remedy, counts=_count_tests(outcome)
+    )
     return await asyncio.to_thread(name_ignored_files, checked, outcome, commands, tree)
 
 
@@ -83,6 +92,12 @@ def after_earlier_pass(checked: Checked) -> Checked:
     warning = "Warning: the branch has passed before, so only changes that make the check pass can land"
     reason = f"{_describe_red(checked.exit_code, checked.cause)}\n{warning}"
     return msgspec.structs.replace(checked, reason=reason, checks_nothing=False)
+
+
+def _count_tests(outcome: CommandOutcome) -> CheckCounts | None:
+    if (report := outcome.junit) is None or report.problem:
+        return None
+    return CheckCounts(passed=len(report.passed), failed=len(report.failed), skipped=len(report.skipped))
 
 
 def _describe_red(exit_code: int, cause: str) -> str:

@@ -17,6 +17,7 @@ from codeconvoy.workers.coding.programs.self_test import does_program_start
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns, Tools
 from codeconvoy.workers.coding.rounds.answer_file import AnswerFile
 from codeconvoy.workers.coding.rounds.editing import edit
+from codeconvoy.workers.coding.rounds.project_setup import set_up
 from codeconvoy.workers.coding.rounds.reviewing import add_tests, review
 from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import START_STEP
@@ -63,7 +64,7 @@ class CodingAgent(TaskAgent):
 
     @override
     async def plan(self, task: Task, work: PlanWork) -> Proposed:
-        return await self._run(task, partial(_plan, work))
+        return await self._run(task, partial(set_up if work.setup else _plan, work))
 
     async def _run(self, task: Task, do: _Round) -> Proposed:
         """Do one round, if its model can be paid for. Report its activity, and store its commands' output."""

@@ -11,6 +11,7 @@
     ~g:NAME OWNER JOB       it is in this group; holds its `GroupMember`
     ~q:NAME OWNER JOB       it waits for its turn in this group, or the fleet has yet to look at its change
     ~r:OWNER JOB            it is open, and does not wait in a group
+    ~s:KEY RANK JOB         it has an agent's settings for this owner and project
     ~p:WORKSPACE JOB        it has worked for the workspace's pull request; holds its `PullJob`
     ~o:WORKSPACE JOB        it has not heard of the end of that pull request
 
@@ -25,6 +26,7 @@ import msgspec
 from codeconvoy.schemas import decoding, ids
 from codeconvoy.schemas.git_hosts import host_part
 from codeconvoy.schemas.group.record import GroupMember, member_of
+from codeconvoy.schemas.job.life_cycle.project_setup import setup_key
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.pull_request.record import PullJob, pull_job_of
 from codeconvoy.workers.runtime.store.partition_state import INDEX
@@ -97,6 +99,10 @@ def by_group(owner: str, name: str) -> str:
     return f"{INDEX}g:{name}{_END}{owner}{_END}"
 
 
+def by_setup(key: str) -> str:
+    return f"{INDEX}s:{key}{_END}"
+
+
 def open_of(owner: str) -> str:
     return f"{INDEX}r:{owner}{_END}"
 
@@ -161,8 +167,8 @@ def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
     if was.spec is None or was.spec is not after.spec:
         old = _of_job(was)
         new = _of_job(after)
-    old |= _of_member(was) | _of_pull_request(was) | _of_open(was)
-    new |= _of_member(after) | _of_pull_request(after) | _of_open(after)
+    old |= _of_member(was) | _of_pull_request(was) | _of_open(was) | _of_setup(was)
+    new |= _of_member(after) | _of_pull_request(after) | _of_open(after) | _of_setup(after)
     for earlier, state in after.tasks.changed_since(was.tasks).values():
         old |= dict.fromkeys(_of_task(was, earlier), b"")
         new |= dict.fromkeys(_of_task(after, state), b"")
@@ -193,6 +199,12 @@ def _of_open(job: JobState) -> dict[str, bytes]:
     if job.spec is None or job.ended or job.membership.is_waiting:
         return {}
     return {open_of(job.owner) + job.job_id: b""}
+
+
+def _of_setup(job: JobState) -> dict[str, bytes]:
+    if job.spec is None or job.setup is None or not job.setup.broken_file:
+        return {}
+    return {by_setup(setup_key(job.spec)) + _rank(job) + job.job_id: b""}
 
 
 def _of_member(job: JobState) -> dict[str, bytes]:

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.project_setup import ProjectSetup
 from codeconvoy.workers.runtime.projection import job_index
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 
@@ -72,3 +73,9 @@ async def jobs_for_task(projection: Jobs, wanted: str) -> list[JobState]:
     """Return what steering a task needs: `jobs_matching`, and the open jobs, which may be carrying it."""
     jobs = (*await jobs_matching(projection, wanted), *await projection.recent(ended=0))
     return latest_first({job.job_id: job for job in jobs}.values())
+
+
+async def earlier_setup(jobs: Jobs, key: str) -> ProjectSetup | None:
+    """Return the latest settings that an agent has written for the project and owner with this key."""
+    found = await jobs.load(await jobs.find([job_index.by_setup(key)], 1))
+    return found[0].setup if found else None

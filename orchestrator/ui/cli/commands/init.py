@@ -1,11 +1,12 @@
 """`convoy init`: detects a project's commands, tries them, and writes convoy.toml."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
 
+import msgspec
 import typer
 
 from codeconvoy.orchestrator.actions.project.defaults import (
@@ -17,6 +18,7 @@ from codeconvoy.orchestrator.actions.project.defaults import (
 from codeconvoy.orchestrator.actions.project.detection import (
     DEFAULT_BUDGET,
     choose_agent,
+    detection_gap,
     files_of,
     report_gaps,
     with_usable_report,
@@ -25,7 +27,7 @@ from codeconvoy.orchestrator.actions.project.local_commands import local_command
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.job_file.loading import check_reporting, problems, spec_of_goals
+from codeconvoy.orchestrator.job_file.loading import problems, spec_of_goals
 from codeconvoy.orchestrator.ui.cli.arguments import (
     AgentOption,
     BudgetOption,
@@ -37,17 +39,29 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     RecheckOption,
     UncommittedOption,
 )
-from codeconvoy.orchestrator.ui.cli.common import print_note, stderr, stdout
+from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note, stderr, stdout
+from codeconvoy.orchestrator.ui.cli.init_agent import AgentOffer, describe_budget
 from codeconvoy.orchestrator.ui.cli.init_detection import with_services_and_hooks
-from codeconvoy.orchestrator.ui.cli.init_trial import SetupTrial
+from codeconvoy.orchestrator.ui.cli.init_trial import DetectedSetup, SetupTrial
 from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
+from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH
+from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import AGENT_SETUP, COMMAND_FLAGS, check_agent_setup, options_of
+from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.checks.check_setup import CheckSetup
+from codeconvoy.workers.checks.check_setup import CheckSetup, check_reporting
 from codeconvoy.workers.ecosystems.catalog import default_inputs
-from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, detect_layout, join_commands
+from codeconvoy.workers.ecosystems.repository import (
+    JoinedCommands,
+    Layout,
+    detect_layout,
+    join_commands,
+)
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+
+_OTHER_WAYS = f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check"
 
 
 def init(
@@ -61,18 +75,31 @@ def init(
     parallel: ParallelOption = None,
     include_uncommitted: UncommittedOption = False,
     no_preflight: NoPreflightOption = False,
+    agent_setup: Annotated[
+        bool,
+        typer.Option(
+            "--agent-setup",
+            help="Let the agent write the settings if detection falls short, or with --force.",
+        ),
+    ] = False,
     force: Annotated[bool, typer.Option("--force", help="Replace an existing convoy.toml.")] = False,
 ) -> None:
     """Set up this project, so that `convoy run "GOAL"` needs no options.
 
     Detects how the project is installed and tested, tries both commands in the sandbox, and writes them to
-    convoy.toml with an agent and a budget. Options override what is detected. No model is called.
+    convoy.toml with an agent and a budget. Options override what is detected.
+
+    If detection falls short, the agent can read the project's CI files and write the settings. No model is
+    called unless you agree at a terminal, or pass --agent-setup.
 
     ```sh
     convoy init
     convoy init --agent codex --check "make test"
     ```
     """
+    commands = {"prepare": prepare, "check": check, "check_report": check_report, "recheck": recheck}
+    flags = options_of("", {**commands, "no_preflight": no_preflight, "agent_setup": agent_setup})
+    check_agent_setup(flags)
     settings = load_settings()
     start = starting_point(settings.cache, include_uncommitted=include_uncommitted)
     path = start.path / FILE_NAME
@@ -82,27 +109,25 @@ def init(
     agents = tuple(agent or [choose_agent(settings, roles, print_note)])
     budget = _choose_budget(agents, budget, roles)
     tree = local_tree(settings, start.repository, start.ref)
-    projects: list[Project] = []
-    if prepare is None or check is None:
-        projects = _detect(tree, start.directory, is_needed=prepare is None and check is None)
     replaced = _read_replaced(path)
-    agent_or_agents = agents if len(agents) > 1 else agents[0]
-    kept_model = replaced.model if replaced.agents == tuple(agents) else None
-    common = JobDefaults().overridden(
-        agent=agent_or_agents,
-        budget=budget,
-        parallel=parallel,
-        # No option could bring these back.
-        protect=replaced.protect,
-        model=kept_model,
-        services=replaced.services,
-        hooks=replaced.hooks,
-        fresh_check=replaced.fresh_check,
-    )
+    common = _without_commands(agents, budget, parallel, replaced)
     trial = None if no_preflight else local_commands(settings, CheckSetup(), CommandLog())
     common = with_services_and_hooks(common, tree, start.directory, trial)
+    may_ask = is_interactive() and COMMAND_FLAGS.isdisjoint(flags)
+    offer = AgentOffer(start, common, replaced, is_agreed=agent_setup, may_ask=may_ask)
+    layout = Layout()
+    try:
+        if prepare is None or check is None:
+            layout = _detect(tree, start.directory, is_needed=prepare is None and check is None)
+    except BadInput as error:
+        if not offer.is_taken(error.reason):
+            raise
+        _write_tried(path, common, offer.run(common, error.reason))
+        return
     has_own_report = check is not None or check_report is not None
-    projects = [with_usable_report(project, print_note, is_wanted=not has_own_report) for project in projects]
+    projects = [
+        with_usable_report(project, print_note, is_wanted=not has_own_report) for project in layout.projects
+    ]
 
     def defaults_for(detected: JoinedCommands) -> JobDefaults:
         chosen = common.overridden(**asdict(detected))
@@ -113,15 +138,67 @@ def init(
         return chosen.overridden(prepare_inputs=inputs, recheck=usable_recheck)
 
     chosen = defaults_for(join_commands(projects))
-    if not chosen.check:
-        stderr().print(
-            "Warning: there is no check, so the work of agents is not tested. Set one with --check"
-        )
     check_reporting(chosen.check, chosen.check_report, recheck or chosen.recheck, start.directory)
-    if not no_preflight and (chosen.prepare or chosen.check or chosen.services or chosen.hooks):
-        chosen = SetupTrial(settings, tree, start.directory, defaults_for).run(projects)
-    _write(path, render_defaults(chosen))
-    stdout().print('Next: convoy run "your first goal" "your second goal"')
+    if no_preflight:
+        _write(path, chosen, command_rows(ProjectSettings.of(chosen)))
+        return
+    setup_trial = SetupTrial(settings, tree, start.directory, defaults_for)
+    detected = setup_trial.run(projects)
+    shortfall = detected.shortfall or detection_gap(layout)
+    if agent_setup and force:
+        shortfall = shortfall or "the check passes, but may run less than CI does"
+    if shortfall and offer.is_taken(shortfall):
+        _write_tried(path, common, offer.run(detected.defaults, f"{shortfall}\n{detected.result.detail}"))
+    else:
+        _write_detected(path, setup_trial, detected, advises_agent=COMMAND_FLAGS.isdisjoint(flags))
+
+
+def _write_detected(
+    path: Path, setup_trial: SetupTrial, detected: DetectedSetup, *, advises_agent: bool
+) -> None:
+    detected.require_start(f"{_OTHER_WAYS}; --no-preflight writes the file without trying them")
+    setup_trial.report(detected)
+    rows = [*command_rows(detected.setup.settings), *trial_rows(detected.setup)]
+    if advises_agent:
+        rows.append(
+            ("advice", f"if CI tests more, let an agent write the file: convoy init --force {AGENT_SETUP}")
+        )
+    _write(path, detected.defaults, rows)
+
+
+def _write_tried(path: Path, common: JobDefaults, setup: ProjectSetup) -> None:
+    """Show an agent's settings, and write them unless the user objects."""
+    chosen = msgspec.structs.replace(common, **msgspec.structs.asdict(setup.settings))
+    lines = (line for line in render_defaults(chosen).split("\n") if line and not line.startswith("#"))
+    stdout().print(plain("\n".join(("", *lines, ""))), soft_wrap=True)
+    _print_rows(trial_rows(setup))
+    if is_interactive() and not typer.confirm(f"Write this {FILE_NAME}?", default=True, err=True):
+        print_note("Nothing was written. The same command offers these settings again, at no cost")
+        raise typer.Exit(1)
+    _write(path, chosen, ())
+
+
+def _print_rows(rows: Iterable[tuple[str, str]]) -> None:
+    for name, value in rows:
+        stdout().print(f"{name:<{NAME_WIDTH}}{plain(value)}", soft_wrap=True)
+
+
+def _without_commands(
+    agents: tuple[str, ...], budget: float, parallel: int | None, replaced: JobDefaults
+) -> JobDefaults:
+    agent_or_agents = agents if len(agents) > 1 else agents[0]
+    kept_model = replaced.model if replaced.agents == tuple(agents) else None
+    return JobDefaults().overridden(
+        agent=agent_or_agents,
+        budget=budget,
+        parallel=parallel,
+        # No option could bring these back.
+        protect=replaced.protect,
+        model=kept_model,
+        services=replaced.services,
+        hooks=replaced.hooks,
+        fresh_check=replaced.fresh_check,
+    )
 
 
 def _read_replaced(path: Path) -> JobDefaults:
@@ -152,7 +229,7 @@ def _choose_budget(agents: tuple[str, ...], requested: float | None, roles: Mapp
     return budget
 
 
-def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> list[Project]:
+def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> Layout:
     files = files_of(tree)
     layout = detect_layout(files.inside(directory))
     for project in layout.projects:
@@ -161,19 +238,23 @@ def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> list[Proj
     if not layout.projects and is_needed:
         reason = "this folder has no committed manifest of Python, Node, Go, Rust, Maven, Gradle or CMake"
         reason += ", and no Makefile with a target `test`"
-        raise BadInput("project", reason, "Run it in the project's folder, or give --prepare and --check")
-    return layout.projects
+        raise BadInput("project", reason, f"Run it in the project's folder. {_OTHER_WAYS}")
+    return layout
 
 
-def _write(path: Path, text: str) -> None:
+def _write(path: Path, chosen: JobDefaults, rows: Iterable[tuple[str, str]]) -> None:
     """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
     name = os.path.relpath(path)
     new = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         with new.open("x", encoding="utf-8") as file:
-            file.write(text)
+            file.write(render_defaults(chosen))
         new.replace(path)
     except (OSError, UnicodeError) as error:
         new.unlink(missing_ok=True)
         raise BadInput(name, f"it can't be written: {error}", "Check the folder and the options") from error
-    stdout().print(plain(f"Wrote {name}:\n\n{text}"), soft_wrap=True)
+    if not chosen.check:
+        print_note("Warning: there is no check, so the work of agents is not tested. Set one with --check")
+    stdout().print(plain(f"Wrote {name}, for {', '.join(chosen.agents)} {describe_budget(chosen.budget)}"))
+    _print_rows(rows)
+    stdout().print('Next: convoy run "your first goal" "your second goal"')

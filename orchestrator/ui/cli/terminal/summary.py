@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
 from codeconvoy.orchestrator.views.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.cost import cost_line
+from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.orchestrator.views.goals import GoalView, goals_of, progress
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.pull_status import has_merged
@@ -51,10 +52,7 @@ def summary(
     yield "status", str(view.status)
     yield "reason", plain(reason_of(job, progress(goals or goals_of(view))))
     yield from _commands(job)
-    if job.spec is not None and job.spec.plan_only and job.planned is not None:
-        yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"
-    else:
-        yield from _results(view)
+    yield from _product(view)
     if (campaign := view.campaign) is not None:
         yield from campaign_summary(campaign, job.job_id)
     yield from _edited_tests(view)
@@ -86,6 +84,20 @@ def summary(
         yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
     yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
     yield from _whereabouts(view, now)
+
+
+def _product(view: JobView) -> Iterator[tuple[str, str]]:
+    """Yield the rows on the job's plan, its settings, or its changes."""
+    job = view.job
+    if job.spec is not None and job.spec.plan_only and job.planned is not None:
+        yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"
+    elif job.setup is not None:
+        rows = (*command_rows(job.setup.settings), *trial_rows(job.setup))
+        yield from ((name, plain(value)) for name, value in rows)
+        if job.membership.group is None:
+            yield "next", "`convoy init --agent-setup` writes these settings, without an agent"
+    else:
+        yield from _results(view)
 
 
 def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:

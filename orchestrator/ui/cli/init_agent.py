@@ -1,0 +1,65 @@
+"""Has a coding agent write the settings that `convoy init` could not detect."""
+
+import uuid
+from dataclasses import dataclass
+
+import typer
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, FILE_NAME, JobDefaults
+from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, job_of_goals
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.ui.cli.command_text import readable
+from codeconvoy.orchestrator.ui.cli.common import Output, print_note
+from codeconvoy.orchestrator.ui.cli.run_job import run_spec
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.job_spec import GivenSettings
+from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup, SetupRequest
+from codeconvoy.workers.redact import PATTERN_REDACTOR
+
+
+def describe_budget(usd: float) -> str:
+    return f"with a budget of {dollars(usd)}" if usd else "without a budget"
+
+
+@dataclass(frozen=True, slots=True)
+class AgentOffer:
+    """The offer that an agent write the settings. It is paid only with the user's consent."""
+
+    start: StartingPoint
+    chosen: JobDefaults
+    """The agent, its model and the budget."""
+    replaced: JobDefaults
+    is_agreed: bool
+    may_ask: bool
+
+    def is_taken(self, shortfall: str) -> bool:
+        if not (self.is_agreed or self.may_ask):
+            return False
+        cause = readable(shortfall).partition("\n")[0]
+        print_note(f"Detection falls short: {cause}")
+        question = f"Let {self.chosen.agents[0]} write the settings, {describe_budget(self.chosen.budget)}?"
+        return self.is_agreed or typer.confirm(question, err=True)
+
+    def run(self, detected: JobDefaults, shortfall: str) -> ProjectSetup:
+        """Run the job, and exit with 1 unless it finds settings."""
+        replaced = ProjectSettings.of(self.replaced) if self.replaced.check else None
+        request = SetupRequest(
+            detected=ProjectSettings.of(detected),
+            shortfall=PATTERN_REDACTOR(readable(shortfall)),
+            replaced=replaced,
+        )
+        chosen = self.chosen
+        without_commands = JobDefaults(agent=chosen.agents[0], model=chosen.model, budget=chosen.budget)
+        spec = job_of_goals(
+            self.start,
+            without_commands,
+            [f"Write {FILE_NAME}"],
+            workspace=f"setup-{uuid.uuid4().hex[:SHORT_ID]}",  # without any pending result
+            plan=True,
+        )
+        spec = replace(spec, setup=request, given=GivenSettings(names=CHECK_SETTINGS))
+        job = run_spec(spec, Output.TEXT, has_own_summary=True)
+        assert job.setup is not None, "the job has succeeded"
+        print_note(f"The settings have passed their trial. The job has cost {dollars(job.ledger.total.usd)}")
+        return job.setup

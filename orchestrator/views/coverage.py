@@ -1,0 +1,30 @@
+"""Says what a project's settings test, and what they leave to CI."""
+
+from collections.abc import Iterator
+
+from codeconvoy.orchestrator.fleet.wording import duration
+from codeconvoy.schemas.named_checks import check_commands
+from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
+
+
+def command_rows(settings: ProjectSettings) -> Iterator[tuple[str, str]]:
+    if settings.prepare:
+        yield "prepare", settings.prepare
+    for name, command in check_commands(settings.check).items():
+        if command:
+            yield "check", f"{name}: {command}" if name else command
+    if settings.services:
+        yield "services", ", ".join(settings.services)
+
+
+def trial_rows(setup: ProjectSetup) -> Iterator[tuple[str, str]]:
+    yield "tests", str(setup.counts or "not counted, since there is no test report")
+    yield "time", f"{duration(setup.seconds)} for the check, {duration(setup.scratch_seconds)} from scratch"
+    if setup.broken_file:
+        yield "proof", f"a bug planted in {setup.broken_file} made tests fail"
+    for gap in setup.not_covered:
+        yield "left out", gap
+    if setup.missing_programs:
+        yield "missing", ", ".join(setup.missing_programs)
+    if setup.not_covered or setup.missing_programs:
+        yield "advice", 'make CI the last check for that rest: convoy run --pr --ci "GOAL"'

@@ -1,0 +1,62 @@
+"""The request that an agent write a project's settings, and the settings that have passed their trial."""
+
+from typing import Self
+
+import msgspec
+
+from codeconvoy.schemas.named_checks import ProjectCheck
+from codeconvoy.schemas.services import ServiceSpec
+
+
+class ProjectSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The keys of convoy.toml that an agent may write. A job has fields of the same names."""
+
+    prepare: str = ""
+    prepare_inputs: tuple[str, ...] = ()
+    check: ProjectCheck = ""
+    check_report: str = ""
+    services: dict[str, ServiceSpec] = {}
+
+    @classmethod
+    def of(cls, source: object) -> Self:
+        """Return the settings of a job, or of a convoy.toml."""
+        return cls(**{name: getattr(source, name) for name in cls.__struct_fields__})
+
+
+class SetupRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """What detection has found. The agent starts only if neither that nor an earlier setup works."""
+
+    detected: ProjectSettings = ProjectSettings()
+    shortfall: str = ""
+    """The reason why the detected settings are not enough; empty if they are yet to be tried."""
+    replaced: ProjectSettings | None = None
+    """The settings that the user wants replaced. They are not offered again."""
+
+
+class CheckCounts(msgspec.Struct, frozen=True, kw_only=True):
+    """The tests in the report of one run of a check."""
+
+    passed: int = 0
+    failed: int = 0
+    skipped: int = 0
+
+    def __str__(self) -> str:
+        failed = f"{self.failed:,} failed, " if self.failed else ""
+        return f"{self.passed:,} passed, {failed}{self.skipped:,} skipped"
+
+
+class ProjectSetup(msgspec.Struct, frozen=True, kw_only=True):
+    """Settings, and what their trial has shown."""
+
+    settings: ProjectSettings
+    counts: CheckCounts | None = None
+    seconds: float = 0.0
+    """The time of the check."""
+    scratch_seconds: float = 0.0
+    """The time of `prepare` and the check together."""
+    broken_file: str = ""
+    """The file in which the check has noticed a planted bug; empty for detected settings."""
+    not_covered: tuple[str, ...] = ()
+    """What CI runs and the check does not, according to the agent."""
+    missing_programs: tuple[str, ...] = ()
+    """The programs that the worker lacks for that rest, according to the agent."""

@@ -1,0 +1,148 @@
+"""Finds settings that install and test a project: earlier ones, the detected ones, or else an agent's."""
+
+import dataclasses
+from contextlib import suppress
+
+from codeconvoy.schemas.campaign_records import Finder
+from codeconvoy.schemas.errors import AgentError, BadInput, UnreadableFinder
+from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.project_setup import ProjectSetup, SetupRequest
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Planned
+from codeconvoy.schemas.tasks import PlanWork
+from codeconvoy.workers.agents.contract import Plan
+from codeconvoy.workers.campaigns.runner import SandboxFinders
+from codeconvoy.workers.checks.preflight.settings_trial import TRIAL_SECONDS, as_measured, try_settings
+from codeconvoy.workers.checks.runs.running import RunningCommands
+from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns
+from codeconvoy.workers.coding.turns.activities import Activity
+from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.coding.turns.failures import Objection
+from codeconvoy.workers.coding.wording.first_message import paragraphs
+from codeconvoy.workers.coding.wording.settings_format import (
+    MAX_SETTINGS_BYTES,
+    MAX_TRIALS,
+    SETTINGS_FILE,
+    TrialNotes,
+    attempt_message,
+    parse_settings,
+    refusal_message,
+    settings_message,
+)
+from codeconvoy.workers.runtime.projection.job_search import earlier_setup
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.tasks.agent_work.proposals import proposal_of
+
+_DETECTION = "Automatic detection"
+
+
+async def set_up(work: PlanWork, runs: AgentRuns) -> Proposed:
+    """Return settings that have passed their trial, or none if nothing has to change."""
+    assert work.setup is not None, "the job asks for settings"
+    task = runs.task
+    newest = await runs.tools.workspaces.snapshot(task.workspace, (), task.after)
+    tree = await runs.tools.checkouts.snapshots.read(task.workspace, newest.number)
+    setup = None
+    usage = None
+    if not (work.search and await _lists_nothing(work.search, runs, tree)):
+        setup, usage = await _SettingsSearch(runs, tree).find(work.setup, work.setup_key)
+    result = Planned(tasks=(), setup=setup)
+    return proposal_of(task, Plan((), usage), result, runs.tools.agent_id, tree.number)
+
+
+async def _lists_nothing(search: Finder, runs: AgentRuns, tree: SnapshotTree) -> bool:
+    finders = SandboxFinders(runs.tools.preparations)
+    with suppress(UnreadableFinder):  # the job that has the settings will report it
+        census = await finders.count(search, tree, TRIAL_SECONDS, runs.commands.log)
+        return not (census.problems or census.is_partial)
+    return False
+
+
+class _SettingsSearch:
+    """The trials of one task."""
+
+    def __init__(self, runs: AgentRuns, tree: SnapshotTree) -> None:
+        self._runs = runs
+        self._tools = runs.tools
+        self._task = runs.task
+        self._tree = tree
+        self._commands = dataclasses.replace(runs.commands, running=RunningCommands(self._show))
+        self._trials = 0
+
+    async def find(self, request: SetupRequest, key: str) -> tuple[ProjectSetup, Usage | None]:
+        attempts = []
+        if request.shortfall:
+            attempts.append(attempt_message(_DETECTION, request.detected, request.shortfall))
+        if request.replaced and request.replaced != request.detected:
+            attempts.append(
+                attempt_message("The user's file", request.replaced, "the user wants a better one")
+            )
+        for origin, candidate in (await self._candidates(request, key)).items():
+            verdict = await try_settings(self._commands, candidate.settings, self._tree)
+            if not verdict.fault:
+                return as_measured(candidate, verdict.checked), None
+            attempts.append(
+                attempt_message(origin, candidate.settings, paragraphs(verdict.fault, verdict.output))
+            )
+        async with self._runs.open(snapshot=self._tree.number) as run:
+            message = settings_message(self._task, run.briefing, attempts)
+            setup: ProjectSetup = await run.complete(message, lambda _: self._judge(run))
+            return setup, run.usage
+
+    async def _candidates(self, request: SetupRequest, key: str) -> dict[str, ProjectSetup]:
+        """Return the settings that cost nothing, by their origin."""
+        candidates = {}
+        jobs = self._tools.jobs
+        earlier = await earlier_setup(jobs, key) if jobs else None
+        if earlier and earlier.settings != request.replaced:
+            candidates["An earlier agent"] = earlier
+        if not request.shortfall:
+            candidates[_DETECTION] = ProjectSetup(settings=request.detected)
+        return candidates
+
+    async def _judge(self, run: AgentRun) -> ProjectSetup | Objection:
+        self._trials += 1
+        self._commands.log.turn += 1
+        with Directory(run.sandbox.home) as home:
+            content = home.read(SETTINGS_FILE, MAX_SETTINGS_BYTES + 1)
+        if secret := run.checkout.secrets.why_refused(SETTINGS_FILE, content or b""):
+            return self._refuse(secret)
+        try:
+            settings, notes = parse_settings(content, self._task.directory)
+            if not (settings.check and notes.bug):
+                raise AgentError(_why_impossible(notes))
+            broken = notes.bug.plant(self._tree, self._task.directory)
+        except BadInput as error:
+            return self._refuse(str(error))
+        # No control run could tell a new command's mistake from an outage.
+        commands = dataclasses.replace(self._commands, awaits_outages=False)
+        verdict = await try_settings(commands, settings, self._tree, broken)
+        if verdict.fault:
+            return self._refuse(verdict.fault, verdict.output)
+        setup = ProjectSetup(
+            settings=settings,
+            broken_file=notes.bug.file,
+            not_covered=tuple(map(self._tools.redact, notes.not_covered)),
+            missing_programs=tuple(map(self._tools.redact, notes.missing_programs)),
+        )
+        return as_measured(setup, verdict.checked)
+
+    def _refuse(self, fault: str, output: str = "") -> Objection:
+        """Send the agent back. The trials are counted here, since a new round would lose its conversation."""
+        cause = fault.partition("\n")[0]
+        if self._trials == MAX_TRIALS:
+            raise AgentError(f"no settings have passed in {MAX_TRIALS} trials. The last one: {cause}")
+        return Objection(cause, refusal_message(fault, output), is_fault=False, check_cause=cause)
+
+    async def _show(self, commands: tuple[str, ...]) -> None:
+        activity = Activity(step=f"trying the settings: {', '.join(commands)}")
+        await self._tools.activities.write(self._task.task_id, activity)
+
+
+def _why_impossible(notes: TrialNotes) -> str:
+    lines = ["the agent has found no test that can run here", *notes.not_covered]
+    if notes.missing_programs:
+        lines[0] += f", since the machine lacks {', '.join(notes.missing_programs)}"
+        lines.append("Remedy: Install what is missing, or add it to CONVOY_SANDBOX_PATHS, and try again")
+    return "\n".join(lines)

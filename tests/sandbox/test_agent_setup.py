@@ -6,6 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
+from codeconvoy.workers.coding.rounds import project_setup
 from tests.support.processes.fleets import CORE
 from tests.support.samples.git_repos import git, repository
 from tests.support.servers.github_stub import github_stub
@@ -61,14 +62,14 @@ def enter(fleet, **files):
     return fleet.directory / "convoy.toml"
 
 
-def agent_runs(fleet):
-    """Count the setups in which the agent was started."""
-    jobs = fleet.ask(lambda connected: connected.jobs().jobs())
-    tasks = [task for job in jobs for task, state in job.tasks.items() if state.task.role == "reader"]
-    return len([task for task in tasks if "CI configuration" in fleet.convoy("task", "show", task).out])
+@pytest.fixture
+def setups():
+    """Records each start of an agent that is to write settings."""
+    with patch.object(project_setup, "settings_message", wraps=project_setup.settings_message) as spy:
+        yield spy
 
 
-def test_each_failed_trial_goes_back_until_the_check_notices_a_bug(fleet):
+def test_each_failed_trial_goes_back_until_the_check_notices_a_bug(fleet, setups):
     installed_copy = 'prepare = "cp app copy"\nprepare_inputs = ["notes"]'
     refused = [
         (answer("true"), b"wrote no report"),
@@ -82,7 +83,7 @@ def test_each_failed_trial_goes_back_until_the_check_notices_a_bug(fleet):
         files |= {f"answer{turn}": written, f"expected{turn + 1}": told}
     path = enter(fleet, **files)
     assert "--agent-setup" in fleet.convoy(*INIT).err
-    assert agent_runs(fleet) == 0
+    assert setups.call_count == 0
 
     shown = fleet.convoy(*INIT, "--agent-setup", "--budget", "3").good().out
     wanted = {"agent": "reader", "budget": 3, "check": CHECK, "check_report": "report.xml"}
@@ -96,19 +97,19 @@ def test_each_failed_trial_goes_back_until_the_check_notices_a_bug(fleet):
     assert git(path.parent, "show", "HEAD:app", "HEAD:notes").split() == ["right", "modern"]
 
 
-def test_a_terminal_is_asked_twice_and_declined_settings_are_not_paid_for_again(fleet):
+def test_a_terminal_is_asked_twice_and_declined_settings_are_not_paid_for_again(fleet, setups):
     path = enter(fleet, answer1=answer())
     with (
         patch("codeconvoy.orchestrator.ui.cli.commands.init.is_interactive"),
         patch("typer.confirm", side_effect=[False, True, False]) as confirm,
     ):
-        assert (fleet.convoy(*INIT).status, agent_runs(fleet)) == (2, 0)
+        assert (fleet.convoy(*INIT).status, setups.call_count) == (2, 0)
         assert "$20" in confirm.call_args.args[0]
         assert (fleet.convoy(*INIT).status, path.exists()) == (1, False)
     fleet.convoy(*INIT, "--agent-setup").good()
-    assert (agent_runs(fleet), path.exists()) == (1, True)
+    assert (setups.call_count, path.exists()) == (1, True)
     fleet.convoy(*INIT, "--agent-setup", "--force").good()
-    assert agent_runs(fleet) == 2
+    assert setups.call_count == 2
 
 
 @pytest.mark.parametrize(
@@ -137,9 +138,11 @@ class TestGroups:
     def environment(self, stub):
         return {**stub.environment, "no_proxy": "127.0.0.1"}
 
-    def test_the_settings_serve_later_jobs_and_stay_out_of_the_pull_request(self, fleet, stub):
+    def test_the_settings_serve_later_jobs_and_stay_out_of_the_pull_request(self, fleet, setups, stub):
         server = repository(stub.root / "acme/a", FILES | {"answer1": answer()}, bare=True)
-        command = (*GROUP, f"{stub.url}/acme/a.git", "--pr", "--until", "git grep -n legacy", GOAL, "--name")
+        git(fleet.directory, "clone", "--quiet", str(server), "a")
+        git(fleet.directory / "a", "remote", "set-url", "origin", f"{stub.url}/acme/a.git")
+        command = (*GROUP, "a", "--pr", "--until", "git grep -n legacy", GOAL, "--name")
         assert "--agent-setup" in fleet.convoy(*command, "first").err
         table = fleet.convoy(*command, "first", "--agent-setup", "-o", "json").good().json()
         (row,) = table["targets"]
@@ -148,13 +151,13 @@ class TestGroups:
         (again,) = fleet.convoy(*command, "first", "-o", "json").good().json()["targets"]
         assert again["job_id"] == row["job_id"]
         fleet.convoy(*command, "second", "--agent-setup").good()
-        assert (agent_runs(fleet), len(stub.pulls)) == (1, 2)
+        assert (setups.call_count, len(stub.pulls)) == (1, 2)
 
-    def test_no_agent_sets_up_a_target_that_is_detected_or_clean(self, fleet, tmp_path):
+    def test_no_agent_sets_up_a_target_that_is_detected_or_clean(self, fleet, setups, tmp_path):
         repository(tmp_path / "clean", FILES | {"notes": b"modern\n"})
         repository(tmp_path / "detected", FILES | {"Makefile": b"test:\n\tgrep right app\n"})
         repository(tmp_path / "red", FILES | {"Makefile": b"test:\n\tfalse\n", "answer1": answer()})
         options = ("--name", "modern", "--agent-setup", "--until", "git grep -n legacy", "-o", "json")
         table = fleet.convoy(*GROUP, "clean", "detected", "red", *options, GOAL).good().json()
         assert [row["state"] for row in table["targets"]] == ["clean", "ready", "ready"]
-        assert agent_runs(fleet) == 1
+        assert setups.call_count == 1

@@ -77,6 +77,13 @@ def test_the_shell_has_a_terminal_in_which_ctrl_c_stops_only_the_command(web, en
 def test_init_tries_what_it_has_detected_and_keeps_an_existing_file(convoy, web):
     done = convoy("init", "--prepare", "")
     assert "the check passes" in done.stderr
+    assert [line.split()[0] for line in done.stdout.splitlines()] == [
+        "Wrote",
+        "check",
+        "tests",
+        "time",
+        "Next:",
+    ]
     assert "--force" in convoy("init", "--check", "true").stderr
     written = tomllib.loads((web / "convoy.toml").read_text())
     assert (written["check"], written["budget"]) == ("npm run test", 20)
@@ -172,4 +179,4 @@ def test_init_refuses_a_check_that_lacks_a_declared_package_although_other_tests
 def test_the_users_own_red_check_is_not_tried_for_each_project(convoy, web):
     commit(web, {"api/package.json": PACKAGE})
     done = convoy("init", "--check", "seq 40000; false")
-    assert done.stderr.count("$ seq 40000") == 1
+    assert done.stderr.count("Trying ") == 1

@@ -1266,6 +1266,12 @@ components:
           items:
             type: string
           default: []
+        setup:
+          description: The job only finds the project's settings. In a group, the next job does its work with them.
+          anyOf:
+          - $ref: '#/components/schemas/SetupRequest'
+          - type: 'null'
+          default: null
       required:
       - repository
       additionalProperties: false
@@ -1404,6 +1410,36 @@ components:
       required:
       - command
       - job_id
+      additionalProperties: false
+    ProjectSettings:
+      title: ProjectSettings
+      description: The keys of convoy.toml that an agent may write. A job has fields of the same names.
+      type: object
+      properties:
+        prepare:
+          type: string
+          default: ''
+        prepare_inputs:
+          type: array
+          items:
+            type: string
+          default: []
+        check:
+          anyOf:
+          - type: string
+          - type: object
+            additionalProperties:
+              type: string
+          default: ''
+        check_report:
+          type: string
+          default: ''
+        services:
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/ServiceSpec'
+          default: {}
+      required: []
       additionalProperties: false
     PullChanged:
       title: PullChanged
@@ -1816,6 +1852,31 @@ components:
           additionalProperties:
             type: string
           default: {}
+      required: []
+      additionalProperties: false
+    SetupRequest:
+      title: SetupRequest
+      description: What detection has found. The agent starts only if neither that nor an earlier setup works.
+      type: object
+      properties:
+        detected:
+          $ref: '#/components/schemas/ProjectSettings'
+          default:
+            prepare: ''
+            prepare_inputs: []
+            check: ''
+            check_report: ''
+            services: {}
+        shortfall:
+          description: The reason why the detected settings are not enough; empty if they are yet to be tried.
+          type: string
+          default: ''
+        replaced:
+          description: The settings that the user wants replaced. They are not offered again.
+          anyOf:
+          - $ref: '#/components/schemas/ProjectSettings'
+          - type: 'null'
+          default: null
       required: []
       additionalProperties: false
     Strategy:

@@ -63,6 +63,8 @@ class Relocation:
     has_failed: bool = False
     decided: set[str] = field(default_factory=set)
     """The steps that have failed or succeeded here."""
+    probed: set[str] = field(default_factory=set)
+    """The services that were passed to `claim_probe`."""
 
     @property
     def is_possible(self) -> bool:
@@ -112,6 +114,17 @@ def has_failed_elsewhere(step: str) -> bool:
     """Return whether the running task has come here because of this step, and has not yet repeated it."""
     relocation = current_relocation()
     return step not in relocation.decided and any(failed.step == step for failed in relocation.earlier)
+
+
+def claim_probe(service: str) -> bool:
+    """Return whether the running task has moved here, and asks for this service for the first time.
+
+    The service may count as unavailable only because the task's former worker can't reach it.
+    """
+    relocation = current_relocation()
+    is_first = service not in relocation.probed
+    relocation.probed.add(service)
+    return is_first and bool(relocation.earlier)
 
 
 def with_workers(reason: str) -> str:

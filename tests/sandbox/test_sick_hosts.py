@@ -5,6 +5,7 @@ import os
 import shutil
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from functools import partial
 from unittest.mock import patch
 
 import pytest
@@ -12,9 +13,12 @@ from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.hosting.processes.component_kinds import WORKER
 from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker
+from codeconvoy.workers.llm.proxy import call_retries
 from codeconvoy.workers.runtime.engine import sickness
-from tests.support.models.llm_server import ModelServer
-from tests.support.processes.agent_jobs import Place
+from tests.support.agents.agent_roles import KEYS, real_roles
+from tests.support.models.agent_model import editor, results
+from tests.support.models.llm_server import DROP, ModelServer
+from tests.support.processes.agent_jobs import KEY, Place
 from tests.support.processes.fleets import CORE, until
 from tests.support.worlds.hosted_fleet import HostedFleet
 
@@ -150,3 +154,36 @@ def test_a_task_leaves_a_host_that_cannot_call_its_model(redis_server, tmp_path,
             if confirmed:
                 break
         assert confirmed
+
+
+@pytest.mark.agents
+@pytest.mark.parametrize(("role", "path"), [("claude-code", ""), ("codex", "/v1")])
+def test_an_agent_that_loses_its_connection_continues_on_another_host(
+    redis_server, tmp_path, monkeypatch, role, path
+):
+    monkeypatch.setattr(call_retries, "RECONNECT_SECONDS", 0)  # only shortens the wait
+    paid = []
+
+    def answer(server, asked):
+        if paid == [(server, 0), (server, 1)]:
+            stack.enter_context(server.refusing())
+            return DROP
+        paid.append((server, results(asked)))
+        return editor(asked)
+
+    with (
+        ModelServer(key=KEY) as one,
+        ModelServer(key=KEY) as two,
+        HostedFleet(redis_server, tmp_path, roles=real_roles(one.url), environment=KEYS) as fleet,
+        ExitStack() as stack,
+    ):
+        fleet.share(*CORE)
+        for name, server in {"one": one, "two": two}.items():
+            server.model = partial(answer, server)
+            # Until the hosts know of each other, the task stays, and may have to wait for the breaker.
+            options = {"base_url": server.url + path, "breaker_seconds": "0.5"}
+            stack.enter_context(host(fleet, tmp_path / name, role, **options))
+        task = {"role": role, "goal": "\n".join(f"RUN echo {step} >> new.txt" for step in range(3))}
+        assert Place(fleet, None, tmp_path).run(task, max_rounds=1)["new.txt"] == b"0\n1\n2\n"
+    assert [step for _, step in paid] == [0, 1, 2, 3]
+    assert {server for server, _ in paid} == {one, two}

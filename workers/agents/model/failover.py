@@ -18,9 +18,10 @@ from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.workers.agents.contract import Agent, Answer, Context
 from codeconvoy.workers.agents.model.agent import Unusable
-from codeconvoy.workers.llm.provider import CallFailed, ModelUnavailable
+from codeconvoy.workers.llm.provider import CallFailed, Failure, ModelUnavailable
 from codeconvoy.workers.llm.safeguards.chain import Switch
 from codeconvoy.workers.llm.usage import total
+from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +55,7 @@ class FailoverAgent(Agent):
         """
         Raises:
             ModelUnavailable: no provider can be asked now: the task waits, without using up an attempt.
+            Relocated: another worker may have the key or the connection that this one lacks.
         """
         seconds = context.task.deadline_seconds
         failed: list[Failed] = []
@@ -81,6 +83,8 @@ class FailoverAgent(Agent):
                     raise
             else:
                 return replace(answer, usage=summed(choice, answer.usage, failed))
+        if _may_be_workers_fault(failed):
+            suspect_worker(WHOLE_TASK, _reasons_of(failed))
         raise verdict(failed)
 
     @override
@@ -109,19 +113,31 @@ def verdict(failed: Sequence[Failed]) -> AgentError | ModelUnavailable:
     pay for that answer again.
     """
     waiting = [error for _, error in failed if isinstance(error, ModelUnavailable)]
-    answered = any(isinstance(e, AgentError) and not isinstance(e, CallFailed) for _, e in failed)
     usage = spent(failed)
-    if waiting and not answered and usage is None:
+    if waiting and not _has_answer(failed) and usage is None:
         # A usage limit pauses the job only if no other provider can be back sooner.
         def pause_seconds(error: Exception) -> float:
             return error.seconds if isinstance(error, Paused) else 0.0
 
         return min(waiting, key=pause_seconds)
-    reasons = "; ".join(f"{choice.name}: {error.reason[: MAX_REASON_CHARS // 2]}" for choice, error in failed)
     may_pass = bool(waiting) or any(isinstance(e, AgentError) and e.retryable for _, e in failed)
-    last = AgentError(f"none of the role's providers could do it: {reasons}", retryable=may_pass)
+    last = AgentError(f"none of the role's providers could do it: {_reasons_of(failed)}", retryable=may_pass)
     last.usage = usage
     return last
+
+
+def _has_answer(failed: Sequence[Failed]) -> bool:
+    return any(not isinstance(error, CallFailed | ModelUnavailable) for _, error in failed)
+
+
+def _may_be_workers_fault(failed: Sequence[Failed]) -> bool:
+    calls = (error for _, error in failed if isinstance(error, CallFailed))
+    lacks_access = any(call.failure is Failure.KEY or call.is_unreachable for call in calls)
+    return lacks_access and not _has_answer(failed)
+
+
+def _reasons_of(failed: Sequence[Failed]) -> str:
+    return "; ".join(f"{choice.name}: {error.reason[: MAX_REASON_CHARS // 2]}" for choice, error in failed)
 
 
 def summed(choice: Choice, usage: Usage | None, failed: Sequence[Failed]) -> Usage | None:

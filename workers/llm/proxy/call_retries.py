@@ -1,5 +1,6 @@
 """Retries the requests of one agent while no call can be made, and keeps the cause for its user to see."""
 
+import asyncio
 import time
 from collections.abc import Awaitable, Callable
 
@@ -14,6 +15,8 @@ WAIT_SECONDS = 240.0
 """Maximum time that a request waits until a call can be made. After that, its agent retries."""
 SILENT_SECONDS = 30.0
 """Time after which a silent server is reported as the cause of a wait."""
+RECONNECT_SECONDS = 10.0
+"""Time for which an agent that has had a reply tries to connect again, before its task moves."""
 _PAUSES = (0.2, 5.0)
 
 Report = Callable[[str], Awaitable[None]]
@@ -28,6 +31,7 @@ class Waits:
         self._seconds = seconds
         self._relocation = current_relocation()
         self._has_reply = False
+        self._unreachable_since: float | None = None
         self._receivers: set[HttpReceiver] = set()
         self._last: CallFailed | Unavailable | None = None
         """The latest failure. It is kept until a reply comes, to explain waits between requests."""
@@ -35,7 +39,7 @@ class Waits:
     @property
     def cause(self) -> str:
         """Why the agent waits; empty if it does not."""
-        if self._last is not None and not any(receiver.has_begun for receiver in self._receivers):
+        if self._last is not None and not self._is_receiving:
             last = self._last
             if isinstance(last, CallFailed):
                 return last.reason
@@ -49,15 +53,14 @@ class Waits:
         """Make a call, again and again until one succeeds or the agent has got a part of the reply.
 
         Raises:
-            Outage: the agent has not reached the server yet, and another worker can try.
+            Outage: this worker can't reach the server, and another one can try.
         """
 
         def should_retry(error: CallFailed | Unavailable) -> bool:
             if isinstance(error, Paused) or (receiver.is_gone() and isinstance(error, Unavailable)):
                 return False
-            is_unreached = isinstance(error, CallFailed) and error.is_unreachable and not self._has_reply
-            if is_unreached and self._relocation.is_possible:
-                raise Outage("model server", error.reason, "Check this worker's network") from error
+            if isinstance(error, CallFailed):
+                self._check_connection(error)
             # A long line is only the effect of a rate limit: the server's own words explain more.
             if not (isinstance(error, LineTooLong) and type(self._last) is ModelUnavailable):
                 self._last = error
@@ -70,4 +73,21 @@ class Waits:
             self._receivers.discard(receiver)
         self._last = None
         self._has_reply = True
+        self._unreachable_since = None
         return reply
+
+    def _check_connection(self, error: CallFailed) -> None:
+        """Raise `Outage` if the task should move. Its agent then ends, and continues from its draft."""
+        if not error.is_unreachable:
+            self._unreachable_since = None
+            return
+        now = asyncio.get_running_loop().time()
+        if self._unreachable_since is None:
+            self._unreachable_since = now
+        may_reconnect = self._has_reply and now - self._unreachable_since < RECONNECT_SECONDS
+        if self._relocation.is_possible and not (may_reconnect or self._is_receiving):
+            raise Outage("model server", error.reason, "Check this worker's network") from error
+
+    @property
+    def _is_receiving(self) -> bool:
+        return any(receiver.has_begun for receiver in self._receivers)

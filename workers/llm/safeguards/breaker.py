@@ -4,6 +4,8 @@ CLOSED: calls go through. If most recent requests have failed, the last `thresho
 no call is made for `open_seconds`. Then it is HALF_OPEN: one call, of the whole fleet, is let through as a
 probe; its outcome closes the breaker, or opens it again. An agent's probe has succeeded once its reply
 begins. A probe whose process died is given up after the probe's own deadline. (M. Nygard, Release It!, 2007.)
+
+One worker's broken network can open the breaker, so a task that has moved gets a probe of its own.
 """
 
 import asyncio
@@ -29,6 +31,7 @@ from codeconvoy.workers.llm.provider import (
 from codeconvoy.workers.llm.safeguards.recent_requests import RecentRequests
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
+from codeconvoy.workers.relocation import claim_probe
 
 FAILURES = 3
 OPEN_SECONDS = 30.0
@@ -201,7 +204,8 @@ class BreakingProvider(ProviderWrapper):
         wait, began, state = await self._states.change(
             self._key, lambda state, now: self._admitted(state, now, request.deadline_seconds)
         )
-        if wait > 0:
+        may_probe = claim_probe(self._key)
+        if wait > 0 and not may_probe:
             raise CircuitOpen(self._key, wait, state)
         if state.opened_at is not None and request.forwarded is not None:
             receiver = _ProbeReceiver(request.forwarded.receiver, partial(self._note, began, None))

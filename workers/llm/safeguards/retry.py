@@ -30,6 +30,7 @@ from codeconvoy.workers.llm.provider import (
     ProviderWrapper,
     Reply,
 )
+from codeconvoy.workers.relocation import current_relocation
 
 ATTEMPTS = 3
 """The most HTTP requests of one logical call."""
@@ -84,10 +85,16 @@ class RetryingProvider(ProviderWrapper):
             ModelUnavailable: the model has no room for this fleet now: the task waits.
             CallFailed: the last attempt's failure, with how often it came in a row.
         """
-        reasons: list[str] = []
+        failures: list[CallFailed] = []
         try:
-            return await self._tried(request, reasons)
+            return await self._tried(request, failures)
+        except ModelUnavailable as unavailable:
+            # These attempts may have opened the breaker. After a wait, a probe would open it again.
+            if failures and failures[-1].is_unreachable and current_relocation().is_possible:
+                raise failures[-1] from unavailable
+            raise
         except CallFailed as failed:
+            reasons = [failure.reason for failure in failures]
             if (times := len(list(takewhile(failed.reason.__eq__, reversed(reasons))))) > 1:
                 failed.append(f", {times} times")
             if failed.failure is Failure.RATE_LIMITED and failed.retryable:
@@ -95,7 +102,7 @@ class RetryingProvider(ProviderWrapper):
                 raise ModelUnavailable(failed.server, failed.cause, remedy) from failed
             raise
 
-    async def _tried(self, request: Call, reasons: list[str]) -> Reply:
+    async def _tried(self, request: Call, failures: list[CallFailed]) -> Reply:
         clock = asyncio.get_running_loop().time
         ends = clock() + request.deadline_seconds
 
@@ -113,6 +120,6 @@ class RetryingProvider(ProviderWrapper):
                         raise CallFailed(Failure.TIMEOUT, "no reply within the deadline", server=self.name)
                     return await self._provider.call(replace(request, deadline_seconds=left))
                 except CallFailed as failed:
-                    reasons.append(failed.reason)
+                    failures.append(failed)
                     raise
         raise AssertionError("it returns or raises")

@@ -10,7 +10,7 @@ import pytest
 from prometheus_client import CollectorRegistry
 from redis.asyncio import Redis
 
-from codeconvoy.schemas.errors import AgentError, OverBudget, Unavailable
+from codeconvoy.schemas.errors import AgentError, OverBudget, Relocated, Unavailable
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.agents.contract import Answer, Context, Edits
 from codeconvoy.workers.agents.model.agent import ModelAgent
@@ -28,6 +28,7 @@ from codeconvoy.workers.llm.safeguards.chain import Chain, Switch
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineState, Rates
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
+from codeconvoy.workers.relocation import FailedTry, Relocation, relocatable
 from tests.support.agents import contexts
 from tests.support.models.model_replies import BAD, FILLED, GOOD, MERGED, OUTSIDE, WANTED
 from tests.support.models.scripted_provider import clock, virtually
@@ -53,7 +54,7 @@ class Model:
         async with asyncio.timeout(request.deadline_seconds):
             await asyncio.sleep(self.seconds)
         if isinstance(said, CallFailed):
-            raise CallFailed(said.failure, said.reason)
+            raise CallFailed(said.failure, said.reason, is_sent=said.is_sent)
         text, stop = (said, Stop.FINISHED) if isinstance(said, str) else said
         return reply_of(self.name, request, text, stop, (10, 4, 1), "")
 
@@ -342,3 +343,46 @@ def test_failovers_are_counted_and_a_key_that_is_wrong_is_said_once(caplog: pyte
     ]
     labels = {"provider": "openai:m", "following": "anthropic:n", "why": "key"}
     assert registry.get_sample_value("convoy_provider_failovers_total", labels) == 3
+
+
+REFUSED_KEY = CallFailed(Failure.KEY, "no")
+NO_ROUTE = CallFailed(Failure.CONNECTION, "no route", is_sent=False)
+
+
+@pytest.mark.parametrize(
+    ("steps", "raised"),
+    [
+        ((REFUSED_KEY, REFUSED_KEY), Relocated),
+        ((DOWN, NO_ROUTE), Relocated),
+        ((DOWN, DOWN), AgentError),
+        ((REFUSED_KEY, BAD), AgentError),
+    ],
+)
+def test_a_task_moves_if_its_worker_lacks_access_and_no_provider_has_answered(steps, raised):
+    async def go():
+        with relocatable(Relocation(other_workers=lambda: ["other"])), pytest.raises(raised):
+            await fleet(*map(always, steps)).agent().work(contexts.edit())
+
+    virtually(go)
+
+
+@pytest.mark.parametrize("is_outage", [False, True])
+def test_a_breaker_that_one_worker_has_opened_keeps_no_task_from_the_next_worker(is_outage):
+    async def go():
+        made = fleet(always(NO_ROUTE))
+        [model] = made.models
+        for pause in (0, OPEN_SECONDS):  # the second task is the probe, and opens the breaker again
+            await asyncio.sleep(pause)
+            with relocatable(Relocation(other_workers=lambda: ["other"])), pytest.raises(Relocated):
+                await made.agent().work(contexts.edit())
+        model.asked.clear()
+        with relocatable(Relocation([FailedTry("first", "host", "the task", 1)])):
+            if is_outage:
+                with pytest.raises(ModelUnavailable):
+                    await made.agent().work(contexts.edit())
+            else:
+                model.does = always(GOOD)
+                assert (await made.agent().work(contexts.edit())).files == WANTED
+        assert len(model.asked) == 1
+
+    virtually(go)

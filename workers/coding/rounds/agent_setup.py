@@ -297,7 +297,8 @@ class AgentRuns:
     async def _try_hooks(self, tree: SnapshotTree) -> None:
         """Try a job's hooks once, if the task could move. After the agent's turn, it would be too late."""
         task = self.task
-        if not (task.hooks and kind_of(task.work).is_authored):
+        kind = kind_of(task.work)
+        if not (task.hooks and (kind.is_authored or kind.extends_held)):
             return
         is_due = task.job_id not in self.tools.tried_hooks and current_relocation().is_possible
         if is_due or has_failed_elsewhere(HOOKS_STEP):

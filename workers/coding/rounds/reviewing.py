@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from codeconvoy.schemas import decoding
-from codeconvoy.schemas.errors import BadInput, Outage
+from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.proposals import Proposed, StoredResult
@@ -91,7 +91,7 @@ async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Pr
 
 @dataclass(slots=True)
 class _Tester:
-    """One round of a tester. If its hooks meet an outage, its tests wait in a draft."""
+    """One round of a tester. If its hooks can't run, its tests wait in a draft."""
 
     runs: AgentRuns
     run: AgentRun
@@ -129,7 +129,7 @@ class _Tester:
             return tests
         try:
             collected, changed, refusal = await self.hooks.apply(checkout, collected)
-        except Outage:
+        except (ConvoyError, OSError):  # the task may wait, move or be repeated
             await self._store_draft(tests)
             raise
         await asyncio.to_thread(checkout.write_edits, changed)

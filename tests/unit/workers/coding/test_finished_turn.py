@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.errors import Outage
+from codeconvoy.schemas.errors import NoSandbox, Outage
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck
 from codeconvoy.workers.coding.rounds.reviewing import _Tester
 from tests.support.agents.agent_rounds import Agent
@@ -38,7 +38,10 @@ def test_the_same_round_goes_on_without_its_agent(tmp_path, next_round, turns):
 
 
 @pytest.mark.extended
-def test_a_tester_waits_for_its_hooks_and_keeps_its_tests(tmp_path):
+@pytest.mark.parametrize(
+    "error", [Outage("package index", "it is down", "Wait"), NoSandbox("none", "Install it"), OSError()]
+)
+def test_a_tester_that_waits_or_moves_for_its_hooks_keeps_its_tests(tmp_path, error):
     agent = Agent(tmp_path)
     agent.do_round(lambda root: (root / "b.py").write_text("x = 2\n"))
     held = SimpleNamespace(proposed=agent.former.proposal.payload)
@@ -59,8 +62,8 @@ def test_a_tester_waits_for_its_hooks_and_keeps_its_tests(tmp_path):
         tester = _Tester(runs, run, held, SimpleNamespace(apply=apply), initial, ("test_*",))
         return asyncio.run(tester.complete("Add tests"))
 
-    down = AsyncMock(side_effect=Outage("package index", "it is down", "Wait"))
-    with pytest.raises(Outage):
+    down = AsyncMock(side_effect=error)
+    with pytest.raises(type(error)):
         deliver(lambda root: (root / "test_b.py").write_text("import b\n"), down)
     paid = []
     hooks = AsyncMock(side_effect=lambda checkout, collected: (collected, (), None))

@@ -8,17 +8,21 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import Relocated
-from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.tasks import AddTestsWork, EditWork
+from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns
 from codeconvoy.workers.relocation import Relocation, relocatable
 from tests.support.worlds.task_world import a_task
 
+TESTS = AddTestsWork(held=HeldProposal(proposal=0, snapshot=0), writes=(), test_directory="")
 
-def test_the_hooks_are_tried_until_a_task_stays(monkeypatch):
+
+@pytest.mark.parametrize("work", [EditWork(), TESTS], ids=["author", "tester"])
+def test_the_hooks_are_tried_until_a_task_stays(monkeypatch, work):
     trial = AsyncMock(side_effect=["tool: not found", "tool: not found", ""])
     monkeypatch.setattr(HookRunner, "_find_problem", trial)
-    task = replace(a_task(EditWork()), hooks="tool")
+    task = replace(a_task(work), hooks="tool")
     runs = SimpleNamespace(task=task, commands=None, tools=SimpleNamespace(tried_hooks={}))
 
     def start():

@@ -233,7 +233,7 @@ class Gate:
         checked = await run_last_check(run, head.changes, seconds, control, is_flaky=head.gate.flaky > 0)
         if checked.passed:
             note_success(_check_step(head))
-        elif may_be_workers_fault(checked):
+        elif may_be_workers_fault(checked) or runs[-1].may_lack_tool:  # a control run may not need the tool
             self._suspect_runner(head, runs[-1])
         is_excused = work.may_excuse and checked.effect is Effect.NO_WORSE
         await self._record_head(head, runs[-1], is_excused=is_excused)

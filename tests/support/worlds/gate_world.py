@@ -24,6 +24,7 @@ from codeconvoy.workers.gate.checker import CheckRequest
 from codeconvoy.workers.gate.evidence import CheckRun
 from codeconvoy.workers.gate.gate import Gate
 from codeconvoy.workers.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.result.last_check import ReadControl
 from codeconvoy.workers.runner.executor import RunnerTasks
 from tests.simulation.loop import SimulationLoop
 from tests.support.fakes.workspaces import NAME
@@ -83,7 +84,7 @@ class GateWorld(TaskWorld):
             assert not self.loop.run_until_complete(self.handle(self.executor, self.first_task()))
             self.merge()
 
-    def last_check(self, **work: bool) -> Checked:
+    def last_check(self, control: ReadControl | None = None, **work: bool) -> Checked:
         """Run the check with which a job ends."""
         task = replace(
             gate_task(NAME, "j", Queued(task_id="check", round=1, proposal=0)),
@@ -91,7 +92,7 @@ class GateWorld(TaskWorld):
             after=self.log.workspace.changes,
         )
         head = asyncio.run(self.log.view(NAME))
-        return self.loop.run_until_complete(self.gate.check_head(head, task, task.work))
+        return self.loop.run_until_complete(self.gate.check_head(head, task, task.work, control=control))
 
     def blamed(self) -> set[str]:
         """Return the tasks that the gate has sent back."""

@@ -1,11 +1,14 @@
 """The gate tries another runner only if its control run fails, or a program is missing."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 
 from codeconvoy.schemas.errors import Relocated
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.gate.evidence import CheckRun
 from codeconvoy.workers.relocation import FailedTry, Relocation, relocatable
+from codeconvoy.workers.result.last_check import Control
 from tests.support.worlds.gate_world import GateWorld
 
 
@@ -61,3 +64,25 @@ def test_a_tool_that_only_the_change_needs_is_looked_for_on_another_runner(other
     with relocatable(Relocation([failed], lambda: ["first"], reported.append)):
         world.drain()
     assert (world.blamed(), reported) == ((set(), [failed]) if other_has_tool else ({"t"}, []))
+
+
+@pytest.mark.parametrize(
+    ("status", "control_outcome"), [(3, CheckOutcome.FAILED), (127, CheckOutcome.PASSED)]
+)
+def test_a_last_check_leaves_a_runner_without_its_tool(status, control_outcome):
+    world = GateWorld({"a": b""})
+    world.queue("t", {"a": b"fine"})
+    world.drain()
+    world.interfere = AsyncMock(return_value=CheckRun(CheckOutcome.FAILED, "no tool", exit_code=status))
+    control = AsyncMock(return_value=Control(AsyncMock(return_value=CheckRun(control_outcome)), (), True))
+    first = Relocation(other_workers=lambda: ["other"])
+    with relocatable(first), pytest.raises(Relocated):
+        world.last_check(control, is_fresh=True)
+    assert world.state.red is None
+
+    world.interfere = None
+    failed = FailedTry("first", "host", first.suspicion.step, 1)
+    reported = []
+    with relocatable(Relocation([failed], on_success=reported.append)):
+        assert world.last_check(control, is_fresh=True).passed
+    assert reported == [failed]

@@ -1,16 +1,19 @@
 """Running tests and checks on snapshots of a real repository, in the sandbox."""
 
 import asyncio
+from functools import partial
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
+from codeconvoy.schemas.errors import Relocated
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Work
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.relocation import Relocation, relocatable
 from codeconvoy.workers.runner.executor import RunnerTasks
 from codeconvoy.workers.runner.sandbox_tasks import SandboxTasks
 from tests.support.samples.git_repos import repository
@@ -141,3 +144,20 @@ def test_a_change_is_judged_also_if_not_every_snapshot_can_be_prepared(
     made = run(tmp_path, edits, RunWork(command=COMMAND, subjects=("a.py",), prepare=prepare))
     assert isinstance(made.result, Tested)
     assert made.result.outcome == "regressed", made.result.detail
+
+
+@pytest.mark.parametrize("kind", [CheckWork, partial(RunWork, subjects=())], ids=["last check", "tests"])
+@pytest.mark.parametrize("command", ["absent-tool || exit 3", "test ! -e new || absent-tool"])
+def test_a_task_leaves_a_runner_that_lacks_a_tool(tmp_path, kind, command):
+    with relocatable(Relocation(other_workers=lambda: ["other"])), pytest.raises(Relocated):
+        run(tmp_path, {"new": b"", "test_a.py": TEST}, kind(command=f"({command}) && python3 -m unittest"))
+
+
+def test_a_failure_that_the_change_causes_stays_on_its_runner(tmp_path):
+    edits = {"new": b"", "test_a.py": TEST}
+    with relocatable(Relocation(other_workers=lambda: ["other"])):
+        checked = run(tmp_path / "1", edits, CheckWork(command="test ! -e new")).result
+        tested = run(
+            tmp_path / "2", edits, RunWork(command=f"test ! -e new && {COMMAND}", subjects=())
+        ).result
+    assert (checked.passed, tested.outcome) == (False, "regressed")

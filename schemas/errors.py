@@ -67,6 +67,13 @@ class Forbidden(Unavailable):
     """The broker's ACLs or policies forbid a request, so repeating it does not help."""
 
 
+class TooManyJobs(Unavailable):
+    """A job that the fleet starts by itself waits until another job of its owner has ended."""
+
+    def __init__(self, owner: str) -> None:
+        super().__init__("fleet", f"{owner!r} has reached CONVOY_MAX_OPEN_JOBS", "See: convoy jobs")
+
+
 class NotStarted(Unavailable):
     """Work could not start on this worker. Another worker shows whether the fault is this one's."""
 

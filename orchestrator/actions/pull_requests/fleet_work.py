@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.job_facts import PullReported, Submission
 from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
 from codeconvoy.schemas.pull_records import PullReport
@@ -141,8 +141,7 @@ class FleetPullWork(PolledFleet):
         bounds = self._fleet.settings.bounds
         bounds.check(spec)
         if spec.group is None and not bounds.has_room(await self._jobs.open_jobs(spec.owner)):
-            reason = f"{spec.owner!r} has reached CONVOY_MAX_OPEN_JOBS"
-            raise Unavailable("fleet", reason, "The fix starts when one of those jobs has ended")
+            raise TooManyJobs(spec.owner)
         spec = replace(
             record.with_rest(upkeep, spec),
             pull_request=replace(

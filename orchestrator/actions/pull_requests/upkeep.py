@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, read_failure
 from codeconvoy.orchestrator.actions.pull_requests.observing import ObservedPull, ServerTips, as_seen, observe
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.job_spec import SentFeedback
 from codeconvoy.schemas.pull_records import (
     CiOutcome,
@@ -168,6 +168,8 @@ class PullVisit:
         except BadInput as error:
             reason = f"no agent could start: {error.reason}. {error.remedy}"
             return PullStep(PullStage.PERSON, reason, stopped=reason)
+        except TooManyJobs as full:  # the step keeps its action, so the request for it stays open
+            return dataclasses.replace(step, detail=f"{full.reason}. {full.remedy}")
         return step
 
     async def _feedback(self, forge: Forge, observed: ObservedPull, request: OpenRequest) -> Feedback:

@@ -1,6 +1,8 @@
 """Jobs with a pull request, on a fleet in memory and a stub of GitHub."""
 
+import asyncio
 import dataclasses
+import itertools
 import os
 from unittest.mock import patch
 
@@ -11,6 +13,7 @@ from codeconvoy.orchestrator.actions.pull_requests.ending import PullEnding
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.fleet_work import FleetPullWork
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
+from codeconvoy.orchestrator.actions.pull_requests.polls import HostPolls
 from codeconvoy.orchestrator.actions.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.schemas import ids
@@ -19,10 +22,12 @@ from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, PullReported
 from codeconvoy.schemas.job_spec import Budget, CiSpec, GroupSpec, PullRequestSpec
 from codeconvoy.schemas.pull_records import PullReport, PullRequestState, PullStage
 from codeconvoy.workers.agents.contract import Edits, FileEdit
+from codeconvoy.workers.roles.bounds import JobBounds
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.forge_stub import Failure, Reply
 from tests.support.servers.github_stub import github_stub
+from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.daily_jobs import daily_jobs, texts_of
 
 pytestmark = pytest.mark.node
@@ -417,6 +422,43 @@ def test_no_fix_starts_once_the_operator_has_forbidden_ci(jobs):
         start_fix(jobs, job, allow_ci=False)
     jobs.wait(jobs.fleet.settle())
     assert list(jobs.wait(jobs.fleet.jobs().summaries())) == [job.job_id]
+
+
+def test_a_fix_waits_for_room_among_the_open_jobs_of_its_owner(jobs, github, server):
+    job = jobs.end_of(jobs.submit("a.txt", owner="ann", **WITH_CI))
+    branch = job.published.branch
+    github.statuses[git(server, "rev-parse", branch)] = [{"context": "test", "state": "failure"}]
+    fleet = jobs.fleet.connect()
+    settings = dataclasses.replace(fleet.settings, bounds=JobBounds(open_jobs=1))
+    work = FleetPullWork(dataclasses.replace(fleet, settings=settings), os.environ)
+    minutes = itertools.count()
+    may_end = asyncio.Event()
+    has_begun = asyncio.Event()
+
+    async def write(context):
+        has_begun.set()
+        await may_end.wait()
+        return Edits((FileEdit(context.task.path, b"fixed"),))
+
+    async def poll():
+        async with asyncio.timeout(WAIT_SECONDS):
+            await has_begun.wait()
+        now = fleet.now() + 60_000 * next(minutes)
+        await HostPolls(work, lambda: now, str).poll([await work.current(job.spec.workspace)])
+        return await work.current(job.spec.workspace)
+
+    jobs.write = write
+    other = jobs.submit("b.txt", owner="ann", workspace="other")
+    for _ in range(3):  # the checks have to settle first
+        record = jobs.wait(poll())
+    assert "'ann' has reached CONVOY_MAX_OPEN_JOBS" in record.report.detail
+    assert (record.report.stage, record.report.stopped, len(record.jobs)) == (PullStage.FIX, "", 1)
+
+    may_end.set()
+    jobs.end_of(other)
+    _, fix = jobs.wait(poll()).jobs
+    jobs.end_of(fix.job_id)
+    assert texts_of(server, branch)["a.txt"] == "fixed"
 
 
 def run_presented(jobs, path, **fields):

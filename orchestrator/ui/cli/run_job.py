@@ -1,11 +1,15 @@
 """Submits a job from a terminal, on a fleet that is started for it if none is running."""
 
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
 import typer
 from msgspec.structs import replace
 from rich.console import Console
 
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
+from codeconvoy.orchestrator.client.control import AttendedJob, JobControl
 from codeconvoy.orchestrator.client.pull_watch import CiState
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, Routine, counted, plain
@@ -20,6 +24,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     terminal_control,
     with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.git_outage import through_git_outage
 from codeconvoy.orchestrator.ui.cli.interrupts import attend
 from codeconvoy.orchestrator.ui.cli.own_fleet import FATES, Interrupted
 from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
@@ -74,7 +79,7 @@ def run_spec(
 
     with (
         Preamble(is_brief=has_live_view(output, is_verbose=is_verbose)) as preamble,
-        terminal_control(preamble.note).attend(spec, job_id) as job,
+        _attending(terminal_control(preamble.note), spec, job_id) as job,
     ):
         ended, ci = with_fleet(work, prepares=True)
         if offers_review:
@@ -111,7 +116,7 @@ def run_continuation(continuation: Continuation, output: Output, *, is_verbose: 
 
 def submit_detached(spec: JobSpec, output: Output) -> None:
     control = terminal_control()
-    with control.attend(spec) as job:
+    with _attending(control, spec) as job:
         job_id, workspace = control.detach(job)
     job_preview = job.preview
     assert job_preview is not None, "the job is new"
@@ -132,6 +137,16 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
         if FATES[job.fleet_kind] is not Interrupted.GOES_ON:
             stderr().print(f"Watch it: convoy watch {job_id[:SHORT_ID]}. Stop the fleet: convoy down")
         stdout().print(job_id)
+
+
+@contextmanager
+def _attending(control: JobControl, spec: JobSpec, job_id: str = "") -> Iterator[AttendedJob]:
+    with ExitStack() as stack:
+
+        def enter() -> AttendedJob:
+            return stack.enter_context(control.attend(spec, job_id))
+
+        yield through_git_outage(enter, spec, control.settings.cache, control.on_note)
 
 
 async def _carries(fleet: Fleet, job_id: str) -> bool:

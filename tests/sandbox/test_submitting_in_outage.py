@@ -1,0 +1,48 @@
+"""`convoy submit` waits for a git host, unless the address may be wrong."""
+
+import json
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from codeconvoy.orchestrator.ui.cli import git_outage
+from codeconvoy.schemas.errors import Unreachable
+from tests.support.agents.agent_roles import SED_ROLE, sed
+from tests.support.processes.fleets import CORE
+from tests.support.samples.git_repos import repository
+from tests.support.servers.forge_stub import TOKEN, Failure, Reply
+from tests.support.servers.github_stub import github_stub
+from tests.support.worlds.hosted_fleet import HostedFleet
+
+
+@pytest.mark.node
+def test_a_submission_waits_only_for_an_address_that_has_worked(redis_server, tmp_path, monkeypatch):
+    config = tmp_path / "gitconfig"
+    config.write_text(f"[http]\nextraHeader = Authorization: Bearer {TOKEN}\n")
+    environment = {"no_proxy": "127.0.0.1", "GIT_CONFIG_GLOBAL": str(config)}
+    with (
+        github_stub(tmp_path) as host,
+        HostedFleet(redis_server, tmp_path, roles=SED_ROLE, environment=environment) as fleet,
+    ):
+        fleet.share(*CORE, "sed")
+        repository(host.root / "acme" / "shop", {"a.txt": b"a"}, bare=True)
+        job = tmp_path / "job.yaml"
+        job.write_text(json.dumps({"repository": f"{host.url}/acme/shop.git", "tasks": [sed("touch b")]}))
+        outage = Failure("GET .*/info/refs", Reply(503, b""), 100)
+        recovering = SimpleNamespace(monotonic=time.monotonic, sleep=lambda _: host.failures.clear())
+        monkeypatch.setattr(git_outage, "time", recovering)
+
+        host.failures.append(outage)
+        unknown = fleet.convoy("submit", str(job))
+        assert (unknown.out, "503" in unknown.err) == ("", True)
+
+        host.failures.clear()
+        fleet.convoy("submit", str(job), "--dry-run").good()
+        host.failures.append(outage)
+        with monkeypatch.context() as patch:
+            patch.setattr(Unreachable, "patience", 0)
+            assert fleet.convoy("submit", str(job)).err == unknown.err
+        known = fleet.convoy("submit", str(job)).good()
+        assert "for the git host" in known.err
+        assert fleet.ended(known.out.strip()).published

@@ -79,6 +79,7 @@ nav:
       - reference/roles.md
       - reference/checkouts.md
       - reference/metrics.md
+      - reference/compatibility.md
       - reference/glossary.md
   - Design:
       - design/architecture.md

@@ -1,7 +1,7 @@
 """Names the build of codeconvoy that is installed.
 
-Every commit is a release, and an image is built without git. So the name is derived from the files: it is
-the same for a clone, a wheel and an image of one commit.
+Several commits share a version, and an image is built without git. So the name is derived from the files: it
+is the same for a clone, a wheel and an image of one commit.
 """
 
 import os
@@ -18,7 +18,7 @@ _SUFFIXES = (".py", ".toml", ".avsc", ".lock", ".html", ".css", ".js")
 
 @cache
 def build_name() -> str:
-    """Return the version number with a digest of the source, such as `0.1.0+5c1e09ab77d2`."""
+    """Return the version number with a digest of the source, such as `0.2.0+5c1e09ab77d2`."""
     digest = sha256()
     for path in source_files():
         digest.update(sha256(Path(path).read_bytes()).digest())

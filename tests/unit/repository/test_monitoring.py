@@ -118,7 +118,7 @@ def test_the_page_lists_every_metric(exposed: str) -> None:
     listed = re.findall(r"^\| `(convoy_\w+)` ", PAGE.read_text(), re.MULTILINE)
     deprecated = set(re.findall(r"^# HELP (\w+) Deprecated", exposed, re.MULTILINE))
     assert sorted(listed) == sorted(known(exposed) - deprecated)
-    assert deprecated <= names_in((ROOT / "docs" / "guides" / "upgrading.md").read_text())
+    assert deprecated <= names_in((ROOT / "docs" / "reference" / "compatibility.md").read_text())
 
 
 def queries() -> Iterator[str]:

@@ -15,6 +15,7 @@ from tests.support.pages import ROOT
 
 TOP = ("schemas", "workers", "orchestrator")
 _PINNED = re.compile(r"^([A-Za-z0-9._-]+)==(\S+) (?:; .* )?\\$", re.M)
+_OWN_VERSION = re.compile(r'(?:codeconvoy(?:-agents)?:|\b(?:version|appVersion)"?: "?)(\d+\.\d+\.\d+)')
 
 
 def project() -> dict[str, Any]:
@@ -75,7 +76,19 @@ def test_the_licence_is_the_whole_one() -> None:
     assert "END OF TERMS AND CONDITIONS" in licence
 
 
-def test_the_version_is_in_the_changelog() -> None:
-    version = project()["project"]["version"]
-    changelog = (ROOT / "CHANGELOG.md").read_text()
-    assert f"\n## {version}\n" in changelog
+def test_the_changelog_begins_with_the_version() -> None:
+    versions = re.findall(r"^## (.*)", (ROOT / "CHANGELOG.md").read_text(), re.M)
+    assert versions[0] == project()["project"]["version"]
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "deploy/compose.yaml",
+        "deploy/helm/codeconvoy/Chart.yaml",
+        "docs/guides/kubernetes.md",
+        "orchestrator/ui/mcp/plugin/.claude-plugin/plugin.json",
+    ],
+)
+def test_a_file_that_repeats_the_version_agrees_with_pyproject(path: str) -> None:
+    assert set(_OWN_VERSION.findall((ROOT / path).read_text())) == {project()["project"]["version"]}

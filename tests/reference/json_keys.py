@@ -25,6 +25,7 @@ from codeconvoy.schemas import (
     job_updates,
     messages,
     problems,
+    project_setup,
     pull_records,
     results,
 )
@@ -166,6 +167,14 @@ class PrepareRun(Shape, source=state.PrepareRun):
     number = "The number of the run within the job, from 1."
     task_id = "The task for which it ran."
     round = "The round of that task."
+
+
+class CheckCounts(Shape, source=project_setup.CheckCounts):
+    """The tests in a check's report."""
+
+    passed = "The number of passed tests."
+    failed = "The number of failed tests."
+    skipped = "The number of skipped tests."
 
 
 class SkippedFile(Shape):

@@ -1194,7 +1194,9 @@ class TriedTarget(Shape):
     target: str = "Its path or URL."
     name: str = "The part of that which differs from the other targets."
     check: str = "Its check."
-    state: Literal["ready", "clean", "red", "unusable"] = "Agents would work only if it is `ready`."
+    state: Literal["ready", "clean", "red", "unusable", "setup"] = (
+        "Agents would work if it is `ready`. With `setup`, its settings would be looked for first."
+    )
     problems: int | None = "The number that the finder lists; null if that has not run."
     reason: str = "Why it is red or unusable."
 

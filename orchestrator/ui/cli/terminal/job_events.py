@@ -39,7 +39,7 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     after = view.job
     if after.imported is not None and (before is None or before.imported is None):
         files = f", {counted(len(after.imported.files), 'file')}" if after.imported.files else ""
-        if after.imported.start:
+        if after.imported.start and not (after.spec and after.spec.setup):  # a setup has no branch
             yield plain(after.imported.start)
         if after.imported.behind:
             yield plain(after.imported.behind)

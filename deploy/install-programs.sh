@@ -5,12 +5,15 @@ set -euo pipefail
 
 # The package for apt-get, dnf and pacman, if it is not named like its program.
 declare -A PACKAGES=(
+    [bundle]="ruby-bundler rubygem-bundler ruby-bundler"
     [bwrap]="bubblewrap bubblewrap bubblewrap"
     [cargo]="cargo cargo rust"
     [g++]="g++ gcc-c++ gcc"
     [initdb]="postgresql postgresql-server postgresql"
     [javac]="default-jdk-headless java-latest-openjdk-devel jdk-openjdk"
+    [mariadb-install-db]="mariadb-server mariadb-server mariadb"
     [mvn]="maven maven maven"
+    [php]="php-cli php-cli php"
     [redis-server]="redis-server redis valkey"
     [ssh-keygen]="openssh-client openssh-clients openssh"
     [venv]="python3-venv python3 python"

@@ -9,7 +9,7 @@ class ServiceSpec(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """A server that runs beside each agent and each check, on the loopback of their sandbox."""
 
     preset: str = ""
-    """A ready-made service: `postgres` or `redis`. Without `start`, the default is the service's name."""
+    """`postgres`, `mariadb`, `mysql` or `redis`. Without `start`, the default is the service's name."""
     start: str = ""
     """A shell command that runs the server."""
     ready: str = ""

@@ -5,6 +5,8 @@ import sys
 
 from codeconvoy.schemas.errors import Unavailable
 
+MYSQL_SOCKET_INSIDE = "/tmp/mysql.sock"
+"""The socket of a sandbox's first MariaDB service."""
 LIBRARY_INSIDE = "/codeconvoy"
 """The folder in which a sandbox has the files that codeconvoy gives it."""
 

@@ -48,6 +48,7 @@ DEPEND_ON_THE_USER = {
     ),
     "test_services.py": (
         "test_each_sandbox_has_a_postgres_of_its_own_on_the_same_port",
+        "test_mariadb_has_the_projects_databases_and_takes_any_login",
         "test_what_a_service_writes_to_the_checkout_stays_with_it",
         "test_services_count_against_the_memory_of_their_sandbox",
     ),
@@ -79,6 +80,7 @@ def test_the_ordinary_user_has_no_privileges():
     assert "\nCapEff:\t0000000000000000\n" in status
 
 
+@pytest.mark.mariadb
 @pytest.mark.postgres
 def test_the_sandbox_holds_for_an_ordinary_user_too():
     tests = [f"{file}::{name}" for file, names in DEPEND_ON_THE_USER.items() for name in names]

@@ -86,6 +86,17 @@ SQL_USER=pg_reserved\nPGDATABASE=template1\nBROKEN=postgres://a:[b@localhost/c\n
     assert outcome.output.split() == ["ann", "bob", "postgres", "shop", "sums", "tests"]
 
 
+@pytest.mark.mariadb
+def test_mariadb_has_the_projects_databases_and_takes_any_login():
+    variables = {"TEST_URL": "mysql2://ann:secret@mysql:3307/my-shop", "DB_DATABASE": "other"}
+    sql = "create table t (a text); insert into t values (database()); select a, charset(a), @@port from t"
+    by_name = f"mariadb -h mysql -u ann -pany my-shop -Nse '{sql}'"
+    by_usual_socket = "env -i $(which mariadb) -u root other -Nse 'select database()'"
+    command = f"{by_name} && {by_usual_socket} && echo $DATABASE_URL"
+    printed = output(command, {"mysql": ServiceSpec(variables=variables)})
+    assert printed.split() == ["my-shop", "utf8mb4", "3307", "other", "mysql://ann@127.0.0.1:3307/my-shop"]
+
+
 def test_redis_takes_the_port_and_the_password_of_its_url():
     service = ServiceSpec(variables={"CACHE": "redis://:p%40ss@localhost:6400/1"})
     code = """

@@ -14,11 +14,13 @@ from codeconvoy.workers.ecosystems.jvm import JVM
 from codeconvoy.workers.ecosystems.native import NATIVE
 from codeconvoy.workers.ecosystems.node import NODE
 from codeconvoy.workers.ecosystems.others import OTHERS
+from codeconvoy.workers.ecosystems.php import PHP
 from codeconvoy.workers.ecosystems.project import ProjectFiles, ProjectKind, Rank
 from codeconvoy.workers.ecosystems.python import PYTHON
+from codeconvoy.workers.ecosystems.ruby import RUBY
 from codeconvoy.workers.ecosystems.rust import RUST
 
-ECOSYSTEMS = (GO, RUST, JVM, PYTHON, NODE, NATIVE, OTHERS)
+ECOSYSTEMS = (GO, RUST, JVM, PYTHON, NODE, NATIVE, RUBY, PHP, OTHERS)
 _Entry = TypeVar("_Entry")
 _SIMPLE_COMMAND = re.compile(r"""(?:\w+=\S* )*((?:[^'"`()<>|;&#\\\n]|'[^']*'|"[^"]*")+)""")
 """Matches a command to which arguments can be appended. The group leaves out its variables."""
@@ -76,6 +78,13 @@ def command_for_some_tests(check: str, files: ProjectFiles) -> str:
                 if script and re.fullmatch(pattern, script[1]):
                     return f"{' && '.join(steps[:count])}{separator} {arguments}"
     return ""
+
+
+def find_watcher(check: str, files: ProjectFiles) -> tuple[str, str] | None:
+    """Return a command of a check that certainly waits for edits, and its option to run once, if any."""
+    with suppress(BadInput):  # a manifest that does not parse has no scripts
+        return next(iter(gather(lambda ecosystem: ecosystem.find_watchers(check, files))), None)
+    return None
 
 
 def default_inputs(command: str) -> tuple[str, ...]:

@@ -177,6 +177,8 @@ class Ecosystem:
     # Registries and mirrors
     registries: tuple[str, ...] = ()
     """The hosts from which the package managers download by default."""
+    archives: Mapping[str, str] = field(default_factory=dict)
+    """For each other host on which a registry keeps its packages, a pattern for their paths."""
     queries: tuple[str, ...] = ()
     """Ends of the paths at which a POST to a registry only reads."""
     settings_readers: Mapping[str, Callable[[ToolSettings], None]] = field(default_factory=dict)
@@ -213,6 +215,8 @@ class Ecosystem:
     """Variables that name a folder below the sandbox's home."""
     home_programs: tuple[str, ...] = ()
     """The folders of the home in which `prepare` installs programs."""
+    system_files: tuple[str, ...] = ()
+    """Globs of the paths outside of /usr that the system's installation needs."""
     version_managers: tuple[VersionManager, ...] = ()
     installations: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The folders that an installation needs beside `bin` and its libraries, by a file that identifies it."""
@@ -224,6 +228,8 @@ class Ecosystem:
     """Patterns for a command that runs tests, each with the arguments that make it run only some."""
     script_of: Callable[[str, ProjectFiles], tuple[str, str] | None] = lambda command, files: None
     """Return the project's script that a command runs, and the separator before further arguments for it."""
+    find_watchers: Callable[[str, ProjectFiles], Iterable[tuple[str, str]]] = lambda command, files: ()
+    """Yield the test runners that a command starts in watch mode, each with its option to run once."""
     failed_tests: tuple[str, ...] = ()
     """Patterns for a line of output that reports a failed test. The group is its name."""
     line_prefixes: tuple[str, ...] = ()

@@ -19,6 +19,8 @@ class Fault(Enum):
     """A shell or a build tool has given up before any test."""
     ENVIRONMENT = auto()
     """The tests need something that the user's shell has, a sandbox lacks, and no agent can add."""
+    WATCH_MODE = auto()
+    """A test runner has finished, and waits for edits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +76,8 @@ SYMPTOMS = (
     Symptom(
         Fault.CANNOT_START,
         r"^\S*python[\d.]*: No module named (\S+)$|ModuleNotFoundError: No module named ('\w+')"
-        r"|Cannot find (?:module|package) ('(?:@[\w.-]+/)?\w[\w.-]*['/])",
+        r"|Cannot find (?:module|package) ('(?:@[\w.-]+/)?\w[\w.-]*['/])"
+        r"|^Run `bundle install` to install missing gems|Failed opening required '\S*vendor/autoload\.php'",
         PACKAGE_REMEDY,
     ),
     Symptom(
@@ -116,7 +119,8 @@ SYMPTOMS = (
     Symptom(
         Fault.ENVIRONMENT,
         r"[Cc]onnection (?:to \S+ )?refused|ECONNREFUSED|\[Errno 111\]|Failed to connect to \S+ port"
-        r"|connection to server .* failed|Can't (?:connect to|reach) .*server|All connection attempts failed",
+        r"|connection to server .* failed|Can't (?:connect to|reach) .*server|All connection attempts failed"
+        r"|SQLSTATE\[HY000\] \[2002\]",
         "Each sandbox has its own localhost, without your servers. Start the server there: "
         "add [services.NAME] to convoy.toml, or `services` to the job file",
         "a server",
@@ -130,6 +134,12 @@ SYMPTOMS = (
         "Add {name} to the worker's CONVOY_SANDBOX_VARIABLES. "
         "If it is the address of a server, add [services.NAME] to convoy.toml instead",
         "the variable {name}",
+    ),
+    Symptom(
+        Fault.WATCH_MODE,
+        r"Wa(?:it|tch)ing for file changes\.\.\.$|\[mocha\] waiting for changes|^Watch Usage"
+        r"|^No tests found related to files changed since last commit",
+        "Put CI=true before the command, and leave out `watch`, --watch and --watchAll",
     ),
 )
 """The known symptoms, by priority: the first one that matches any line counts."""

@@ -188,6 +188,11 @@ JVM = Ecosystem(
     settings_readers={".m2/settings.xml": _read_maven},
     user_settings=(".m2/settings.xml",),
     prefix_variables=("JAVA_HOME", "MAVEN_HOME", "M2_HOME", "GRADLE_HOME"),
+    # Maven's settings.xml is left out: it may hold passwords.
+    system_files=(
+        *("/etc/java", "/etc/java*jdk*", "/etc/m2.conf"),
+        *("/etc/maven/m2.conf", "/etc/maven/logging", "/etc/maven/toolchains.xml"),
+    ),
     installations={
         "bin/java": ("conf", "jmods", "jre", "release"),
         "bin/m2.conf": ("boot", "conf/logging", "conf/toolchains.xml"),

@@ -9,7 +9,7 @@ from codeconvoy.workers.ecosystems.ecosystem import (
     Purpose,
     SettingsFile,
 )
-from codeconvoy.workers.ecosystems.node_projects import detect_node, script_of
+from codeconvoy.workers.ecosystems.node_projects import detect_node, find_watchers, script_of
 from codeconvoy.workers.ecosystems.node_settings import PNPM_LOGINS, PNPM_SETTINGS, read_npm, read_pnpm
 
 _PACKAGE = "package.json"
@@ -74,6 +74,7 @@ NODE = Ecosystem(
         r"(?:npx |\S*/)?mocha(?: .*)?": "--grep TEST_NAME",
     },
     script_of=script_of,
+    find_watchers=find_watchers,
     failed_tests=(
         r"not ok \d+ (?:- )?(?!.*# (?i:todo|skip))(.+)",  # TAP
         r"✖ (.+) \([\d.]+ms\)$",  # Node

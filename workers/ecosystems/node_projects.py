@@ -3,11 +3,12 @@
 import posixpath
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
 from codeconvoy.schemas.globs import matches
+from codeconvoy.workers.ecosystems.node_watching import certain_steps, option_to_run_once
 from codeconvoy.workers.ecosystems.project import REPORT_FILE, ProjectFiles, ProjectKind, Rank, Reporting
 
 _PACKAGE = "package.json"
@@ -34,6 +35,8 @@ _FLAGS = r"(?: (?!--(?:filter|scope|include|exclude|ignore|since|from|workspace=
 _TESTS_ALL_MEMBERS = re.compile(
     rf"(?:p?npm|yarn workspaces(?: foreach)?|turbo|lerna){_FLAGS}(?: run)?{_FLAGS} test{_FLAGS}"
 )
+_RUNS_SCRIPT = re.compile(r"(npm|pnpm|yarn|bun(?= run)) (?:run )?(\w[\w:.-]*)( .*)?")
+_MAX_NESTED_SCRIPTS = 3
 _KEEP_GOING = {
     r"npm (?!.* -- )(?:[^;|]* )?test(?: -\S+)*": "--",
     r"turbo (?:run )?test(?: --filter\S+)*": "--continue --env-mode=loose --",
@@ -82,6 +85,8 @@ def detect_node(files: ProjectFiles) -> ProjectKind | None:
     prefix = "CI=true " if _has_watching_tests(files, members) else ""
     check = _run(files, manager, members, "test", prefix)
     script = _script(files, _PACKAGE, "test")
+    if (steps := certain_steps(script)) and (once := option_to_run_once(steps[-1])):
+        check += f" -- {once}" if manager == "npm" else f" {once}"
     build = _run(files, manager, members, "build")
     kind = ProjectKind(
         name,
@@ -184,6 +189,36 @@ def _has_watching_tests(files: ProjectFiles, members: Mapping[str, Mapping[str, 
     manifests = (_PACKAGE, *members)
     words = {"test", *(word for path in manifests for word in _script(files, path, "test").split())}
     return any(_WATCHES.search(_script(files, path, name)) for path in manifests for name in words)
+
+
+def find_watchers(command: str, files: ProjectFiles, depth: int = 0) -> Iterator[tuple[str, str]]:
+    """Yield the runners that a command or its scripts start in watch mode, and their options to run once."""
+    if depth > _MAX_NESTED_SCRIPTS:
+        return
+    here = files
+    for written in certain_steps(command):
+        step = written.strip("() ")
+        if step.startswith("cd "):
+            here = here.inside(posixpath.normpath(step.removeprefix("cd ")))
+        elif (option := option_to_run_once(step)) is not None:
+            yield step, option
+        else:
+            for script, package in _scripts_run_by(step, here):
+                yield from find_watchers(script, package, depth + 1)
+        if written.endswith(")"):
+            here = files
+
+
+def _scripts_run_by(step: str, files: ProjectFiles) -> Iterator[tuple[str, ProjectFiles]]:
+    """Yield the scripts that a command certainly runs, with their arguments, and their packages' files."""
+    own, _, passed = re.sub(r"^(?:\w+=\S* )*", "", step).partition(" -- ")
+    if own in (command.format("test") for command in _IN_EACH_MEMBER.values()):
+        for path in _members(files):
+            yield f"{_script(files, path, 'test')} {passed}", files.inside(posixpath.dirname(path))
+    elif match := _RUNS_SCRIPT.fullmatch(own):
+        manager, name, options = match.groups("")
+        if not (manager == "npm" and options):  # npm's own options may select another package
+            yield f"{_script(files, _PACKAGE, name)}{options} {passed}", files
 
 
 def _script(files: ProjectFiles, manifest: str, name: str) -> str:
@@ -290,7 +325,7 @@ def _reporter(files: ProjectFiles, manifest: str) -> _Reporter | None:
 def _report_node(check: str, manager: str, reporter: _Reporter | None) -> Reporting | None:
     if reporter is None:
         return None
-    separator = "--" if manager == "npm" and reporter.options else ""
+    separator = "--" if manager == "npm" and reporter.options and " -- " not in check else ""
     command = " ".join(filter(None, (reporter.variables, check, separator, reporter.options)))
     recheck = "" if reporter.recheck is None else command + reporter.recheck
     return Reporting(command, REPORT_FILE, recheck)

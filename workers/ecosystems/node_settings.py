@@ -9,7 +9,13 @@ from pathlib import Path
 from typing import Any
 
 from codeconvoy.workers.ecosystems.mirrors import basic_login
-from codeconvoy.workers.ecosystems.tool_settings import ASSIGNMENT, ToolSettings, assignments, read_existing
+from codeconvoy.workers.ecosystems.tool_settings import (
+    ASSIGNMENT,
+    ToolSettings,
+    assignments,
+    parse_yaml,
+    read_existing,
+)
 
 PNPM_LOGINS = ".config/pnpm/auth.ini"
 PNPM_SETTINGS = ".config/pnpm/config.yaml"
@@ -42,7 +48,7 @@ def read_npm(settings: ToolSettings) -> None:
 def read_pnpm(settings: ToolSettings) -> None:
     """Read the files to which pnpm writes since version 11. They override npm's, but only for pnpm."""
     folder = settings.locate("PNPM_CONFIG_HOME", settings.locate("XDG_CONFIG_HOME", ".config") / "pnpm")
-    config = _parse_yaml(_expand(settings, "".join(read_existing(folder / "config.yaml"))))
+    config = parse_yaml(_expand(settings, "".join(read_existing(folder / "config.yaml"))))
     variables = settings.variables_with("PNPM_CONFIG_")
     npm = _read_npmrc(settings)
     stored = dict(_flatten_auth(config.get("_auth") or {}))
@@ -82,17 +88,6 @@ def _expand(settings: ToolSettings, text: str) -> str:
 def _parse_ini(settings: ToolSettings, text: str) -> dict[str, str]:
     text = _BARE_KEY.sub(r"\1=true", _COMMENT.sub("", text))
     return {key: value.strip("\"'") for key, value in ASSIGNMENT.findall(_expand(settings, text))}
-
-
-def _parse_yaml(text: str) -> Mapping[str, Any]:
-    if not text:
-        return {}
-    import yaml  # slow to load, and few users have the file
-
-    try:
-        return yaml.safe_load(text) or {}
-    except yaml.YAMLError as error:
-        raise ValueError("it is not YAML") from error
 
 
 def _as_ini_key(name: str) -> str:

@@ -1,32 +1,28 @@
-"""The tools for which `convoy init` detects no commands: those of Ruby, PHP and .NET, and general ones."""
+"""Further tools for which `convoy init` detects no commands, such as those of .NET, and general ones."""
 
-from codeconvoy.workers.ecosystems.ecosystem import OPTIONS, RULES, Ecosystem, Purpose, SettingsFile
+from codeconvoy.workers.ecosystems.ecosystem import RULES, Ecosystem, Purpose, SettingsFile
 
 OTHERS = Ecosystem(
-    programs=("ruby", "bundle", "dotnet"),
+    programs=("dotnet",),
     shared_locks={
         "mix.exs": ("mix.lock",),
-        "composer.json": ("composer.lock",),
         "pubspec.yaml": ("pubspec.lock",),
         "deno.json": ("deno.lock",),
     },
-    manifests=("composer.json", "Gemfile", "mix.exs"),
+    manifests=("mix.exs",),
     unsupported_manifests=(
-        r"composer\.json|Gemfile|mix\.exs|.*\.(?:[cf]sproj|cabal)|Package\.swift|pubspec\.yaml|deno\.jsonc?",
+        r"mix\.exs|.*\.(?:[cf]sproj|cabal)|Package\.swift|pubspec\.yaml|deno\.jsonc?",
         r"build\.(?:sbt|zig)|project\.clj|deps\.edn|dune-project|MODULE\.bazel|meson\.build|configure\.ac",
     ),
-    downloads=(".cache/composer", ".nuget/packages"),
-    registries=("rubygems.org", "index.rubygems.org", "api.nuget.org"),
+    downloads=(".nuget/packages",),
+    registries=("api.nuget.org",),
     queries=("/git-upload-pack",),  # the fetch of an index that is in git
     certificate_variables=("SSL_CERT_FILE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO"),
-    variables=("RBENV_VERSION",),
     installations={
         "Cellar": ("Cellar", "opt", "share"),  # Homebrew
-        "shims": ("shims", "version", "versions", "plugins", "*env.d"),  # pyenv, rbenv, nodenv
+        "shims": ("shims", "version", "versions", "plugins", "*env.d"),  # pyenv, rbenv, phpenv, nodenv
     },
     secrets=("plugins/*/.git/config",),
-    test_selections={rf"(?:bundle exec )?rspec{OPTIONS}": "FILE:LINE"},
-    failed_tests=(r"rspec (\./\S+)",),
     settings_files=(
         SettingsFile(Purpose.TASKS, "just|task|rake", r"\.?[Jj]ustfile|Taskfile\.ya?ml|Rakefile"),
         SettingsFile(Purpose.TESTS, "rspec|phpunit", r"\.rspec|phpunit\.xml(?:\.dist)?"),

@@ -2,13 +2,13 @@
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
-from codeconvoy.workers.ecosystems.mirrors import Mirror
+from codeconvoy.workers.ecosystems.mirrors import Mirror, login_in
 
 ASSIGNMENT = re.compile(r"(?m)^[ \t]*([^\s#;=]+)[ \t]*=[ \t]*(.*?)[ \t]*$")
 _URL = re.compile(r"https?://(?:[^\s/]*@)?[^\s,|]+")
@@ -32,6 +32,8 @@ class ToolSettings:
     """A proxy from a settings file, for use if the environment names none."""
     no_proxy: str = ""
     certificates: list[str] = field(default_factory=list)
+    further_mirrors: Sequence[str] = field(default=(), repr=False)
+    """The URLs of CONVOY_SANDBOX_MIRRORS."""
 
     @property
     def home(self) -> Path:
@@ -53,6 +55,18 @@ class ToolSettings:
                 Path(unquote(path) if scheme else path) for scheme, path in _LOCAL_PATH.findall(value)
             ]
         return _LOGIN.sub("", value)
+
+    def add_source(self, url: str, find_login: Callable[[str], str]) -> str:
+        """Record a mirror with the login in its URL, or else with a tool's. Return the URL without it."""
+        return self.add_sources(url, login_in(url) or find_login(url))
+
+    def add_logins(self, find_login: Callable[[str], str]) -> None:
+        """Give the `further_mirrors` a tool's logins.
+
+        A login alone makes no mirror: it may be for a git host, whose repositories agents must not read.
+        """
+        for url in filter(find_login, self.further_mirrors):
+            self.add_source(url, find_login)
 
     def select(
         self,
@@ -88,6 +102,17 @@ def read_existing(*paths: str | Path) -> Iterator[str]:
     for path in paths:
         if os.path.isfile(path) and os.access(path, os.R_OK):
             yield Path(path).read_text(encoding="utf-8-sig", errors="replace")
+
+
+def parse_yaml(text: str) -> Mapping[str, Any]:
+    if not text:
+        return {}
+    import yaml  # slow to load, and few users have the file
+
+    try:
+        return yaml.safe_load(text) or {}
+    except yaml.YAMLError as error:
+        raise ValueError("it is not YAML") from error
 
 
 def variable_name(name: str) -> str:

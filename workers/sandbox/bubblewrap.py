@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from codeconvoy.workers.ecosystems.catalog import gather
-from codeconvoy.workers.operating_system import LIBRARY_INSIDE
+from codeconvoy.workers.operating_system import LIBRARY_INSIDE, MYSQL_SOCKET_INSIDE
 from codeconvoy.workers.sandbox.host_view import HostView
 from codeconvoy.workers.sandbox.launcher import places
 from codeconvoy.workers.sandbox.launcher.places import STAGE
@@ -39,9 +39,11 @@ _SYSTEM_FILES = (
         "pki/java",
         "crypto-policies",
     ),
-    *("java", "java*jdk*", "maven/m2.conf", "maven/logging", "maven/toolchains.xml", "m2.conf"),
 )
-"""The files of /etc that programs need. Maven's settings.xml is left out: it may hold passwords."""
+"""The files of /etc that programs need."""
+_TOOLCHAIN_FILES = [glob.removeprefix("/") for glob in gather(lambda ecosystem: ecosystem.system_files)]
+_MYSQL_SOCKETS = ("/run/mysqld/mysqld.sock", "/var/run/mysqld/mysqld.sock", "/var/lib/mysql/mysql.sock")
+"""For `localhost`, MySQL's clients use a socket whose path is compiled in. These lead to the service's."""
 _OFFLINE = dict(gather(lambda ecosystem: ecosystem.offline_variables.items()))
 _NO_LEAK_CHECK = {"LSAN_OPTIONS": "detect_leaks=0"}
 """LeakSanitizer needs ptrace, which is refused. It would fail every program built with AddressSanitizer."""
@@ -76,7 +78,8 @@ def environment_of(stage: str, toolchains: Toolchains, variables: Mapping[str, s
 
 
 def system_files() -> list[str]:
-    return [str(path) for path in matching(Path("/etc"), _SYSTEM_FILES)]
+    paths = (*matching(Path("/etc"), _SYSTEM_FILES), *matching(Path("/"), _TOOLCHAIN_FILES))
+    return [str(path) for path in paths]
 
 
 def bubblewrap_arguments(
@@ -112,6 +115,9 @@ def bubblewrap_arguments(
             argv += ["--ro-bind-try", name, name]
     for name in system_files():
         argv += ["--ro-bind-try", name, name]
+    for name in _MYSQL_SOCKETS:
+        if name not in view.read_only:
+            argv += ["--symlink", MYSQL_SOCKET_INSIDE, name]
     for name in etc:
         argv += ["--ro-bind", f"{STAGE}/{places.LIBRARY}/{name}", f"/etc/{name}"]
     argv += ["--ro-bind", f"{STAGE}/{places.LIBRARY}", LIBRARY_INSIDE]

@@ -1,6 +1,7 @@
 """Decides which requests an agent without internet access may send: downloads from package registries."""
 
 import contextlib
+import re
 from collections import deque
 from urllib.parse import unquote, urljoin, urlsplit
 
@@ -11,6 +12,10 @@ from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
 _MAX_REDIRECTS = 1_000
 """The number of recent redirects that are remembered. A client follows each at once."""
 _QUERIES = gather(lambda ecosystem: ecosystem.queries)
+_ARCHIVES = {
+    WebOrigin.of(f"https://{host}"): re.compile(paths)
+    for host, paths in gather(lambda ecosystem: ecosystem.archives.items())
+}
 
 
 class DownloadRules:
@@ -23,7 +28,7 @@ class DownloadRules:
 
     def judge_server(self, origin: WebOrigin) -> str:
         """Return why no request may go to a server, with the remedy; empty if some may."""
-        if not self._web.is_mirror(origin):
+        if not self._web.is_mirror(origin) and origin not in _ARCHIVES:
             if any(origin == target for target, _ in self._redirects):
                 return ""
             return _no_registry(origin)
@@ -36,7 +41,8 @@ class DownloadRules:
         path = target.partition("?")[0]
         if reason := self.judge_server(origin):
             return reason
-        if not self._web.is_mirror(origin) and (origin, unquote(path)) not in self._redirects:
+        is_archive = origin in _ARCHIVES and _ARCHIVES[origin].fullmatch(target)
+        if not (self._web.is_mirror(origin) or is_archive or (origin, unquote(path)) in self._redirects):
             return _no_registry(origin)
         if method in ("GET", "HEAD") or (method == "POST" and _is_query(target)):
             return ""

@@ -96,9 +96,10 @@ def detect_services(files: ProjectFiles, directory: str = "") -> tuple[dict[str,
                 notes[name] = f"Detected: the service {name}, in {path}"
             elif _OTHER_SERVERS.fullmatch(container.image):
                 note = f"Also found, and not set up: {container.image}, in {path}. If the tests need it, add "
-                notes.setdefault(
-                    container.image, f"{note}[services.{container.image}] with `start` and `ready`"
-                )
+                note += f"[services.{container.image}]"
+                if any(service_problems({container.image: ServiceSpec()})):
+                    note += " with `start` and `ready`"
+                notes.setdefault(container.image, note)
     return services, list(notes.values())
 
 

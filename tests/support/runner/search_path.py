@@ -36,9 +36,11 @@ _REFUSE = '#!/bin/sh\necho "${0##*/}: not found. The test has no marker for this
 def find_program(name: str) -> str | None:
     """Return the path of a program on this machine, whichever needs the current test has."""
     own = os.environ.setdefault(_FULL_PATH, os.environ["PATH"])
-    # Debian keeps PostgreSQL's server off the PATH.
+    # Debian keeps the servers of PostgreSQL and MariaDB off the PATH.
     postgres = sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
-    return shutil.which(name, path=os.pathsep.join(map(str, (own, _TOOLS, *postgres, os.defpath))))
+    return shutil.which(
+        name, path=os.pathsep.join(map(str, (own, _TOOLS, *postgres, os.defpath, "/usr/sbin")))
+    )
 
 
 @functools.cache

@@ -1,6 +1,7 @@
-"""A package registry on loopback that has the package `dep` for npm, Python, Go and Cargo."""
+"""A package registry on loopback that has the package `dep` for npm, Python, Go, Cargo, Ruby and PHP."""
 
 import contextlib
+import gzip
 import hashlib
 import io
 import json
@@ -26,13 +27,14 @@ def zipped(files):
     return content.getvalue()
 
 
-def tarred(files):
+def tarred(files, mode="w:gz"):
     content = io.BytesIO()
-    with tarfile.open(fileobj=content, mode="w:gz") as archive:
+    with tarfile.open(fileobj=content, mode=mode) as archive:
         for name, text in files.items():
             entry = tarfile.TarInfo(name)
-            entry.size = len(text)
-            archive.addfile(entry, io.BytesIO(text.encode()))
+            data = text.encode() if isinstance(text, str) else text
+            entry.size = len(data)
+            archive.addfile(entry, io.BytesIO(data))
     return content.getvalue()
 
 
@@ -45,6 +47,37 @@ def wheel():
             "dep-1.dist-info/RECORD": "",
         }
     )
+
+
+def _ruby_pages():
+    specification = """--- !ruby/object:Gem::Specification
+name: dep
+version: !ruby/object:Gem::Version
+  version: 1.0.0
+platform: ruby
+authors: [ann]
+summary: dep
+bindir: bin
+executables: [dep]
+files: [bin/dep]
+require_paths: [lib]
+dependencies: []
+specification_version: 4
+"""
+    files = tarred({"bin/dep": "puts 'installed'"})
+    gem = tarred({"metadata.gz": gzip.compress(specification.encode()), "data.tar.gz": files}, "w")
+    info = f"---\n1.0.0 |checksum:{hashlib.sha256(gem).hexdigest()}\n"
+    versions = f"---\ndep 1.0.0 {hashlib.md5(info.encode()).hexdigest()}\n"
+    return {"versions": versions, "info/dep": info, "gems/dep-1.0.0.gem": gem}
+
+
+def _php_pages(url):
+    dist = {"type": "zip", "url": f"{url}/repo/dep.zip"}
+    package = {"name": "acme/dep", "version": "1.0.0", "bin": ["dep"], "dist": dist}
+    return {
+        "packages.json": json.dumps({"packages": {"acme/dep": {"1.0.0": package}}}),
+        "dep.zip": zipped({"top/dep": "#!/usr/bin/env php\n<?php echo 'installed';"}),
+    }
 
 
 def _pages(url):
@@ -87,6 +120,8 @@ def _pages(url):
         "index/config.json": json.dumps({"dl": f"{url}/repo/crates"}),
         "index/3/d/dep": json.dumps(entry),
         "crates/dep/1.0.0/download": crate,
+        **_ruby_pages(),
+        **_php_pages(url),
     }
     return {f"/repo/{path}": page.encode() if isinstance(page, str) else page for path, page in pages.items()}
 
@@ -112,6 +147,7 @@ class _Handler(BaseHTTPRequestHandler):
         if status == 302:
             self.send_header("Location", server.redirects[self.path])
         self.send_header("Content-Type", "text/html" if page.startswith(b"<") else "application/json")
+        self.send_header("ETag", f'"{hashlib.md5(page).hexdigest()}"')  # Bundler's checksum
         self.send_header("Content-Length", str(len(page)))
         self.end_headers()
         self.wfile.write(page * (self.command != "HEAD"))

@@ -23,12 +23,17 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
+from codeconvoy.workers.ecosystems.catalog import find_watcher
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
+from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missing
 
 CHECK_SECONDS = 180.0
 """A check that runs this long has shown that it starts, and agents don't wait for its end."""
+_WATCH_MODE = "the check never ends, because its tests run in watch mode"
+_PROMPT_LINES = 3
+"""The number of last lines in which a test runner reports that it waits for edits."""
 _OUTAGE_REMEDY = "If the network or a package index is down, try again later"
 _REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
 
@@ -56,6 +61,8 @@ async def run_preflight(
         BadInput: the folder in which they start does not exist.
     """
     check_directory(tree, commands.setup.directory)
+    if refusal := await asyncio.to_thread(refuse_watcher, commands.setup, tree):
+        return refusal
     outcome = await run_check(commands, tree, seconds, reuse)
     checked = await explain_preflight(outcome, commands, tree, seconds)
     return await with_durations(checked, outcome, commands, tree)
@@ -85,6 +92,20 @@ async def explain_preflight(
     return await asyncio.to_thread(name_ignored_files, checked, outcome, commands, tree)
 
 
+def refuse_watcher(setup: CheckSetup, tree: SnapshotTree) -> Checked | None:
+    """Return the result for a check that would wait for edits; None for any other."""
+    files = ProjectFiles(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
+    project = files.inside(setup.directory)
+    for command in check_commands(setup.check).values():
+        if watcher := find_watcher(command, project):
+            runner, option = watcher
+            change = f"with {option} at its end" if option else "without --watch"
+            reason = f"{_WATCH_MODE}: `{shorten(runner)}`"
+            remedy = f"Make the check run that command {change}"
+            return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
+    return None
+
+
 def after_earlier_pass(checked: Checked) -> Checked:
     """Return a preflight's result for a workspace that has passed before, where nothing lands unchecked."""
     if not checked.checks_nothing:
@@ -104,6 +125,15 @@ def _describe_red(exit_code: int, cause: str) -> str:
     return f"the check fails before any change (exit status {exit_code}): {cause}"
 
 
+def _judge_stopped(outcome: CommandOutcome, seconds: float, checked: partial[Checked]) -> Checked:
+    last_lines = "\n".join(outcome.excerpt.strip().splitlines()[-_PROMPT_LINES:])
+    if prompt := find_symptom(Fault.WATCH_MODE, last_lines):
+        reason = f"{_WATCH_MODE}: {shorten(prompt.line)}"
+        return checked(executed=False, reason=reason, remedy=prompt.remedy)
+    reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
+    return checked(executed=True, reason=reason)
+
+
 def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, seconds: float) -> Checked:
     output = outcome.output
     code = outcome.exit_code
@@ -117,8 +147,7 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
             reason += " (remembered from a run of the last hour)"
         return checked(executed=True, reason=reason, is_remembered=outcome.provenance.is_remembered)
     if outcome.timed_out:
-        reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
-        return checked(executed=True, reason=reason)
+        return _judge_stopped(outcome, seconds, checked)
     problem = outcome.junit.problem if outcome.junit else ""
     if outcome.is_overruled and problem:
         reason = f"the check passes, but {problem}"

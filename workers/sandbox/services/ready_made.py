@@ -9,6 +9,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.services import Services, ServiceSpec
+from codeconvoy.workers.operating_system import MYSQL_SOCKET_INSIDE
 
 MAX_SERVICES = 8
 MAX_SERVICE_CHARS = 8_000
@@ -19,12 +20,18 @@ OWN_VARIABLES = ("HOME", "PATH", "TMPDIR")
 """Variables that only the sandbox sets."""
 SCHEMES: Mapping[str, re.Pattern[str]] = {
     "postgres": re.compile(r"(?:jdbc:)?(?:postgres(?:ql)?|pgsql|psql)(?:\+\w+)?://"),
+    "mariadb": re.compile(r"(?:jdbc:)?(?:mysql[2i]?|mariadb|trilogy)(?:\+\w+)?://"),
     "redis": re.compile(r"(?:redis|valkey)://"),
 }
 """The beginnings of each preset's URLs."""
 POSTGRES_PREFIX = r"(?:\w*(?:POSTGRES(?:QL)?|DATABASE|DB|SQL)_|PG_?|DB)"
 """A pattern for the beginnings of the variables by which projects reach PostgreSQL."""
-_LOGIN_VARIABLE = re.compile(rf"{POSTGRES_PREFIX}(?:(?P<user>USER(?:NAME)?)|NAME|DB|DATABASE)")
+_LOGIN = r"(?:(?P<user>USER(?:NAME)?)|NAME|DB|DATABASE)"
+_LOGIN_VARIABLES = {
+    "postgres": re.compile(POSTGRES_PREFIX + _LOGIN),
+    "mariadb": re.compile(rf"(?:\w*(?:DATABASE|DB|SQL)_|DB){_LOGIN}"),
+}
+_MARIADB_NAME = re.compile(r"(?!information_schema$)[\w.@$-]{1,64}", re.ASCII)
 _CREATABLE = re.compile(r"(?!pg_|(?:template[01]|public|none)$)[\w.@-]{1,63}", re.ASCII)
 """Matches names that PostgreSQL neither reserves nor shortens."""
 Assignments = Iterable[tuple[str, str]]
@@ -46,6 +53,22 @@ exec "$bin/postgres" -D "$data" -h 127.0.0.1 -p %(port)d -k /tmp -F -c full_page
 """
 """Starts PostgreSQL. Its files are in memory already, hence the small log and buffers."""
 _POSTGRES_READY = f'{_FIND_POSTGRES}"$bin/pg_isready" -q -h 127.0.0.1 -p %(port)d 2>/dev/null'
+_MARIADB = """\
+server=$(PATH=$PATH:/usr/sbin:/usr/libexec; command -v mariadbd) ||
+  { echo "MariaDB's server is not installed: apt-get install mariadb-server"; exit 127; }
+folder=$(mktemp -d)
+set -- --no-defaults --datadir="$folder/data" --skip-name-resolve --innodb-use-native-aio=0 \\
+  --innodb-log-file-size=16M --innodb-buffer-pool-size=32M --innodb-doublewrite=0 \\
+  --key-buffer-size=8M --aria-pagecache-buffer-size=8M
+log=$(mariadb-install-db "$@" --skip-test-db --auth-root-authentication-method=normal 2>&1) ||
+  { echo "$log" | head -n 15; exit 1; }
+printf '%%s\\n' %(setup)s > "$folder/setup.sql"
+[ -L %(link)s ] || ln -s %(socket)s %(link)s
+exec "$server" "$@" --bind-address=127.0.0.1 --port=%(port)d --socket=%(socket)s --skip-grant-tables \\
+  --character-set-server=utf8mb4 --init-file="$folder/setup.sql"
+"""
+"""Starts MariaDB, with small buffers for the same reason. The first such server gets the usual socket."""
+_MARIADB_READY = "mariadb-admin --no-defaults --protocol=socket --socket=%(socket)s ping >/dev/null 2>&1"
 _REDIS = """\
 server=$(command -v redis-server || command -v valkey-server || ls %(wheel)s/*/valkey-server) ||
   { echo "Redis' server is not installed: apt-get install redis-server"; exit 127; }
@@ -109,7 +132,7 @@ def _problems(field: str, name: str, service: ServiceSpec) -> Iterator[BadInput]
         try:
             _PRESETS[preset](service.variables, ())
         except ValueError as error:
-            yield BadInput(f"{field}.variables", str(error), "Correct the port or the URL")
+            yield BadInput(f"{field}.variables", str(error), "Correct the variable or the URL")
     for variable in service.variables:
         if not VARIABLE.fullmatch(variable):
             yield BadInput(f"{field}.variables", f"{variable!r} is not a valid name", "Write it like DB_HOST")
@@ -133,7 +156,7 @@ def _postgres(variables: Mapping[str, str], shared: Assignments) -> ServiceSpec:
     port = _port(variables.get("PGPORT") or url.port or 5432)
     users = {user, variables.get("PGUSER"), *(unquote(urlsplit(url).username or "") for url in urls)}
     databases = {database, variables.get("PGDATABASE"), *(unquote(urlsplit(url).path[1:]) for url in urls)}
-    for is_user, name in _logins((*variables.items(), *shared)):
+    for is_user, name in _logins("postgres", (*variables.items(), *shared)):
         if _CREATABLE.fullmatch(name):
             (users if is_user else databases).add(name)
     setup = [
@@ -158,14 +181,40 @@ def _postgres(variables: Mapping[str, str], shared: Assignments) -> ServiceSpec:
     )
 
 
-def _logins(assignments: Assignments) -> Iterator[tuple[bool, str]]:
+def _mariadb(variables: Mapping[str, str], shared: Assignments) -> ServiceSpec:
+    """Return a server that has each database that the variables name, and takes any user and password."""
+    url = urlsplit(next(iter(_urls("mariadb", variables)), ""))
+    own = {name.replace("MARIADB_", "MYSQL_"): value for name, value in variables.items()}
+    user = own.get("MYSQL_USER") or unquote(url.username or "root")
+    port = _port(own.get("MYSQL_TCP_PORT") or own.get("MYSQL_PORT") or url.port or 3306)
+    logins = _logins("mariadb", (*variables.items(), *shared))
+    named = {name for is_user, name in logins if not is_user and _MARIADB_NAME.fullmatch(name)}
+    database = own.get("MYSQL_DATABASE") or unquote(url.path[1:]) or "test"
+    if not _MARIADB_NAME.fullmatch(database):
+        raise ValueError(f"{database!r} is not a database name of up to 64 letters, digits, - and _")
+    setup = [f"CREATE DATABASE IF NOT EXISTS `{name}`;" for name in sorted({database, *named})]
+    socket = f"/tmp/mysql-{port}.sock"
+    values = {"port": port, "setup": shlex.join(setup), "socket": socket, "link": MYSQL_SOCKET_INSIDE}
+    return ServiceSpec(
+        start=_MARIADB % values,
+        ready=_MARIADB_READY % values,
+        variables={
+            "MYSQL_HOST": "127.0.0.1",
+            "MYSQL_TCP_PORT": str(port),
+            "MYSQL_UNIX_PORT": socket,
+            "DATABASE_URL": f"mysql://{quote(user, '')}@127.0.0.1:{port}/{quote(database, '')}",
+        },
+    )
+
+
+def _logins(preset: str, assignments: Assignments) -> Iterator[tuple[bool, str]]:
     """Yield (is a user, name) for each user and database that a project's own variables name."""
     for variable, value in assignments:
-        if SCHEMES["postgres"].match(value):
+        if SCHEMES[preset].match(value):
             with contextlib.suppress(ValueError):  # the project reports a broken URL itself
                 url = urlsplit(value.removeprefix("jdbc:"))
                 yield from ((True, unquote(url.username or "")), (False, unquote(url.path[1:])))
-        elif match := _LOGIN_VARIABLE.fullmatch(variable):
+        elif match := _LOGIN_VARIABLES[preset].fullmatch(variable):
             yield bool(match["user"]), value
 
 
@@ -190,6 +239,8 @@ def _redis(variables: Mapping[str, str], _shared: Assignments) -> ServiceSpec:
 _PRESETS: Mapping[str, Callable[[Mapping[str, str], Assignments], ServiceSpec]] = {
     "postgres": _postgres,
     "redis": _redis,
+    "mariadb": _mariadb,
+    "mysql": _mariadb,
 }
 
 

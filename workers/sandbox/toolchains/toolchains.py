@@ -129,7 +129,7 @@ def find_toolchains(
         mirrors: URLs of further package repositories.
         files: ignored files to share, each as `/PATH` or `NAME=/PATH`.
     """
-    settings = ToolSettings(environment)
+    settings = ToolSettings(environment, further_mirrors=mirrors)
     settings.add_sources(" ".join(mirrors))
     shared_files, unshared = read_shared_files(files)
     problems = [*_read_settings(settings), *unshared]

@@ -7,9 +7,11 @@ import pytest
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.diagnosis import diagnose_check
 from codeconvoy.workers.checks.preflight.preflight import run_preflight
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.samples.git_repos import repository
 from tests.support.waits import WAIT_SECONDS
@@ -208,3 +210,21 @@ def test_a_check_cannot_start_without_its_toolchain(output):
     found = diagnose_check("make test", 1, output)
     assert not found.has_started
     assert "Install it in your shell" in found.remedy
+
+
+def test_a_check_in_watch_mode_is_refused_before_anything_runs(tmp_path):
+    result = preflight(tmp_path, "npx jest --watchAll", prepare="false")
+    assert not result.executed
+    assert "watch mode: `npx jest --watchAll`" in result.reason
+    assert "--watchAll=false" in result.remedy
+
+
+@pytest.mark.parametrize(("later", "executed"), [("press h to show help", False), ("a\nb\nc", True)])
+def test_a_stopped_check_is_refused_if_it_was_waiting_for_edits(tmp_path, monkeypatch, later, executed):
+    async def stopped(*arguments):
+        printed = f" PASS  \x1b[32mWaiting for file changes...\x1b[39m\n{later}\n"
+        return CommandOutcome(CheckOutcome.TIMED_OUT, excerpt=printed, exit_code=137)
+
+    monkeypatch.setattr(f"{run_preflight.__module__}.run_check", stopped)
+    result = preflight(tmp_path, "make test")
+    assert (result.executed, "CI=true" in result.remedy) == (executed, not executed)

@@ -101,6 +101,11 @@ def test_services_are_proposed_with_the_variables_that_reach_them(files, expecte
     assert {name: one.variables for name, one in services.items()} == expected
 
 
+def test_mysql_is_named_as_a_ready_made_service():
+    _, [note] = detect_services(project({".travis.yml": "services: [mysql]"}))
+    assert note.endswith("add [services.mysql]")
+
+
 def test_a_server_without_a_preset_is_named():
     _, notes = detect_services(project({".github/workflows/ci.yml": GITHUB}))
     assert "not set up: rabbitmq" in notes[1]
@@ -141,14 +146,15 @@ def test_convoy_toml_keeps_services_and_moves_their_commands(tmp_path):
         ("[services.redis]\nvariables = {A = 'a', B = 1}", r"\['redis'\].variables\['B'\]: .* in quotes"),
         ("[services.db]", "services.db.start: it is missing"),
         ("[services.db]\nstart = 'x'", "services.db.ready: it is missing"),
-        ("[services.db]\npreset = 'mysql'", "unknown preset 'mysql'"),
+        ("[services.db]\npreset = 'mongo'", "unknown preset 'mongo'"),
+        ("[services.mysql]\nvariables.MYSQL_DATABASE = 'a`b'", "'a`b' is not a database name"),
         ("[services.db]\npreset = 'redis'\nstart = 'x'", "has a preset, too"),
         ("[services.'a b']", "'a b' is not a valid name"),
         ("[services.redis]\nvariables.PATH = '/x'", "the sandbox sets PATH"),
         ("[services.redis]\nvariables.'A=B' = ''", "'A=B' is not a valid name"),
         ('[services.redis]\nvariables.A = "\\u0000"', "NUL character"),
         ("[services.postgres]\nvariables.PGPORT = '80'", "'80' is not a port"),
-        ("[services.postgres]\nvariables.URL = 'postgres://a:b/c'", "Correct the port or the URL"),
+        ("[services.postgres]\nvariables.URL = 'postgres://a:b/c'", "Correct the variable or the URL"),
         (f"[services.redis]\nready = '{'x' * 8001}'", "over 8,000 characters"),
         ("".join(f"[services.s{n}]\npreset = 'redis'\n" for n in range(9)), "9 are more than 8"),
     ],

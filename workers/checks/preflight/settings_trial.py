@@ -1,5 +1,6 @@
 """Decides whether settings really test a project: they pass from scratch, and notice a planted bug."""
 
+import asyncio
 import posixpath
 import time
 from contextlib import suppress
@@ -12,7 +13,7 @@ from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job_spec import TEST_GLOBS
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.checks.preflight.preflight import explain_preflight
+from codeconvoy.workers.checks.preflight.preflight import explain_preflight, refuse_watcher
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
@@ -100,6 +101,8 @@ async def try_settings(
 ) -> TrialVerdict:
     """Run settings on a tree as in a fresh clone, and then on the `broken` one as after an agent's turn."""
     commands = commands.with_setup(**msgspec.structs.asdict(settings))
+    if refusal := await asyncio.to_thread(refuse_watcher, commands.setup, tree):
+        return TrialVerdict(refusal, refusal.reason)
     began = time.monotonic()
     sound = await run_check(replace(commands, is_fresh=True), tree, TRIAL_SECONDS, Reuse.NONE)
     checked = await explain_preflight(sound, commands, tree, TRIAL_SECONDS)

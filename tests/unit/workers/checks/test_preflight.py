@@ -8,9 +8,11 @@ from codeconvoy.orchestrator.actions.project.local_commands import local_command
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.project_setup import ProjectSettings
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.diagnosis import diagnose_check
 from codeconvoy.workers.checks.preflight.preflight import run_preflight
+from codeconvoy.workers.checks.preflight.settings_trial import try_settings
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.samples.git_repos import repository
@@ -228,3 +230,11 @@ def test_a_stopped_check_is_refused_if_it_was_waiting_for_edits(tmp_path, monkey
     monkeypatch.setattr(f"{run_preflight.__module__}.run_check", stopped)
     result = preflight(tmp_path, "make test")
     assert (result.executed, "CI=true" in result.remedy) == (executed, not executed)
+
+
+def test_an_agents_settings_in_watch_mode_are_refused_before_anything_runs(tmp_path):
+    settings = load_settings(cache=tmp_path / "cache")
+    tree = local_tree(settings, str(repository(tmp_path / "repo", FILES)), "HEAD")
+    commands = local_commands(settings, CheckSetup(), CommandLog())
+    verdict = asyncio.run(try_settings(commands, ProjectSettings(prepare="false", check="mocha -w"), tree))
+    assert "watch mode" in verdict.fault

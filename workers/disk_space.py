@@ -6,9 +6,10 @@ import os
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import TypeVar
 
-from codeconvoy.schemas.errors import ConvoyError, DiskFull
+from codeconvoy.schemas.errors import ConvoyError, DiskFull, Exhausted
 from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
 
 RESERVE_BYTES = 500 * 10**6
@@ -21,6 +22,8 @@ LAST_SHARE = 0.1
 """The fraction of the reserve below which a running task may be unable to store its work."""
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
 LOOK_SECONDS = 1.0
+_PROBE_BYTES = 1024**2
+"""More than one block, since a program that fails may remove the file that it has begun."""
 
 T = TypeVar("T")
 
@@ -50,6 +53,29 @@ def lacking_reserve(stats: os.statvfs_result, share: float = 1.0) -> str:
     if stats.f_favail < files:
         return f"{files:,} inodes"
     return ""
+
+
+def raise_if_full(error: Exception, *folders: Path) -> None:
+    """Check whether a full disk explains an error: by its number, or else by a write to each folder.
+
+    git and libgit2 report no number, and `statvfs` does not show a user's quota.
+
+    Raises:
+        Exhausted: a disk is full.
+    """
+    for failure in (error, *map(_try_write, folders)):
+        if isinstance(failure, OSError) and failure.errno in NO_ROOM:
+            raise Exhausted(os.strerror(failure.errno)) from error
+
+
+def _try_write(folder: Path) -> OSError | None:
+    existing = next(filter(os.path.exists, (folder, *folder.parents)), folder)
+    try:
+        with TemporaryFile(dir=existing) as probe:
+            probe.write(os.urandom(_PROBE_BYTES))  # a file system may compress zeros
+    except OSError as error:
+        return error
+    return None
 
 
 async def retry_with_room(work: Callable[[], Awaitable[T]], folders: Sequence[Path]) -> T:

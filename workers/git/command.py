@@ -16,7 +16,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import NamedTuple
 
-from codeconvoy.schemas.errors import BadInput, DoubtfulRefusal, Exhausted, GitUnavailable, NoAccess, NoAnswer
+from codeconvoy.schemas.errors import BadInput, DoubtfulRefusal, GitUnavailable, NoAccess, NoAnswer
+from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git.host_reply import HostReply, TracedRun, find_reply, trace_variables
 from codeconvoy.workers.git.silence import SilenceWatch
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
@@ -70,8 +71,8 @@ _HARMLESS = {
 }
 
 
-_FULL = re.compile(r"(?m)^(?!remote:).*(No space left on device|Disk quota exceeded)")
-"""Matches git's messages about a full disk, except those of a remote, which has another disk."""
+_QUERIES = ("config", "ls-remote", "merge-base", "rev-list", "rev-parse")
+"""The commands that need no room on a disk. Their failure is often the answer that the caller wants."""
 _NOT_STORED = ("unpacker error", "unable to migrate objects to permanent storage")
 """The statuses of a ref if the server's disk fails. The first also stands for objects that it forbids."""
 
@@ -109,16 +110,6 @@ class ConfigEntry(NamedTuple):
     def is_users(self) -> bool:
         """Whether the user or the machine has set it, and not a repository."""
         return self.scope in ("system", "global", "command")
-
-
-def raise_if_full(complaint: str) -> None:
-    """Check whether git or libgit2 failed because this machine's disk is full.
-
-    Raises:
-        Exhausted: it is.
-    """
-    if full := _FULL.search(complaint):
-        raise Exhausted(full[1])
 
 
 def git(
@@ -176,8 +167,10 @@ def git(
     run = _run(command, arguments, environment, deadline, given)
     done = run.result
     if done.status != 0:
-        raise_if_full(done.errors)
         failed = _failure(run)
+        if arguments[0] not in _QUERIES:
+            written = (repository, directory, environment.get("GIT_OBJECT_DIRECTORY"))
+            raise_if_full(failed, *(Path(folder) for folder in written if folder))
         if arguments[0] in _CONNECTING:
             failed.reply = find_reply(run, arguments, ssh or _SSH, run_control)
         raise failed
@@ -211,7 +204,7 @@ def _run(
             raise NoAnswer("git remote", reason, "Check the network and the server") from late
         raise GitUnavailable("git", reason, "Try again, or see why") from late
     except OSError as error:
-        raise_if_full(str(error))
+        raise_if_full(error)
         raise GitUnavailable("git", f"it can't be started: {error}", "Install git") from error
 
 
@@ -271,7 +264,11 @@ def init_bare(path: Path) -> None:
     """Create a bare repository in the formats that libgit2 reads, whatever the user's defaults are."""
     # Variables, since git before 2.45 refuses the option --ref-format.
     formats = {"GIT_DEFAULT_HASH": "sha1", "GIT_DEFAULT_REF_FORMAT": "files"}
-    git(None, ["init", "--quiet", "--bare", "--template=", "--", str(path)], further=formats)
+    try:
+        git(None, ["init", "--quiet", "--bare", "--template=", "--", str(path)], further=formats)
+    except GitFailed as failed:
+        raise_if_full(failed, path)
+        raise
 
 
 @contextmanager

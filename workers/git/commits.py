@@ -17,9 +17,10 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
+from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.attributes import Attributes
-from codeconvoy.workers.git.command import GitFailed, git, raise_if_full, scratch_repository
+from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
 from codeconvoy.workers.git.identity import Identity
 from codeconvoy.workers.git.incoming import Differences
 from codeconvoy.workers.git.linked_worktrees import common_directory
@@ -119,7 +120,7 @@ def write_commits(
             tip = git(scratch, ["fast-import", "--quiet", "--date-format=raw"], given=stream, further=aimed)
             return recommit(repo, scratch, objects, parent, tip.strip(), identity or Identity())
     except (GitFailed, pygit2.GitError, OSError) as error:
-        raise_if_full(str(error))
+        raise_if_full(error, objects)
         raise GitUnavailable(
             "git", f"{repo.path} can't be written: {error}", "Check its permissions"
         ) from error

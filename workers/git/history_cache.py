@@ -19,7 +19,8 @@ from tempfile import TemporaryDirectory
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, NotStarted
-from codeconvoy.workers.git.command import GitFailed, git, raise_if_full
+from codeconvoy.workers.disk_space import raise_if_full
+from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.linked_worktrees import common_directory
 
 MAX_BYTES = 10 * 1024**3
@@ -63,7 +64,7 @@ def keep_history(repo: pygit2.Repository, commit: str, cache: Path) -> Path:
         reason = f"commit {commit[:12]} can't be read: {failed.reason}"
         raise BadInput("repository", reason, "Check it with `git fsck`, or give a full clone") from failed
     except OSError as error:
-        raise_if_full(str(error))
+        raise_if_full(error)
         raise NotStarted("cache", str(error), "Set CONVOY_CACHE to a writable directory") from error
     return kept
 

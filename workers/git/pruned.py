@@ -13,7 +13,7 @@ from pygit2.enums import FileMode
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable, Unavailable
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.git.command import raise_if_full
+from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git.history_cache import find_history, keep_history, shallow_commits
 from codeconvoy.workers.git.linked_worktrees import common_directory, existing_worktree
 from codeconvoy.workers.git.source import Local, Source, borrow_objects, open_source
@@ -67,7 +67,7 @@ def restore(source: Source, commits: Iterable[str], cache: Path) -> None:
             for oid in lacking:
                 objects.write(*copy.odb.read(oid))
         except (pygit2.GitError, OSError) as error:
-            raise_if_full(str(error))
+            raise_if_full(error, Path(source.repo.path))
             reason = f"{source.repo.path} can't be written: {error}"
             raise GitUnavailable("git", reason, "Check its permissions") from error
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, CheckedOut
-from codeconvoy.workers.git.command import raise_if_full
+from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.push import push
 from codeconvoy.workers.git.source import Remote, Source, refresh, remote_refs_of
@@ -95,7 +95,7 @@ def move_branch(source: Source, branch: str, current: str | None, tip: str) -> b
     except (pygit2.GitError, ValueError, OSError) as error:
         if branch_tip(source, branch) != current:
             return False
-        raise_if_full(str(error))
+        raise_if_full(error, Path(repo.path))
         raise BadInput("branch", f"{branch!r} can't be written: {error}", "Choose another branch") from error
 
 

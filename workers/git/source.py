@@ -25,6 +25,7 @@ from pygit2.enums import RepositoryOpenFlag
 from codeconvoy.schemas.errors import (
     AccessDenied,
     BadInput,
+    DoubtfulRefusal,
     GitUnavailable,
     Unavailable,
     Unreachable,
@@ -307,7 +308,8 @@ def explained(failed: GitFailed) -> BadInput | Unavailable:
         return unread
     if failed.reply is not HostReply.REFUSED:
         return Unreachable("git remote", failed.reason, "Check the network, and git's credentials for it")
-    if _NO_REPOSITORY.search(failed.reason):
+    # The words select only the remedy: neither of the other refusals is waited for.
+    if failed.refusal is DoubtfulRefusal or _NO_REPOSITORY.search(failed.reason):
         return failed.refusal("repository", failed.reason, "Check the URL, and that git may read it")
     return AccessDenied(failed.output)
 

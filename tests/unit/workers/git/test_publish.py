@@ -14,8 +14,8 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.proposals import Void
 from codeconvoy.schemas.tasks import PublishWork
+from codeconvoy.workers import disk_space
 from codeconvoy.workers.git import source
-from codeconvoy.workers.git.command import raise_if_full
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.publish import check_branch, move_branch
 from codeconvoy.workers.git.source import Remote
@@ -427,8 +427,10 @@ def test_a_full_disk_is_no_fault_of_the_repository(
     )
     fake.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    assert not world.refused(PublishWork()).startswith("worker's machine"), "words decide nothing"
+    fake.write_text("#!/bin/sh\nexit 128")
+    monkeypatch.setattr(disk_space, "TemporaryFile", lambda dir: Path("/dev/full").open("wb"))  # noqa: SIM115
     assert world.refused(PublishWork()).startswith("worker's machine: No space left on device. Free some")
-    raise_if_full("remote: fatal: No space left on device\nerror: failed to push some refs")
 
 
 # Messages ---------------------------------------------------------------------------------------------

@@ -14,6 +14,7 @@ from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.proposals import AgentSession, LeftOut, ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.votes import HeldProposal
@@ -53,6 +54,8 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     script = draft.script if draft else None
     if script and task.script not in ("", script.command):  # the user has corrected it
         return None
+    if draft is not None and await _was_left_at_gate(tools, task, draft.proposal):
+        draft = msgspec.structs.replace(draft, is_unjudged=True)
     is_finished = draft is not None and bool(draft.edited_by or awaits_judgement(draft, task))
     if tools.program.starts_over and not (script or is_finished):
         return None
@@ -71,8 +74,29 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
 
 
 def awaits_judgement(draft: StoredResult, task: Task) -> bool:
-    """Return whether a draft is a finished turn of this round, which must not be paid for again."""
-    return draft.is_unjudged and (draft.proposal.task_id, draft.proposal.round) == (task.task_id, task.round)
+    """Return whether a draft is a finished turn without a verdict, which must not be paid for again."""
+    if draft.proposal.task_id == task.task_id:
+        return draft.is_unjudged and draft.proposal.round == task.round
+    # A retry continues the draft. Its `objection` may name the user's later commits.
+    return draft.is_unjudged and task.round == 1 and not draft.objection
+
+
+async def _was_left_at_gate(tools: Tools, task: Task, draft: ProposalRecord) -> bool:
+    """Return whether an earlier job has ended while a draft's edits waited in the gate's queue."""
+    if draft.task_id == task.task_id or tools.jobs is None or not isinstance(draft.payload, Proposed):
+        return False
+    job = await tools.jobs.job(draft.job_id)
+    state = job.tasks.get(draft.task_id) if job else None
+    if state is None or state.queued is None or state.status is not TaskStatus.CANCELLED:
+        return False
+    # If the round's last draft could not be stored, this one is a checkpoint from the middle of a turn.
+    results = await tools.records.results(draft.workspace, draft.task_id, draft.round)
+    proposals = (result.payload for result in results if isinstance(result.payload, Proposed))
+    return _edited_files(draft.payload) in map(_edited_files, proposals)
+
+
+def _edited_files(proposed: Proposed) -> dict[str, Entry | None]:
+    return {edit.path: edit.result for edit in proposed.edits}
 
 
 async def _carried_draft(

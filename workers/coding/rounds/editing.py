@@ -196,10 +196,13 @@ class EditRound:
         else:
             message = await self._opening.start(description)
         was_sent_back = draft is not None and bool(self.task.feedback) and not self.task.was_overtaken
-        message = paragraphs(message, await self._updates.red_head_message())
+        red_head = await self._updates.red_head_message()
+        message = paragraphs(message, red_head)
+        is_retry = draft is not None and draft.proposal.task_id != self.task.task_id
+        has_new_work = is_retry and bool(red_head or self.checkout.to_confirm)
         if draft is not None and draft.edited_by:
             outcome = await self._continue_hand_edits(description, message)
-        elif draft is not None and awaits_judgement(draft, self.task):
+        elif draft is not None and awaits_judgement(draft, self.task) and not has_new_work:
             outcome = await self._continue_finished_turn(description, message)
         elif script and self.task.script and not (script.needs_agent or was_sent_back):
             outcome = await self._continue_script(script, description, message)

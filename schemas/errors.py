@@ -143,6 +143,8 @@ class Outage(Paused):
     """The `patience` with an address or a command that has never worked, and may be mistyped."""
     patience = 3600.0
     """The seconds after which a waiting task fails."""
+    is_known = True
+    """False if no job has reached the address yet."""
 
     def __init__(self, service: str, reason: str, remedy: str, *, retry_within: float | None = 15.0) -> None:
         super().__init__(service, reason, remedy, retry_within=retry_within)

@@ -2,20 +2,24 @@
 
 import asyncio
 import http.server
+import json
 import os
 import re
 import socket
 import threading
+import time
+from contextlib import ExitStack
 from unittest.mock import AsyncMock
 
 import pytest
 
 from codeconvoy.schemas.errors import AgentError, Outage
+from codeconvoy.workers import failure_owner
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.hooks.managers import MANAGERS, HookManager
 from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.checks.preflight.preflight import run_preflight
-from codeconvoy.workers.checks.runs import install_outages, preparation
+from codeconvoy.workers.checks.runs import preparation
 from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.sandbox import addresses
@@ -195,7 +199,7 @@ def test_an_outage_that_outlasts_the_wait_is_not_held_against_a_change(project, 
     statuses, command = mirror
     statuses += [200, 503, 503]
     monkeypatch.setattr(Outage, "SHORT_PATIENCE", 0)
-    monkeypatch.setattr(install_outages, "PATIENCE_SECONDS", 0)
+    monkeypatch.setattr(failure_owner, "DOWNLOAD_PATIENCE", 0)
     project.prepare(command)
     tree = edited(project, {"package.json": b"[]"})
     assert asyncio.run(as_worker(project, command).run("true", tree, 60)).is_lasting_outage
@@ -214,9 +218,10 @@ def test_a_first_install_of_hooks_waits_while_prepare_fails_too(project, mirror,
     assert asyncio.run(hooks.passed_install(project.tree()))
 
 
-def test_a_script_waits_for_the_index_and_calls_no_agent(mirror, redis_server, tmp_path_factory):
+@pytest.mark.parametrize("control", [503, 200])
+def test_a_script_is_repeated_after_a_failed_download(mirror, redis_server, tmp_path_factory, control):
     statuses, command = mirror
-    statuses += [200, 503, 503, *[200] * 9]  # the script and its control run fail
+    statuses += [200, 503, control, *[200] * 9]
     download = command.removeprefix("mkdir deps && ")
     variables = {"CONVOY_SANDBOX_MIRRORS": re.search(r'http://[^"]+', command)[0]}
     folder = tmp_path_factory.mktemp("script")
@@ -260,3 +265,74 @@ def test_a_reused_prepare_is_one_line_of_the_output(project):
         asyncio.run(project.preparations.get("seq 3", project.tree(), log=log))
     assert b"1\n2\n3\n" in first.content()
     assert second.content() == b"[prepare is reused: none of its inputs has changed]\n"
+
+
+@pytest.fixture
+def stopped_mirror():
+    """Return the URL of a mirror that refuses connections, and a function that starts it."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200)
+            self.end_headers()
+
+    with ExitStack() as stack:
+        server = stack.enter_context(
+            http.server.HTTPServer(("127.0.0.1", 0), Handler, bind_and_activate=False)
+        )
+        server.server_bind()
+
+        def start():
+            server.server_activate()
+            threading.Thread(target=server.serve_forever).start()
+            stack.callback(server.shutdown)
+
+        yield f"http://127.0.0.1:{server.server_port}/", start
+
+
+def download_from(url):
+    return f"python3 -c 'import urllib.request as r; r.urlopen(\"{url}\")'"
+
+
+def test_a_change_waits_only_for_a_server_that_it_needs(project, stopped_mirror):
+    url, start = stopped_mirror
+    project.use(settings={"mirrors": [url]})
+    tree = edited(project, {"new": b"x"})
+    with pytest.raises(AgentError):
+        asyncio.run(as_worker(project, f"{download_from(url)}; test ! -e new").prepare(tree))
+    commands = as_worker(project, f"test ! -e new || {download_from(url)}")
+    with pytest.raises(Outage, match="prepare can't connect to '127"):
+        asyncio.run(commands.prepare(tree))
+    start()
+    assert asyncio.run(commands.prepare(tree))
+
+
+def test_a_misspelt_host_is_not_waited_for(project, monkeypatch):
+    monkeypatch.setattr(addresses, "_look_up", AsyncMock(side_effect=socket.gaierror(socket.EAI_NONAME, "")))
+    project.preparations = preparation.Preparations(project.root)  # without this machine's proxy
+    commands = as_worker(project, f"test ! -e new || {download_from('http://idnex.test/')}")
+    with pytest.raises(AgentError, match="idnex"):
+        asyncio.run(commands.prepare(edited(project, {"new": b"x"})))
+
+
+@pytest.mark.parametrize("field", ["prepare", "script"])
+def test_a_retry_after_a_lasting_outage_pays_no_turn_twice(
+    stopped_mirror, redis_server, tmp_path, monkeypatch, field
+):
+    url, start = stopped_mirror
+    monkeypatch.setattr(failure_owner, "DOWNLOAD_PATIENCE", 0)
+    command = {"prepare": "test ! -e new || ", "script": "echo one >> new && "}[field] + download_from(url)
+    with HostedFleet(
+        redis_server, tmp_path, roles=SED_ROLE, environment={"CONVOY_SANDBOX_MIRRORS": url}
+    ) as fleet:
+        fleet.share(*CORE, "sed")
+        place = Place(fleet, None, tmp_path)
+        turn = sed("echo one >> new; date +%s%N > paid")
+        failed = fleet.run_job(place.job(turn, check="true", **{field: command}))
+        assert failed["status"] == "failed"
+        retried_at = time.time_ns()
+        start()
+        ended = json.loads(fleet.convoy("retry", failed["job_id"], "-o", "json").good().out.splitlines()[-1])
+        files = place.files(ended["branch"])
+    assert files["new"] == b"one\n"
+    assert int(files["paid"]) < retried_at if field == "prepare" else "paid" not in files

@@ -103,7 +103,14 @@ def test_jobs_succeed_beside_a_broken_host_which_returns(
             until(lambda: not bad.problems(), "the repaired host returns")
 
 
-@pytest.mark.parametrize("fields", [{"script": "extra"}, {"check": "test ! -e new.txt || extra"}])
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"script": "extra"},
+        {"check": "test ! -e new.txt || extra"},
+        {"prepare": "test ! -e new.txt || extra", "hooks": "true"},
+    ],
+)
 def test_a_tool_that_one_agent_host_lacks_costs_no_round(redis_server, tmp_path, monkeypatch, fields):
     moved = []
     monkeypatch.setattr(sickness.Sickness, "note_failure", lambda *failure: moved.append(failure))

@@ -19,7 +19,6 @@ from codeconvoy.schemas.proposals import CommandRun
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.causes import shorten
-from codeconvoy.workers.checks.runs.install_outages import InstallVerdict
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Provenance
 from codeconvoy.workers.checks.runs.passes import CommandPasses, Reuse
 from codeconvoy.workers.checks.runs.preparation import (
@@ -32,6 +31,7 @@ from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandb
 from codeconvoy.workers.checks.runs.reported_tests import run_tests
 from codeconvoy.workers.checks.runs.running import RunningCommands
 from codeconvoy.workers.checks.runs.toolchain_builds import TOOLCHAIN_BUILDS
+from codeconvoy.workers.failure_owner import FailureVerdict, judge_download
 from codeconvoy.workers.prepared.build_caches import WarmStart
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
 from codeconvoy.workers.prepared.inputs import digest
@@ -106,7 +106,7 @@ class SnapshotCommands:
 
         Raises:
             AgentError: the command has failed.
-            Outage: it fails without any change too, and has used the network.
+            Outage: it has used the network, and fails without any change too or finds a server down.
         """
         began = asyncio.get_running_loop().time()
         try:
@@ -116,15 +116,18 @@ class SnapshotCommands:
             is_in_doubt = failed.may_be_outage and not failed.remedy
             if not (outages and is_in_doubt):
                 raise
-            verdict = await outages.judge(self, failed.command, tree, began)
-            if verdict is InstallVerdict.REPEAT:
+            sign, may_repeat = await outages.examine_install(
+                self, failed.command, tree, failed.contacts, began
+            )
+            verdict = judge_download(sign, may_repeat=may_repeat)
+            if verdict is FailureVerdict.REPEAT:
                 return await self._prepare(tree)
-            if verdict is InstallVerdict.WAIT:
-                reason = f"prepare fails without any change: {failed.cause}"
+            if sign and verdict is FailureVerdict.WAIT:
+                reason = f"prepare {sign.description}: {failed.cause}"
                 raise Outage(
                     "package index", reason, "It is retried, since the index may be down"
                 ) from failed
-            failed.is_lasting_outage = verdict is InstallVerdict.LASTING_OUTAGE
+            failed.is_lasting_outage = verdict is FailureVerdict.LASTING_OUTAGE
             raise
 
     def without_downloads(self) -> Self:

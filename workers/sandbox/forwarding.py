@@ -19,6 +19,7 @@ from codeconvoy.workers.sandbox.downloads import DownloadRules
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.sandbox.streams import Streams, join
 from codeconvoy.workers.sandbox.toolchains.toolchains import CERTIFICATE_VARIABLES
+from codeconvoy.workers.sandbox.web_contacts import WebContacts
 from codeconvoy.workers.sandbox.web_proxy import WebProxy
 
 MAX_HEADER_BYTES = 16 * 1024
@@ -53,6 +54,13 @@ class Forwarding:
     @property
     def has_refused_host(self) -> bool:
         return self._proxy is not None and self._proxy.has_refused_host
+
+    @property
+    def contacts(self) -> WebContacts | None:
+        """The results of the connections to the web; None if no program has opened one."""
+        if self._proxy is not None and self.was_used:
+            return self._proxy.contacts
+        return None
 
     async def to_socket(self, path: Path) -> str:
         """Let programs reach a Unix socket of the worker. Returns its URL for them: `http://127.0.0.1:PORT`."""

@@ -20,6 +20,7 @@ from codeconvoy.workers.sandbox.certificates import Certificates
 from codeconvoy.workers.sandbox.downloads import DownloadRules
 from codeconvoy.workers.sandbox.streams import Streams, copy_stream, join
 from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
+from codeconvoy.workers.sandbox.web_contacts import WebContacts
 
 CONNECT_SECONDS = 20.0
 _MAX_FAILURES = 5
@@ -69,6 +70,7 @@ class WebProxy:
         self._failures = failures
         self._downloads = downloads
         self._vendors = vendors
+        self.contacts = WebContacts()
         self.has_refused_host = False
         """A program has asked for a host that is neither public nor a mirror."""
 
@@ -139,13 +141,13 @@ class WebProxy:
         server = await self._connect(origin) if proxy else await self._tunnel(origin)
         with contextlib.closing(server[1]):
             if origin.scheme == "https":
-                with _reaching(origin):
+                with self._reaching(origin):
                     await server[1].start_tls(self._certificates.as_client, server_hostname=origin.host)
             server[1].write(head)
             # No further request may follow on a connection that has the worker's rights, or was judged once.
             if login or proxy or rules is not None:
                 server[1].write(await _read_body(client, dict(headers)))
-                with _reaching(origin):
+                with self._reaching(origin):
                     response = await _read_response_head(server)
                 if rules is not None and (location := _LOCATION.match(response)):
                     rules.allow_redirect(origin, target, location[1].decode("latin-1"))
@@ -159,7 +161,7 @@ class WebProxy:
         proxy = self._web.proxy_for(origin)
         address: str | None = origin.host
         if not (self._web.is_mirror(origin) or origin in self._vendors):
-            with _reaching(origin):
+            with self._reaching(origin):
                 address = await permitted_address(
                     origin.host, origin.port, self._refused, by_proxy=bool(proxy)
                 )
@@ -168,7 +170,7 @@ class WebProxy:
             remedy = "If it is a mirror, add its URL to CONVOY_SANDBOX_MIRRORS"
             reason = f"'{origin.address}' is not a public web server. {remedy}"
             raise _RefusalError(HTTPStatus.FORBIDDEN, reason)
-        with _reaching(origin):
+        with self._reaching(origin):
             async with asyncio.timeout(CONNECT_SECONDS):
                 if not proxy:
                     return await asyncio.open_connection(address, origin.port)
@@ -180,7 +182,7 @@ class WebProxy:
         """Return a connection that carries bytes to a server unchanged."""
         reader, writer = await self._connect(origin)
         if proxy := self._web.proxy_for(origin):
-            with contextlib.ExitStack() as on_error, _reaching(origin):
+            with contextlib.ExitStack() as on_error, self._reaching(origin):
                 on_error.callback(writer.close)
                 writer.write(
                     _encode(
@@ -192,6 +194,7 @@ class WebProxy:
                 if status != "200":
                     raise ConnectionError(f"the proxy has answered with status {status}")
                 on_error.pop_all()
+        self.contacts.note_success(origin.address)
         return reader, writer
 
     @contextlib.contextmanager
@@ -209,15 +212,15 @@ class WebProxy:
         if reason not in self._failures and len(self._failures) < _MAX_FAILURES:
             self._failures.append(reason)
 
-
-@contextlib.contextmanager
-def _reaching(origin: WebOrigin) -> Iterator[None]:
-    try:
-        yield
-    except (OSError, EOFError, ValueError) as error:
-        cause = str(error) or "timed out"
-        reason = f"can't connect to '{origin.address}': {cause}. Check HTTPS_PROXY and SSL_CERT_FILE"
-        raise _RefusalError(HTTPStatus.BAD_GATEWAY, reason) from error
+    @contextlib.contextmanager
+    def _reaching(self, origin: WebOrigin) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, EOFError, ValueError) as error:
+            self.contacts.note_failure(origin.address, is_mirror=self._web.is_mirror(origin))
+            cause = str(error) or "timed out"
+            reason = f"can't connect to '{origin.address}': {cause}. Check HTTPS_PROXY and SSL_CERT_FILE"
+            raise _RefusalError(HTTPStatus.BAD_GATEWAY, reason) from error
 
 
 async def _read_request(client: Streams) -> h11.Request:

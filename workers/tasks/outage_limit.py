@@ -1,4 +1,4 @@
-"""Ends a task's wait for an outage. The engine does the retries, and no deadline runs meanwhile."""
+"""Times a task's wait for `judge_wait`. The engine does the retries, and no deadline runs meanwhile."""
 
 import asyncio
 
@@ -10,6 +10,7 @@ from codeconvoy.schemas.errors import AgentError, DoubtfulRefusal, NotStarted, O
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.failure_owner import FailureVerdict, judge_wait
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.tasks.task_handler import Executor, failure
 
@@ -48,20 +49,23 @@ class OutageLimit(Executor):
         try:
             return await self._executor.execute(task)
         except DoubtfulRefusal as doubtful:
-            if await self._may_pause(task) and self._waited_for(_DOUBT, task) < Outage.SHORT_PATIENCE:
+            waited = self._waited_for(_DOUBT, task)
+            verdict = judge_wait(doubtful, waited, may_pause=await self._may_pause(task))
+            if verdict is FailureVerdict.WAIT:
                 raise Outage("git remote", doubtful.reason, "Check the server") from doubtful
             if isinstance(doubtful, PartlyDone):
                 return doubtful.payload
-            if task.import_work and await self._may_pause(task):
+            if task.import_work and verdict is FailureVerdict.LASTING_OUTAGE:
                 return _refusal_with_free_key(task, str(doubtful))
             raise
         except Outage as outage:
-            if not await self._may_pause(task):
-                raise NotStarted(outage.service, outage.reason, outage.remedy) from outage
             # A proxy may answer with 404 at both ends of a long restart.
             self._since.pop((task.task_id, task.round, _DOUBT), None)
             waited = self._waited_for(outage.service, task)
-            if waited < outage.patience:
+            verdict = judge_wait(outage, waited, may_pause=await self._may_pause(task))
+            if verdict is FailureVerdict.FAILED:
+                raise NotStarted(outage.service, outage.reason, outage.remedy) from outage
+            if verdict is FailureVerdict.WAIT:
                 raise
             reason = f"{outage} (retried for {waited:.0f} s)"
             if task.import_work is None:

@@ -58,6 +58,7 @@ from codeconvoy.schemas.reasons import FailedTests
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.cancellation import run_to_end
+from codeconvoy.workers.failure_owner import FailureOwner, owners_of
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.relocation import (
     WHOLE_TASK,
@@ -72,7 +73,6 @@ from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS, Handler
 from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.tasks.cache_watch import watching_cache
-from codeconvoy.workers.tasks.failure_owner import FailureOwner, owners_of
 from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 from codeconvoy.workers.tasks.queue_reports import QueueReports

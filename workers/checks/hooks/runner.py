@@ -77,6 +77,8 @@ class HookResult:
     """The files that the hooks have changed, as edits of the tree before the change."""
     cause: str = ""
     """The refusal in one line."""
+    may_lack_tool: bool = False
+    """The refusal is that of an install whose program could not start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,9 +195,10 @@ class HookRunner:
             outcome = outcome_of_prepare(error)
             if isinstance(error, PrepareFailed) and error.may_be_outage:
                 return HookResult(problem=outcome.cause)
+            refusal = outcome.output
             if isinstance(error, PrepareFailed) and error.command == manager.install:
-                return HookResult(error.describe("their installation"), cause=outcome.cause)
-            return HookResult(outcome.output, cause=outcome.cause)
+                refusal = error.describe("their installation")
+            return HookResult(refusal, cause=outcome.cause, may_lack_tool=outcome.may_lack_tool)
         base = await asyncio.to_thread(before.commit)
         argv = ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, setup.directory]
         try:

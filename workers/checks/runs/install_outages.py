@@ -1,24 +1,24 @@
-"""Decides by a control run whether an install that has used the network has failed in an outage.
+"""Gathers the evidence on a failed install or script that has used the network, for `judge_download`.
 
 1. If changed files fail, the base commit is installed without earlier downloads, which would hide an outage.
-2. If that passes, the files are tried once more, since one download may have failed. Then they are at fault.
-3. If the base commit fails, the task waits: long if the command is known to have worked, and else briefly,
-   since it may be wrong. After that, the failure counts. A long outage is not held against the change.
+   Its failure is a sign of one.
+2. The base commit may not use the server that is down. So a failed connection is a sign too, unless the
+   command has lately passed without that server.
+3. Each sign is timed, and notes whether its command or server has ever worked.
 """
 
 import asyncio
-from enum import Enum, auto
+from collections.abc import Hashable
 from typing import NamedTuple, Protocol
 
 from cachetools import LRUCache, TTLCache
 
-from codeconvoy.schemas.errors import Outage
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
+from codeconvoy.workers.failure_owner import OutageSign
 from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.sandbox.web_contacts import WebContacts
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 
-PATIENCE_SECONDS = 1800.0
-"""The longest wait. It is shorter than for a host, since a withdrawn package looks like an outage."""
 GAP_SECONDS = 300.0
 """If no install was tried for this long, the next failure begins another outage."""
 _MAX_KEPT = 10_000
@@ -36,15 +36,11 @@ class Installer(Protocol):
         ...
 
 
-class InstallVerdict(Enum):
-    """The consequence of a failed install."""
+class DownloadEvidence(NamedTuple):
+    """The arguments of `judge_download`."""
 
-    FAILED = auto()
-    REPEAT = auto()
-    """The control run has passed, but an outage may have ended just before it."""
-    WAIT = auto()
-    LASTING_OUTAGE = auto()
-    """The wait is over, and the base commit still fails, although it has worked."""
+    sign: OutageSign | None = None
+    may_repeat: bool = False
 
 
 class _Failing(NamedTuple):
@@ -60,40 +56,76 @@ class InstallOutages:
     def __init__(self, snapshots: Snapshots, jobs: Jobs) -> None:
         self._snapshots = snapshots
         self._jobs = jobs
-        self._failing = LRUCache[tuple[str, str], _Failing](_MAX_KEPT)
-        self._at_fault: TTLCache[tuple[str, str], None] = TTLCache(_MAX_KEPT, GAP_SECONDS)
+        self._failing = LRUCache[Hashable, _Failing](_MAX_KEPT)
+        """The failures of each server, and of each workspace's command on its base commit."""
+        self._controlled: TTLCache[tuple[str, str], None] = TTLCache(_MAX_KEPT, GAP_SECONDS)
         """The commands and commits that have failed while the base commit could be installed."""
+        self._reached = LRUCache[str, None](_MAX_KEPT)
+        self._unneeded: TTLCache[tuple[str, str], None] = TTLCache(_MAX_KEPT, 2 * GAP_SECONDS)
+        """The commands that have passed although a server was down, each with that server."""
+        self._failed_scripts = LRUCache[str, None](_MAX_KEPT)
+        """The tasks whose script has failed without a sign of an outage."""
 
     def note_pass(self, command: str, tree: SnapshotTree) -> None:
         self._failing.pop((tree.repositories.workspace, command), None)
 
-    async def judge(
-        self, installer: Installer, command: str, tree: SnapshotTree, began: float
-    ) -> InstallVerdict:
-        """Judge a failed install that `began` at this time of the loop's clock."""
+    def note_contacts(self, command: str, contacts: WebContacts, *, has_passed: bool) -> None:
+        for server in contacts.reached:
+            self._reached[server] = None
+            self._failing.pop(server, None)
+        if has_passed:
+            for server in contacts.unreached:
+                self._unneeded[command, server] = None
+
+    async def examine_install(
+        self, installer: Installer, command: str, tree: SnapshotTree, contacts: WebContacts, began: float
+    ) -> DownloadEvidence:
+        """Examine a failed install that `began` at this time of the loop's clock."""
         workspace = tree.repositories.workspace
         if not workspace:
-            return InstallVerdict.FAILED
+            return DownloadEvidence()
         base = tree
         if tree.edited or tree.committed.changes:
             install = command, await asyncio.to_thread(tree.commit)
-            if install in self._at_fault:
-                return InstallVerdict.FAILED
+            if install in self._controlled:
+                return DownloadEvidence(self._find_down_server(command, contacts, began))
             base = await self._snapshots.read(workspace, 0)
             if not await installer.fails_online(base):
-                self._at_fault[install] = None
-                return InstallVerdict.REPEAT
+                self._controlled[install] = None
+                return DownloadEvidence(self._find_down_server(command, contacts, began), may_repeat=True)
+        is_known = (
+            any(server in self._reached for server in contacts.unreached)
+            or await installer.has_installed(base)
+            or await self._has_passed_preflight(workspace, command)
+        )
+        seconds = self._time_failure((workspace, command), began)
+        return DownloadEvidence(OutageSign("fails without any change", seconds, is_known))
+
+    def examine_script(
+        self, task_id: str, command: str, contacts: WebContacts, began: float
+    ) -> DownloadEvidence:
+        """Examine a failed script that `began` at this time of the loop's clock."""
+        if sign := self._find_down_server(command, contacts, began):
+            return DownloadEvidence(sign)
+        is_first = task_id not in self._failed_scripts
+        self._failed_scripts[task_id] = None
+        return DownloadEvidence(may_repeat=is_first)
+
+    def _find_down_server(self, command: str, contacts: WebContacts, began: float) -> OutageSign | None:
+        down = [server for server in contacts.unreached if (command, server) not in self._unneeded]
+        if not down:
+            return None
+        known = [server for server in down if server in self._reached or server in contacts.mirrors]
+        server = min(known or down)
+        return OutageSign(f"can't connect to {server!r}", self._time_failure(server, began), bool(known))
+
+    def _time_failure(self, key: Hashable, began: float) -> float:
+        """Record a failure, and return the seconds since the first one of its series."""
         now = asyncio.get_running_loop().time()
-        earlier = self._failing.get((workspace, command))
+        earlier = self._failing.get(key)
         since = earlier.since if earlier and began - earlier.latest < GAP_SECONDS else now
-        self._failing[workspace, command] = _Failing(since, now)
-        if now - since < Outage.SHORT_PATIENCE:
-            return InstallVerdict.WAIT
-        if not (await installer.has_installed(base) or await self._has_passed_preflight(workspace, command)):
-            return InstallVerdict.FAILED
-        if now - since < PATIENCE_SECONDS:
-            return InstallVerdict.WAIT
-        return InstallVerdict.LASTING_OUTAGE
+        self._failing[key] = _Failing(since, now)
+        return now - since
 
     async def _has_passed_preflight(self, workspace: str, command: str) -> bool:
         """Return whether the command has worked for a running job, perhaps on another machine."""

@@ -89,7 +89,9 @@ class CommandOutcome:
     may_be_outage: bool = False
     """`prepare` has used the network and failed. No wording shows whether the files are at fault."""
     is_lasting_outage: bool = False
-    """`prepare` fails on the base commit too, and the wait for the package index is over."""
+    """`prepare` has failed in an outage, and the wait for the package index is over."""
+    prepare_lacks_tool: bool = False
+    """`prepare` has ended with a shell's status for a program that can't start."""
     earlier_failure: str = ""
     """Why this command, which has now passed, once failed on the same files. If set, it is flaky."""
     failed_commands: frozenset[str] = frozenset()
@@ -137,7 +139,7 @@ class CommandOutcome:
     def may_lack_tool(self) -> bool:
         """Whether the command, or a program that it calls, could not start."""
         is_unstarted = self.status is CheckOutcome.NOT_STARTED and self.failed_prerequisite is None
-        return is_unstarted or self.exit_code in NOT_STARTED_STATUSES
+        return is_unstarted or self.prepare_lacks_tool or self.exit_code in NOT_STARTED_STATUSES
 
     def name_failed_tests(self) -> list[str]:
         """Return the tests that have failed, by the report or else by the output."""

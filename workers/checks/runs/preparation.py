@@ -33,11 +33,13 @@ from codeconvoy.workers.prepared.prepared import (
     store_files,
 )
 from codeconvoy.workers.prepared.writes import WriteFinder
+from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.launcher.places import CHECKOUT, HOME
 from codeconvoy.workers.sandbox.limits import FOR_PREPARE, PREPARED_MEGABYTES
 from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
+from codeconvoy.workers.sandbox.web_contacts import WebContacts
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _MEGABYTE = 1024**2
@@ -59,6 +61,7 @@ class PrepareFailed(AgentError):
         self.output = output
         self.may_be_outage = may_be_outage
         self.is_lasting_outage = False
+        self.contacts = WebContacts()
         self.remedy = remedy
         """Empty unless the worker knows the remedy without reading the output."""
         super().__init__(self.describe(repr(command)))
@@ -102,6 +105,7 @@ def outcome_of_prepare(error: AgentError) -> CommandOutcome:
         outcome,
         may_be_outage=error.may_be_outage,
         is_lasting_outage=error.is_lasting_outage,
+        prepare_lacks_tool=error.exit_code in NOT_STARTED_STATUSES,
         remedy=error.remedy,
     )
 
@@ -300,6 +304,9 @@ class Preparations:
             outcome = await project.run(run.command, {**run.variables, **variables}, directory=run.directory)
         finally:
             await forwarding.close()
+        contacts = forwarding.contacts or WebContacts()
+        if self.outages is not None:
+            self.outages.note_contacts(run.command, contacts, has_passed=outcome.has_passed)
         if outcome.has_passed:
             return outcome.seconds
         notes = [f"codeconvoy: {note}" for note in (*self.policy.toolchains.problems, *forwarding.failures)]
@@ -308,7 +315,9 @@ class Preparations:
         output = "\n".join((outcome.output, *notes))
         may_be_outage = forwarding.was_used and not outcome.timed_out
         remedy = MIRROR_REMEDY if forwarding.has_refused_host else ""
-        raise PrepareFailed(run.command, outcome.exit_code, output, may_be_outage, remedy)
+        failed = PrepareFailed(run.command, outcome.exit_code, output, may_be_outage, remedy)
+        failed.contacts = contacts
+        raise failed
 
     def _store(
         self,

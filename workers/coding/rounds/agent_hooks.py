@@ -13,6 +13,7 @@ from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.wording import messages
+from codeconvoy.workers.relocation import suspect_worker
 from codeconvoy.workers.snapshots.path_rules import stays_inside
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
 
@@ -43,6 +44,8 @@ class AgentHooks:
             return collected, (), None
         tree = checkout.tree
         result = await self.runner.run(tree, with_edits(tree, collected.edits))
+        if result.may_lack_tool:  # the finished turn moves as a draft
+            suspect_worker("the hooks after a turn", result.cause)
         if result.problem:
             self.report(self.runner.warning(result.problem))
         changed = await asyncio.to_thread(self._select, result.edits, checkout.secrets)

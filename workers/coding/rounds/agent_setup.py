@@ -176,7 +176,7 @@ class AgentRuns:
                 inbox=self._inbox(),
                 record=await self._start_transcript(stack),
                 refusals=Refusals(forwarding.failures),
-                has_used_network=lambda: forwarding.was_used,
+                web_contacts=lambda: forwarding.contacts,
                 folders=tools.folders,
             )
             try:

@@ -9,7 +9,7 @@ import shlex
 import signal
 from typing import NamedTuple
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, Outage, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, MAX_REASON_CHARS, last_lines, without_colours
 from codeconvoy.schemas.proposals import ScriptRun
 from codeconvoy.workers.campaigns import shell
@@ -17,6 +17,7 @@ from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.wording.messages import listed
+from codeconvoy.workers.failure_owner import FailureVerdict, judge_download
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.relocation import note_success, suspect_worker
 from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
@@ -26,6 +27,8 @@ from codeconvoy.workers.tasks.run_while import run_while
 
 SCRIPT_SHARE = 2
 """The time limit of a script is the task's time limit divided by this number."""
+_REPEAT_SHARE = 4
+"""A script is repeated only if it has failed within the task's time limit divided by this number."""
 _STEP = "the script"
 _HARMLESS_IN_PIPE = (0, 1, 128 + signal.SIGPIPE)
 """A search without a match exits with 1, and `head` cuts off the command before it."""
@@ -54,7 +57,7 @@ async def run_script(command: str, run: AgentRun, commands: SnapshotCommands, re
     Raises:
         AgentError: it can't run, takes too long, or fails without an edit.
         Relocated: another worker tries it first.
-        Outage: it has failed while the package index is down.
+        Unavailable: a download may have failed, so the task begins again with a new checkout.
     """
 
     async def show_activity() -> bool:
@@ -63,6 +66,7 @@ async def run_script(command: str, run: AgentRun, commands: SnapshotCommands, re
 
     log = commands.log
     log.note(f"$ {command}")
+    began = asyncio.get_running_loop().time()
     ended = await run_while(show_activity, _execute(command, run, log), math.inf)
     assert ended is not None, "the run is always wanted"
     status, printed = ended
@@ -77,8 +81,7 @@ async def run_script(command: str, run: AgentRun, commands: SnapshotCommands, re
     # A fixer exits with 1 if it leaves problems, which a campaign's finder then hands out.
     leaves_problems = status == 1 and run.task.terms.quota is not None
     has_failed = status != 0 and not (paths and leaves_problems)
-    if has_failed and run.has_used_network():
-        await commands.check_index(run.checkout.tree)
+    await _check_downloads(command, run, commands, began, has_failed=has_failed)
     if status and not paths and not _has_found_no_match(command, status, output):
         suspect_worker(_STEP, f"it has failed {ending}")  # a missing module gives any status
         raise script_error(f"has failed without an edit {ending}", _FAILED_REMEDY)
@@ -90,6 +93,28 @@ async def run_script(command: str, run: AgentRun, commands: SnapshotCommands, re
         files=redact(listed(paths)),
         needs_agent=bool(status and paths) and not leaves_problems,
     )
+
+
+async def _check_downloads(
+    command: str, run: AgentRun, commands: SnapshotCommands, began: float, *, has_failed: bool
+) -> None:
+    """Record a script's connections. Raise an error if its failure may be that of a server."""
+    contacts = run.web_contacts()
+    if contacts is None or (outages := commands.preparations.outages) is None:
+        return
+    outages.note_contacts(command, contacts, has_passed=not has_failed)
+    if not has_failed:
+        return
+    has_time = asyncio.get_running_loop().time() - began < run.task.deadline_seconds / _REPEAT_SHARE
+    await commands.check_index(run.checkout.tree)
+    sign, may_repeat = outages.examine_script(run.task.task_id, command, contacts, began)
+    verdict = judge_download(sign, may_repeat=may_repeat and has_time)
+    if verdict is FailureVerdict.REPEAT:
+        raise Unavailable(_STEP, "it has used the network and failed", "It is repeated once")
+    if sign and verdict is FailureVerdict.WAIT:
+        raise Outage("package index", f"the script {sign.description}", "It is retried")
+    if sign and verdict is FailureVerdict.LASTING_OUTAGE:
+        raise script_error(sign.description, "Run `convoy retry` once that server answers")
 
 
 def script_error(fault: str, remedy: str) -> AgentError:

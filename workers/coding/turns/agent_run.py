@@ -37,6 +37,7 @@ from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.relocation import current_relocation, note_success, suspect_worker
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
+from codeconvoy.workers.sandbox.web_contacts import WebContacts
 
 MAX_TURNS = 3
 """A round ends after this many failed turns."""
@@ -86,7 +87,7 @@ class AgentRun:
     record: Callable[[EntryKind, str], None] = lambda kind, text: None
     """Adds a text to the transcript."""
     refusals: Refusals = field(default_factory=Refusals)
-    has_used_network: Callable[[], bool] = lambda: False
+    web_contacts: Callable[[], WebContacts | None] = lambda: None
     folders: Sequence[Path] = ()
     """The folders that the fleet writes to on this machine. A full disk there must not end the agent."""
     reporter: RunReporter = field(init=False)

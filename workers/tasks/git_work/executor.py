@@ -16,7 +16,6 @@ from codeconvoy.schemas.errors import (
     CheckedOut,
     DoubtfulRefusal,
     NoAccess,
-    Outage,
     Unreachable,
 )
 from codeconvoy.schemas.git_hosts import host_part
@@ -97,8 +96,8 @@ class GitTasks(Executor):
                     task, import_files(self._access, task, work, self._environment)
                 )
         except Unreachable as outage:
-            if not await self._has_job(by_host(work.repository, with_forge=outage.service == SERVICE)):
-                outage.patience = Outage.SHORT_PATIENCE
+            same_host = by_host(work.repository, with_forge=outage.service == SERVICE)
+            outage.is_known = await self._has_job(same_host)
             raise
         except DoubtfulRefusal as doubtful:
             if await self._has_job(by_repository(work.repository)):

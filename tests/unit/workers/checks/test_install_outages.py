@@ -1,4 +1,4 @@
-"""A failed install is waited for only if the base commit fails too, and long only if that has worked."""
+"""A failed install is waited for if the base commit or a connection fails, and long if that has worked."""
 
 import asyncio
 from types import SimpleNamespace
@@ -7,7 +7,13 @@ from unittest.mock import AsyncMock
 import pytest
 
 from codeconvoy.workers.checks.runs import install_outages
+from codeconvoy.workers.failure_owner import FailureVerdict, judge_download
+from codeconvoy.workers.sandbox.web_contacts import WebContacts
 from tests.support.models.scripted_provider import virtually
+
+DOWN = WebContacts(unreached={"index:443"})
+UP = WebContacts(reached={"index:443"})
+MIRROR_DOWN = WebContacts(unreached={"index:443"}, mirrors={"index:443"})
 
 
 def a_tree(changes=(), edited=(), workspace="w"):
@@ -19,7 +25,9 @@ def a_tree(changes=(), edited=(), workspace="w"):
     )
 
 
-async def waits(tree, *, base_fails=True, has_installed=False, preflight="", hooks_install=""):
+async def waits(
+    tree, *, base_fails=True, has_installed=False, preflight="", hooks_install="", contacts=None, earlier=None
+):
     """Return for how many seconds a task waits, in each of two lasting failures an hour apart."""
     job = SimpleNamespace(spec=SimpleNamespace(workspace="w", prepare=preflight))
     job.checked = SimpleNamespace(executed=True, hooks_install=hooks_install)
@@ -32,9 +40,17 @@ async def waits(tree, *, base_fails=True, has_installed=False, preflight="", hoo
     )
     clock = asyncio.get_running_loop().time
     seconds = []
+
+    async def judge():
+        sign, may_repeat = await outages.examine_install(
+            installer, "install", tree, contacts or WebContacts(), clock()
+        )
+        return judge_download(sign, may_repeat=may_repeat)
+
     for _ in range(2):
         waited = 0
-        while await outages.judge(installer, "install", tree, clock()) is install_outages.InstallVerdict.WAIT:
+        outages.note_contacts("install", earlier or WebContacts(), has_passed=True)
+        while await judge() is FailureVerdict.WAIT:
             await asyncio.sleep(70)
             waited += 70
         seconds.append(waited)
@@ -52,6 +68,12 @@ async def waits(tree, *, base_fails=True, has_installed=False, preflight="", hoo
         (a_tree(["a"]), {"has_installed": True, "base_fails": False}, 0),
         (a_tree(["a"], edited=["a"]), {"has_installed": True}, 1820),
         (a_tree(), {"hooks_install": "install"}, 1820),
+        (a_tree(["a"]), {"base_fails": False, "contacts": DOWN}, 70),  # it may be misspelt
+        (a_tree(["a"]), {"base_fails": False, "contacts": DOWN, "earlier": UP}, 1820),
+        (a_tree(["a"]), {"base_fails": False, "contacts": MIRROR_DOWN}, 1820),
+        (a_tree(["a"]), {"base_fails": False, "contacts": MIRROR_DOWN, "earlier": MIRROR_DOWN}, 0),
+        (a_tree(), {"contacts": DOWN, "earlier": UP}, 1820),
+        (a_tree(), {"contacts": MIRROR_DOWN}, 70),
         (a_tree(workspace=""), {"has_installed": True}, 0),
     ],
 )

@@ -1,4 +1,8 @@
-"""Decides whose a task's failure is, by the type of its error. Pure."""
+"""Decides whose a failure is, and how long a task waits for a service. Pure.
+
+`owners_of` decides by the type of an error. A failed command has no type, so `judge_download` first decides
+by the evidence of `InstallOutages`. `judge_wait` ends a wait, which `OutageLimit` times.
+"""
 
 from enum import Enum, auto
 from typing import NamedTuple
@@ -7,6 +11,7 @@ from codeconvoy.schemas.errors import (
     AgentError,
     BadInput,
     DiskFull,
+    DoubtfulRefusal,
     Exhausted,
     GitUnavailable,
     NoAccess,
@@ -16,6 +21,9 @@ from codeconvoy.schemas.errors import (
 )
 from codeconvoy.schemas.job.work_kinds import WorkRules
 from codeconvoy.workers.llm.provider import CallFailed, Failure
+
+DOWNLOAD_PATIENCE = 1800.0
+"""The longest wait. It is shorter than for a host, since a withdrawn package looks like an outage."""
 
 
 class FailureOwner(Enum):
@@ -55,3 +63,48 @@ def owners_of(error: Exception, kind: WorkRules) -> FailureOwners:
         case AgentError() | BadInput() if kind.is_shared:
             return FailureOwners(FailureOwner.SERVICE, FailureOwner.SERVICE)
     return FailureOwners(FailureOwner.WORK, FailureOwner.WORK)
+
+
+class FailureVerdict(Enum):
+    """The consequence of a failure that may be a service's."""
+
+    FAILED = auto()
+    """The failure counts."""
+    REPEAT = auto()
+    """Nothing shows an outage, but one may just have ended."""
+    WAIT = auto()
+    LASTING_OUTAGE = auto()
+    """The wait is over. The failure is not held against the work."""
+
+
+class OutageSign(NamedTuple):
+    """A failure that the work does not explain: of the base commit's install, or of a connection."""
+
+    description: str
+    seconds: float
+    """How long it has lasted."""
+    is_known: bool
+    """The command or the address is known to be right."""
+
+
+def judge_download(sign: OutageSign | None, *, may_repeat: bool) -> FailureVerdict:
+    """Judge a failed command that has used the network."""
+    if sign is not None:
+        patience = DOWNLOAD_PATIENCE if sign.is_known else Outage.SHORT_PATIENCE
+        if sign.seconds < patience:
+            return FailureVerdict.WAIT
+        if sign.is_known:
+            return FailureVerdict.LASTING_OUTAGE
+    if may_repeat:
+        return FailureVerdict.REPEAT
+    return FailureVerdict.FAILED
+
+
+def judge_wait(error: Outage | DoubtfulRefusal, seconds: float, *, may_pause: bool) -> FailureVerdict:
+    """Judge an error that a task has met for some seconds."""
+    if not may_pause:
+        return FailureVerdict.FAILED
+    patience = error.patience if isinstance(error, Outage) and error.is_known else Outage.SHORT_PATIENCE
+    if seconds < patience:
+        return FailureVerdict.WAIT
+    return FailureVerdict.LASTING_OUTAGE

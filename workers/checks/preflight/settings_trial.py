@@ -102,7 +102,7 @@ async def try_settings(
     """Run settings on a tree as in a fresh clone, and then on the `broken` one as after an agent's turn."""
     commands = commands.with_setup(**msgspec.structs.asdict(settings))
     if refusal := await asyncio.to_thread(refuse_watcher, commands.setup, tree):
-        return TrialVerdict(refusal, refusal.reason)
+        return TrialVerdict(refusal, f"{refusal.reason}. {refusal.remedy}")
     began = time.monotonic()
     sound = await run_check(replace(commands, is_fresh=True), tree, TRIAL_SECONDS, Reuse.NONE)
     checked = await explain_preflight(sound, commands, tree, TRIAL_SECONDS)

@@ -73,6 +73,9 @@ your own shell.
 can't pass here, and list them in `not_covered`.
 * Install only packages from the language's registry. There is no Docker. If the machine lacks a compiler, \
 runtime, server or browser, don't download or imitate it: list it in `missing_programs`.
+* With several `check.NAME` lines, only those that run tests need a report.
+* Leave deployments, uploads, and the same tests on other systems or versions out of both lists.
+* The ready-made MariaDB accepts any login, and has no `CREATE USER` or `GRANT`.
 * If no test can run here, write only `[trial]`, with `not_covered` and `missing_programs`."""
 
 _Lines = Annotated[tuple[Annotated[str, msgspec.Meta(max_length=300)], ...], msgspec.Meta(max_length=12)]

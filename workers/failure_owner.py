@@ -58,11 +58,16 @@ def owners_of(error: Exception, kind: WorkRules) -> FailureOwners:
             return FailureOwners(FailureOwner.WORKER, FailureOwner.SERVICE)
         case OSError() | NoAccess():
             return FailureOwners(FailureOwner.WORKER, FailureOwner.WORK)
-        case CallFailed() if error.failure is Failure.KEY or error.is_unreachable:
+        case CallFailed() if lacks_model_access(error):
             return FailureOwners(FailureOwner.WORKER, FailureOwner.WORK)
         case AgentError() | BadInput() if kind.is_shared:
             return FailureOwners(FailureOwner.SERVICE, FailureOwner.SERVICE)
     return FailureOwners(FailureOwner.WORK, FailureOwner.WORK)
+
+
+def lacks_model_access(error: Exception) -> bool:
+    """Return whether a call has failed for want of a key or a connection, which another worker may have."""
+    return isinstance(error, CallFailed) and (error.failure is Failure.KEY or error.is_unreachable)
 
 
 class FailureVerdict(Enum):

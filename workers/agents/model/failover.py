@@ -18,7 +18,8 @@ from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.workers.agents.contract import Agent, Answer, Context
 from codeconvoy.workers.agents.model.agent import Unusable
-from codeconvoy.workers.llm.provider import CallFailed, Failure, ModelUnavailable
+from codeconvoy.workers.failure_owner import lacks_model_access
+from codeconvoy.workers.llm.provider import CallFailed, ModelUnavailable
 from codeconvoy.workers.llm.safeguards.chain import Switch
 from codeconvoy.workers.llm.usage import total
 from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
@@ -83,7 +84,7 @@ class FailoverAgent(Agent):
                     raise
             else:
                 return replace(answer, usage=summed(choice, answer.usage, failed))
-        if _may_be_workers_fault(failed):
+        if any(lacks_model_access(error) for _, error in failed) and not _has_answer(failed):
             suspect_worker(WHOLE_TASK, _reasons_of(failed))
         raise verdict(failed)
 
@@ -128,12 +129,6 @@ def verdict(failed: Sequence[Failed]) -> AgentError | ModelUnavailable:
 
 def _has_answer(failed: Sequence[Failed]) -> bool:
     return any(not isinstance(error, CallFailed | ModelUnavailable) for _, error in failed)
-
-
-def _may_be_workers_fault(failed: Sequence[Failed]) -> bool:
-    calls = (error for _, error in failed if isinstance(error, CallFailed))
-    lacks_access = any(call.failure is Failure.KEY or call.is_unreachable for call in calls)
-    return lacks_access and not _has_answer(failed)
 
 
 def _reasons_of(failed: Sequence[Failed]) -> str:

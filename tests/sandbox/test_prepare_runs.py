@@ -336,3 +336,20 @@ def test_a_retry_after_a_lasting_outage_pays_no_turn_twice(
         files = place.files(ended["branch"])
     assert files["new"] == b"one\n"
     assert int(files["paid"]) < retried_at if field == "prepare" else "paid" not in files
+
+
+def test_a_correction_that_was_paused_and_cancelled_is_not_paid_again(stopped_mirror, redis_server, tmp_path):
+    url, start = stopped_mirror
+    variables = {"CONVOY_SANDBOX_MIRRORS": url}
+    with HostedFleet(redis_server, tmp_path, roles=SED_ROLE, environment=variables) as fleet:
+        fleet.share(*CORE, "sed")
+        place = Place(fleet, None, tmp_path)
+        turn = sed("if [ -e turns ]; then rm -f bad; touch new; else touch bad; fi; echo turn >> turns")
+        prepare = f"test ! -e new || {download_from(url)}"
+        job_id = fleet.submit(place.job(turn, check="test ! -e bad", prepare=prepare))
+        fleet.wait_job(job_id, lambda job: "package index" in job.pause_reason(0), "the job pauses")
+        fleet.convoy("cancel", job_id).good()
+        fleet.ended(job_id)
+        start()
+        ended = json.loads(fleet.convoy("retry", job_id, "-o", "json").good().out.splitlines()[-1])
+        assert place.files(ended["branch"])["turns"] == b"turn\n" * 2

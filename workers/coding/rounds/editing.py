@@ -231,6 +231,8 @@ class EditRound:
             return await self._judge.judge(ended)
         except Exception as error:  # the task waits, moves or is repeated, unless its round ends
             self._is_unjudged = not isinstance(error, AgentError)
+            if self._is_unjudged:  # this turn has answered it, and a retry would take it for new work
+                self._state.objection = ""
             raise
 
     async def _judge_draft(self) -> Reconciled | Asked | Objection | None:

@@ -122,6 +122,16 @@ def test_a_missing_page_may_come_from_the_proxy_of_a_restarting_host(clone):
         remote_refs_of(url)
 
 
+def test_a_missing_page_after_the_greeting_is_doubtful_although_git_words_it_differently(clone):
+    body = packet(b"version 2\n") + packet(b"ls-refs\n") + b"0000"
+    greeting = response(200, body, b"application/x-git-upload-pack-advertisement")
+    with (
+        host("http", lambda request: greeting if request.startswith(b"GET") else response(404, b"")) as url,
+        pytest.raises(DoubtfulRefusal),
+    ):
+        remote_refs_of(url)
+
+
 def test_a_push_that_the_server_cannot_unpack_may_meet_a_full_disk(clone, tmp_path):
     server = repository(tmp_path / "server", {"b": b"b"}, bare=True)
     git(server, ["config", "receive.maxInputSize", "1"])

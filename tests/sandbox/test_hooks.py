@@ -5,6 +5,7 @@ import os
 
 import pytest
 
+from codeconvoy.schemas.errors import Relocated
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.checkouts.checkouts import Checkouts
@@ -15,6 +16,7 @@ from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.relocation import Relocation, relocatable
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.preparing import Project
 
@@ -112,6 +114,16 @@ def test_hooks_that_cannot_run_are_reported_and_blame_nobody(tmp_path, hook, cau
     assert project.turn({"a.txt": b"b\n"}) == ({"a.txt": b"b\n"}, None)
     assert cause in project.warnings[0]
     assert project.describe() == f"Warning: {project.warnings[0]}"
+
+
+@pytest.mark.parametrize("linter", ["exit 127", "no-such-linter || exit 1"])
+def test_a_turn_moves_if_only_its_files_need_a_missing_tool(tmp_path, linter):
+    project = Hooked(tmp_path, f"test ! -e new.js || {linter}; {NO_DEBUG}")
+    with relocatable(Relocation(other_workers=lambda: ["other"])):
+        assert "+DEBUG" in project.turn({"a.txt": b"DEBUG\n"})[1].message
+        with pytest.raises(Relocated):
+            project.turn({"new.js": b"1\n"})
+    assert project.warnings == []
 
 
 def test_husky_finds_what_prepare_has_installed_and_the_services(tmp_path):

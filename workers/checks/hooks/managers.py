@@ -47,7 +47,11 @@ MISSING_TOOL = re.compile(
     r"|^\W*(?:Task failed to spawn: |.*\[ENOENT\]$|.* \(ENOENT\)\.$)"  # lint-staged
     rf"|^\W*{node_output.NOT_INSTALLED}"
 )
-"""Matches a line that reports a program which the sandbox lacks."""
+"""Matches a line that reports a program which the sandbox lacks.
+
+Hook managers exit with 1 for that, as for a refusal, and skip the hook in a control run without files. If all
+workers lack the program, only these words keep each agent from being paid to repair it.
+"""
 FAILED_HOOK = re.compile(r"^(?:- hook id:| *[✗✖🥊]) +(?!\d+ failed)(.+?)(?::|  .*| \(.*s\))?$", re.MULTILINE)
 """Matches the name of a failed step in the output of pre-commit, lefthook and lint-staged."""
 

@@ -78,7 +78,7 @@ class HookResult:
     cause: str = ""
     """The refusal in one line."""
     may_lack_tool: bool = False
-    """The refusal is that of an install whose program could not start."""
+    """A program of the hooks or of an install could not start, so another worker may do better."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +106,7 @@ class HookRunner:
             changed = await self._run(before, after)
             # If the change edits the hooks, a missing tool may be its fault.
             if not may_be_broken and (missing := _missing_tool(changed)):
-                changed = HookResult(problem=missing)
+                changed = HookResult(problem=missing, may_lack_tool=True)
             return bool(changed.refusal)
 
         async def accepts_no_change() -> bool:
@@ -212,7 +212,7 @@ class HookRunner:
         refusal = without_colours(max(outcome.output, outcome.excerpt, key=len)) or outcome.cause
         failed_hooks = FAILED_HOOK.findall(refusal)
         cause = shorten(f"{failed_hooks[-1]} failed") if failed_hooks else outcome.cause
-        return HookResult(refusal, edits=edits, cause=cause)
+        return HookResult(refusal, edits=edits, cause=cause, may_lack_tool=outcome.may_lack_tool)
 
 
 def _missing_tool(result: HookResult) -> str:

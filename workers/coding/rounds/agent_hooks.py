@@ -45,7 +45,7 @@ class AgentHooks:
         tree = checkout.tree
         result = await self.runner.run(tree, with_edits(tree, collected.edits))
         if result.may_lack_tool:  # the finished turn moves as a draft
-            suspect_worker("the hooks after a turn", result.cause)
+            suspect_worker("the hooks after a turn", result.problem or result.cause)
         if result.problem:
             self.report(self.runner.warning(result.problem))
         changed = await asyncio.to_thread(self._select, result.edits, checkout.secrets)

@@ -1834,7 +1834,7 @@ components:
       type: object
       properties:
         preset:
-          description: 'A ready-made service: `postgres` or `redis`. Without `start`, the default is the service''s
+          description: '`postgres`, `mariadb`, `mysql` or `redis`. Without `start`, the default is the service''s
             name.'
           type: string
           default: ''

@@ -91,7 +91,9 @@ def as_wanted(spec: JobSpec, wanted: JobSpec) -> JobSpec:
     if not (retry.job or retry.follow_up):
         return _keeping(spec, wanted, _IDENTITY)
     own_work = _WORK if retry.tasks or retry.follow_up else ("ref", "pilot")
-    changed = _keeping(spec, wanted, (*_IDENTITY, *own_work, *_from_project(spec, wanted)))
+    # A setup has no commands yet, and must not leave the work without any.
+    own_settings = _from_project(wanted) if wanted.setup else _from_project(spec, wanted)
+    changed = _keeping(spec, wanted, (*_IDENTITY, *own_work, *own_settings))
     return replace(
         changed,
         setup=spec.setup and wanted.setup,

@@ -285,7 +285,7 @@ def _cause_of_new_start(group: JobGroup, target: GroupTarget) -> StartCause | No
 
 
 def _continuation_of(target: GroupTarget) -> StartCause:
-    if target.current.is_setup:
+    if target.current.is_setup or target.may_have_stale_settings:
         return StartCause.AFRESH
     is_paid = any(job.has_work for job in target.attempt)
     is_worth_keeping = target.has_changes or (is_paid and not target.lacks_goal)
@@ -338,11 +338,13 @@ class _Room:
         self._is_paused = _is_paused(group, steps)
         kept = {name: target for name, target in group.targets.items() if not target.is_dropped}
         self.begun = {name for name, target in group.targets.items() if target.has_work}
-        self._due = len([name for name in self.begun if isinstance(steps[name].action, StartJob)])
+        self.begun |= {name for name, target in kept.items() if target.is_just_set_up}
+        due = [group.targets[name].current for name in self.begun if isinstance(steps[name].action, StartJob)]
+        self._due = len([job for job in due if not job.has_settings])
         self._with_pull = {name for name, target in kept.items() if _may_be_open(target.pull, pulls)}
         self._working: list[GroupMember] = []
         for job in group.members:
-            if job.is_working:
+            if job.is_working or (job.has_settings and job in due):  # a setup keeps the place for its work
                 self.take(job)
 
     def take(self, job: GroupMember) -> None:

@@ -290,6 +290,21 @@ class GroupTarget:
         return any(job.has_finder for job in self.attempt)
 
     @property
+    def last_setup(self) -> GroupMember | None:
+        return next((job for job in reversed(self.jobs) if job.is_setup), None)
+
+    @property
+    def is_just_set_up(self) -> bool:
+        """Whether it has got its settings, and the work with them is still to be admitted."""
+        return next((job for job in reversed(self.jobs) if not job.is_waiting), self.latest).has_settings
+
+    @property
+    def may_have_stale_settings(self) -> bool:
+        """Whether it has failed after a setup, before any agent. Its base may have moved since."""
+        has_failed = self.current.status is JobStatus.FAILED and not self.current.only_counts
+        return has_failed and self.last_setup is not None and not any(job.has_work for job in self.attempt)
+
+    @property
     def has_several_submissions(self) -> bool:
         return len([job for job in self.jobs if not (job.is_continuation or job.cause)]) > 1
 

@@ -19,6 +19,7 @@ from codeconvoy.schemas.group_records import StartCause
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec, Retry
+from codeconvoy.schemas.project_setup import ProjectSettings
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
@@ -96,9 +97,15 @@ class NextJob:
         return replace(spec, workspace=workspace, branch="", retry=Retry(), group=self.group.spec)
 
     async def _with_found_settings(self, spec: JobSpec) -> JobSpec:
-        setups = [job.job_id for job in self.target.jobs if job.has_settings]
-        if spec.setup and setups and (found := (await find_job(self.fleet.jobs(), setups[-1])).setup):
-            return replace(spec, setup=None, **asdict(found.settings))
+        """Use the result of the last setup. If that may be stale, set up again, which tries it first."""
+        last = self.target.last_setup
+        if last is None or (found := (await find_job(self.fleet.jobs(), last.job_id)).setup) is None:
+            return spec
+        if spec.setup:
+            spec = replace(spec, setup=None, **asdict(found.settings))
+        is_in_doubt = self.target.may_have_stale_settings and ProjectSettings.of(spec) == found.settings
+        if is_in_doubt and (request := (await read_wanted(self.fleet.jobs(), self.target)).setup):
+            return replace(spec, setup=request, **asdict(ProjectSettings()))
         return spec
 
     async def _instruction(self, job: JobState) -> JobSpec:

@@ -58,7 +58,7 @@ async def update(
     jobs = await jobs_around(fleet.jobs(), job)
     job = current_job(job, jobs)
     inbox = await record_applied(fleet, job)
-    name = job.spec.workspace if job.spec and job.imported else ""
+    name = job.spec.workspace if job.spec and job.imported and not job.spec.setup else ""
     is_advised = False
     if inbox is not None:
         name = inbox.newest_workspace(name)

@@ -92,6 +92,8 @@ class JobView:
     def branch(self) -> str:
         """The branch that gets the job's work; empty until its workspace is chosen."""
         job = self.job
+        if job.spec is not None and job.spec.setup:
+            return ""
         if job.published is not None and job.published.branch:
             return job.published.branch
         return self.observed.branch

@@ -297,7 +297,7 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
     jobs = await jobs_in_view(projection, Path.cwd())
     on_branch = await asyncio.to_thread(jobs_of_current_branch, jobs, Path.cwd())
     if own := own_jobs(on_branch, owner):
-        return own
+        return [job for job in own if job.setup is None] or own  # found settings hide no result
     if on_branch:  # the user may have run it with `--owner` or another login, and does not mean an older job
         latest = on_branch[0]
         reason = f"the latest job for this branch belongs to {latest.owner!r}, not to {owner!r}"

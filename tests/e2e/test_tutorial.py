@@ -20,8 +20,7 @@ pytestmark = pytest.mark.tmux
 PAGE = "docs/start/tutorial.md"
 ID = r"\b(?=[a-f]*\d)[0-9a-f]{6,}(?:-[0-9a-f]{4,})*\b"
 TIME = r"\d{4}-\d\d-\d\d|\d+:\d\d(?::\d\d)?|\d+\.\d+ ?s\b"
-COMMAND = re.compile(r"^\$ (?!make test$)", re.MULTILINE)
-"""`convoy init` prints the check that it tries after a prompt of its own."""
+COMMAND = re.compile(r"^\$ ", re.MULTILINE)
 PROMPT = re.compile(r"(.*)^\[exit (\d+)\]\$\Z", re.DOTALL | re.MULTILINE)
 
 

@@ -5,10 +5,16 @@ import tomllib
 from unittest.mock import patch
 
 import pytest
+import typer
 
+from codeconvoy.orchestrator.ui.cli import run_job
+from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
+from codeconvoy.orchestrator.views.job_view import read_job_view
 from codeconvoy.workers.coding.rounds import project_setup
-from tests.support.processes.fleets import CORE
-from tests.support.samples.git_repos import git, repository
+from tests.support.models.llm_server import ModelServer
+from tests.support.models.llm_shapes import Said
+from tests.support.processes.fleets import CORE, until
+from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
 from tests.support.worlds.hosted_fleet import HostedFleet
 
@@ -28,6 +34,15 @@ esac
 ROLES = (
     f'[roles.reader]\nkind = "edit"\nprovider = "agent"\noptions.argv = {json.dumps(["sh", "-c", AGENT])}\n'
 )
+CALL = """
+python3 -c '
+import json, os, urllib.request as web
+body = {"model": "m", "max_tokens": 1000, "messages": [{"role": "user", "content": "x"}]}
+headers = {"Authorization": "Bearer " + os.environ["OPENAI_API_KEY"], "Content-Type": "application/json"}
+request = web.Request(os.environ["OPENAI_API_BASE"] + "/chat/completions", json.dumps(body).encode(), headers)
+web.build_opener(web.ProxyHandler({})).open(request).read()
+' || exit 1
+"""
 SUITE = b"""
 result='<skipped/>'
 if [ "$DATABASE" ]; then result=; grep -q right ${1:-app} || result='<failure/>'; fi
@@ -51,8 +66,13 @@ def environment():
 
 
 @pytest.fixture
-def fleet(redis_server, tmp_path, environment):
-    with HostedFleet(redis_server, tmp_path, roles=ROLES, environment=environment) as hosted:
+def roles():
+    return ROLES
+
+
+@pytest.fixture
+def fleet(redis_server, tmp_path, roles, environment):
+    with HostedFleet(redis_server, tmp_path, roles=roles, environment=environment) as hosted:
         hosted.share(*CORE, "reader")
         yield hosted
 
@@ -112,6 +132,40 @@ def test_a_terminal_is_asked_twice_and_declined_settings_are_not_paid_for_again(
     assert setups.call_count == 2
 
 
+def test_old_settings_do_not_replace_an_edited_file_and_no_setup_hides_a_result(fleet, setups):
+    path = enter(fleet, answer1=answer())
+    fleet.convoy(*INIT, "--agent-setup").good()
+    assert "has no result" in fleet.convoy("update").err
+    fleet.convoy("run", GOAL).good()
+    path.write_text(path.read_text().replace(CHECK, f"MORE=1 {CHECK}"))
+    fleet.convoy(*INIT, "--agent-setup", "--force").good()
+    assert "MORE=1" in str(setups.call_args.args[2])
+    latest = fleet.ask(lambda connected: connected.jobs().recent())[0]
+    assert "`convoy init --force --agent-setup` writes" in fleet.convoy("watch", latest.job_id).out
+    fleet.convoy("publish").good()
+
+
+def test_init_returns_to_a_setup_that_was_left_running(fleet, setups):
+    enter(fleet, answer1=answer("sleep 600"))
+
+    def watched_job():
+        with patch.object(run_job, "show_to_end", side_effect=typer.Exit) as detach:
+            fleet.convoy(*INIT, "--agent-setup").good()
+        return detach.call_args.args[1]
+
+    def live_screen():
+        job = fleet.job(job_id)
+        view = fleet.ask(lambda connected: read_job_view(connected, job))
+        return "\n".join(line.plain for line in screen(view, [], job.updated_at, 100, 20))
+
+    job_id = watched_job()
+    until(lambda: setups.called and "trying the settings" in live_screen(), "the trial is shown")
+    assert "convoy/" not in live_screen()
+    assert f"convoy watch {job_id[:8]}" in fleet.convoy("status").out
+    assert watched_job() == job_id
+    fleet.convoy("cancel").good()
+
+
 @pytest.mark.parametrize(
     ("written", "message"),
     [
@@ -161,3 +215,61 @@ class TestGroups:
         table = fleet.convoy(*GROUP, "clean", "detected", "red", *options, GOAL).good().json()
         assert [row["state"] for row in table["targets"]] == ["clean", "ready", "ready"]
         assert setups.call_count == 1
+
+
+def run_group(fleet, *arguments):
+    return fleet.convoy(*GROUP, *arguments, GOAL, "--name", "modern", "-o", "json").json()["targets"]
+
+
+def test_finished_work_keeps_its_check_if_the_command_changes_to_a_setup(fleet, tmp_path):
+    repository(tmp_path / "a", FILES)
+    run_group(fleet, "a", "--check", "grep right app")
+    (row,) = run_group(fleet, "a", "--agent-setup")
+    assert (row["state"], fleet.job(row["job_id"]).spec.check) == ("ready", "grep right app")
+
+
+def test_a_retry_replaces_settings_that_no_longer_fit_the_base(fleet, setups, tmp_path):
+    repo = repository(tmp_path / "a", FILES | {"answer1": answer()})
+    command = (str(repo), "--agent-setup", "--until", "git grep -n legacy")
+    fleet.directory = repo
+    run_group(fleet, *command)
+    fleet.convoy("apply", "modern:a").good()
+    moved = {"tests/run": b"exit 1", "tests/run2": SUITE, "answer1": answer(f"{CHECK}2")}
+    commit(repo, FILES | moved)
+    assert run_group(fleet, *command)[0]["state"] == "failed"
+    (row,) = fleet.convoy("retry", "modern", "-o", "json").good().json()["targets"]
+    assert (fleet.job(row["job_id"]).spec.check, setups.call_count) == (f"{CHECK}2", 2)
+
+
+class TestPaidGroups:
+    """Each turn of the agent costs a dollar."""
+
+    @pytest.fixture
+    def model(self):
+        with ModelServer(model=lambda _: Said("ok", usage=(0, 0, 1000)), key="made-up-key") as server:
+            yield server
+
+    @pytest.fixture
+    def environment(self, model):
+        return {"OPENAI_API_KEY": model.key, "no_proxy": "127.0.0.1"}
+
+    @pytest.fixture
+    def roles(self, model):
+        argv = json.dumps(["sh", "-c", CALL + AGENT])
+        options = f'preset = "aider", base_url = "{model.url}/v1", price_in = 0, price_out = 1000'
+        role = 'kind = "edit"\nprovider = "agent"\nmodel = "m"'
+        return f"[roles.reader]\n{role}\noptions = {{ {options}, argv = {argv} }}\n"
+
+    def test_a_setup_counts_against_the_budget_and_is_paid_for_once(self, fleet, model, tmp_path):
+        for name in "ab":
+            repository(tmp_path / name, FILES | {"answer1": answer()})
+        rows = run_group(fleet, "a", "b", "--agent-setup", "--budget", "1.5")
+        assert ([row["state"] for row in rows], len(model.asked)) == (["budget_exhausted", "waiting"], 1)
+        assert "2 ready; $4.00 of $10.00" in fleet.convoy("retry", "modern", "--budget", "10").good().out
+        assert len(model.asked) == 4
+
+    def test_the_first_target_is_the_pilot_although_its_setup_is_free(self, fleet, model, tmp_path):
+        repository(tmp_path / "a", FILES | {"Makefile": b"test:\n\tgrep right app\n"})
+        repository(tmp_path / "b", FILES | {"answer1": answer()})
+        rows = run_group(fleet, "a", "b", "--agent-setup", "--pilot", "1")
+        assert ([row["state"] for row in rows], len(model.asked)) == (["ready", "waiting"], 1)

@@ -8,12 +8,16 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, FILE_NAME, JobDefaults
 from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, job_of_goals
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.command_text import readable
-from codeconvoy.orchestrator.ui.cli.common import Output, print_note
+from codeconvoy.orchestrator.ui.cli.common import Output, print_note, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.job_spec import GivenSettings
+from codeconvoy.schemas.job.life_cycle.project_setup import setup_key
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup, SetupRequest
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
@@ -43,7 +47,7 @@ class AgentOffer:
 
     def run(self, detected: JobDefaults, shortfall: str) -> ProjectSetup:
         """Run the job, and exit with 1 unless it finds settings."""
-        replaced = ProjectSettings.of(self.replaced) if self.replaced.check else None
+        replaced = ProjectSettings.of(self.replaced) if self.replaced != JobDefaults() else None
         request = SetupRequest(
             detected=ProjectSettings.of(detected),
             shortfall=PATTERN_REDACTOR(readable(shortfall)),
@@ -59,7 +63,24 @@ class AgentOffer:
             plan=True,
         )
         spec = replace(spec, setup=request, given=GivenSettings(names=CHECK_SETTINGS))
-        job = run_spec(spec, Output.TEXT, has_own_summary=True)
+        job_id = ""
+        if (running := _open_setup(spec)) and running.spec:
+            spec = running.spec
+            job_id = running.job_id
+            print_note(f"Job {job_id[:SHORT_ID]} looks for them already, {describe_budget(spec.budget.usd)}")
+        job = run_spec(spec, Output.TEXT, job_id=job_id, has_own_summary=True)
         assert job.setup is not None, "the job has succeeded"
         print_note(f"The settings have passed their trial. The job has cost {dollars(job.ledger.total.usd)}")
         return job.setup
+
+
+def _open_setup(spec: JobSpec) -> JobState | None:
+    """Return the job of an earlier `convoy init` in this folder, if its user has left it running."""
+    if not terminal_control().is_working:
+        return None
+    key = setup_key(replace(spec, owner=current_owner()))
+    for job in with_fleet(lambda fleet: fleet.jobs().recent(ended=0)):
+        is_init = job.spec and job.spec.setup and not job.spec.group and setup_key(job.spec) == key
+        if is_init and job.status is JobStatus.RUNNING and job.ends_as is None:
+            return job
+    return None

@@ -94,7 +94,7 @@ class _SettingsSearch:
         """Return the settings that cost nothing, by their origin."""
         candidates = {}
         jobs = self._tools.jobs
-        earlier = await earlier_setup(jobs, key) if jobs else None
+        earlier = await earlier_setup(jobs, key, request.replaced) if jobs else None
         if earlier and earlier.settings != request.replaced:
             candidates["An earlier agent"] = earlier
         if not request.shortfall:

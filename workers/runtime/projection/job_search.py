@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.project_setup import ProjectSetup
+from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
 from codeconvoy.workers.runtime.projection import job_index
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 
@@ -75,7 +75,12 @@ async def jobs_for_task(projection: Jobs, wanted: str) -> list[JobState]:
     return latest_first({job.job_id: job for job in jobs}.values())
 
 
-async def earlier_setup(jobs: Jobs, key: str) -> ProjectSetup | None:
-    """Return the latest settings that an agent has written for the project and owner with this key."""
+async def earlier_setup(jobs: Jobs, key: str, replaced: ProjectSettings | None) -> ProjectSetup | None:
+    """Return the latest settings that an agent has written for the project and owner with this key.
+
+    A user's settings are `replaced` only by those of an agent that has seen them.
+    """
     found = await jobs.load(await jobs.find([job_index.by_setup(key)], 1))
-    return found[0].setup if found else None
+    if not (found and (spec := found[0].spec) and spec.setup):
+        return None
+    return found[0].setup if replaced in (None, spec.setup.replaced) else None

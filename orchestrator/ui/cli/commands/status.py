@@ -9,9 +9,10 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.fleet.wording import duration, plain
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain
 from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, fleet_process, is_up
 from codeconvoy.orchestrator.hosting.local.reservations import (
     has_fleet,
@@ -35,6 +36,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lin
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.inbox import BranchInbox, inbox_json, main_inbox, read_inboxes
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
+from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.user_branch import jobs_in_view
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 
@@ -100,7 +102,8 @@ def status(
         )
         return
     try:
-        _print_results(read_fleet(read, may_linger=False)[1] if has_jobs else ())
+        views, inboxes = read_fleet(read, may_linger=False) if has_jobs else ((), ())
+        _print_results(views, inboxes)
     except ConvoyError:  # an unhealthy fleet can't list its jobs
         if process is not None:
             _print_row("logs", str(settings.data / LOGS))
@@ -133,11 +136,16 @@ def _review(output: Output, *, has_jobs: bool) -> None:
     review()
 
 
-def _print_results(inboxes: Sequence[BranchInbox]) -> None:
+def _print_results(views: Sequence[JobView], inboxes: Sequence[BranchInbox]) -> None:
     console = stdout()
+    jobs = own_jobs([view.job for view in views if not view.job.ended], current_owner())
+    setups = [job for job in jobs if job.spec and job.spec.setup and not job.waits_for_group]
+    for job in setups:
+        _print_row("setup", f"a job looks for settings: convoy watch {job.job_id[:SHORT_ID]}")
     if (main := main_inbox(inboxes)) is None:
         no_jobs = "none of yours is recent; `convoy jobs` lists others" if inboxes else "none"
-        _print_row("jobs", no_jobs)
+        if not setups:
+            _print_row("jobs", no_jobs)
         return
     others = list(other_lines(inboxes, main, now_ms(), console.width))
     height = console.height - len(others) - _OTHER_LINES if console.is_terminal else sys.maxsize

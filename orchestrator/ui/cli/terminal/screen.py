@@ -25,6 +25,7 @@ _JOB_STEPS = {
     "import": "reading the repository",
     "preflight": "trying your commands before any agent starts",
     "plan": "an agent splits the goal into tasks",
+    "setup": "looking for settings",
     "check": "running the final check",
     "publish": "writing the branch",
 }
@@ -85,7 +86,10 @@ def _job_lines(view: JobView) -> Iterator[Text]:
         if state.unit or not state.status.is_open:
             continue
         step = _JOB_STEPS.get(kind_of(state.task.work).label)
-        trouble = view.task(state).trouble
+        task = view.task(state)
+        if step and task.activity and task.activity.step and not kind_of(state.task.work).role:
+            step += f" · {one_line(task.activity.step)}"
+        trouble = task.trouble
         # The branch is written after each landing, and a line that comes and goes would move all others.
         if step and (trouble or state.task.task_id != view.job.gate.publishing):
             delay = f"; delayed: {one_line(short_form(trouble))}" if trouble else ""

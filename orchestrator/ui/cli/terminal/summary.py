@@ -92,10 +92,11 @@ def _product(view: JobView) -> Iterator[tuple[str, str]]:
     if job.spec is not None and job.spec.plan_only and job.planned is not None:
         yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"
     elif job.setup is not None:
+        if job.spec and job.spec.setup and job.membership.group is None:
+            force = " --force" if job.spec.setup.replaced else ""
+            yield "write", f"`convoy init{force} --agent-setup` writes these settings, at no cost"
         rows = (*command_rows(job.setup.settings), *trial_rows(job.setup))
         yield from ((name, plain(value)) for name, value in rows)
-        if job.membership.group is None:
-            yield "next", "`convoy init --agent-setup` writes these settings, without an agent"
     else:
         yield from _results(view)
 

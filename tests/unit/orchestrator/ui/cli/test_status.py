@@ -66,7 +66,7 @@ def test_an_unknown_group_may_be_a_job(monkeypatch):
 
 def test_results_in_different_repositories_name_them(paused, capsys):
     own = replace(inbox_of(paused), is_current=False)
-    status._print_results([own, replace(own, repository="/blog", owner="ci", is_own=False)])
+    status._print_results([], [own, replace(own, repository="/blog", owner="ci", is_own=False)])
     printed = capsys.readouterr().out
     assert "The latest result is in /shop:" in printed
     assert "blog:main" in printed

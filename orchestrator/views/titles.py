@@ -25,6 +25,7 @@ _SUBJECTS = _SUBJECTS_WITH_PATH | {
     "arbitration": "arbitration of {goal}",
     "preflight": "preflight",
     "plan": "plan",
+    "setup": "setup",
     "find": "finder",
     "carry": "{goal}",
 }

@@ -210,6 +210,10 @@ def normal_wait(job: JobState, observed: Observations, quiet_seconds: float) -> 
     """Describe the check that explains why nothing has happened for a while; empty if none does."""
     if observed.absent_roles:
         return ""
+    if job.spec and job.spec.setup:
+        for activity in observed.activities.values():
+            if activity.step and not activity.waiting:
+                return f"Looking for settings: {short_line(activity.step)}"
     usual = observed.usual_seconds
     for subject, seconds, commands in _running_checks(job, observed, quiet_seconds):
         if seconds <= (USUAL_FACTOR * usual or FIRST_CHECK_SECONDS):

@@ -25,6 +25,7 @@ case $message in
     echo x >> ~/turns
     turn=$(wc -l < ~/turns)
     test ! -f expected$turn || echo "$message" | grep -qFf expected$turn || exit 1
+    test $turn != 4 || test ! -f expected4 || grep -q "no such package" ~/convoy-trial.log || exit 1
     test ! -f answer$turn || cp answer$turn ~/convoy.toml
     echo spoiled > app;;
 *) sed -i s/legacy/modern/ notes;;

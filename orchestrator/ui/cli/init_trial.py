@@ -49,7 +49,7 @@ class DetectedSetup(NamedTuple):
 
     @property
     def shortfall(self) -> str:
-        return shortfall_of(self.result) or "\n".join(self.warnings)
+        return shortfall_of(self.setup.settings, self.result) or "\n".join(self.warnings)
 
     @property
     def setup(self) -> ProjectSetup:
@@ -102,6 +102,8 @@ class SetupTrial:
         _print(f"{'Trial run' if result.passed else 'Warning'}: {result.reason}")
         if result.remedy:
             _print(f"{result.remedy}. `convoy shell` opens the same sandbox")
+        if result.passed and (doubt := shortfall_of(detected.setup.settings, result)):
+            _print(f"Warning: {doubt}")
         for warning in detected.warnings:
             _print(f"Warning: {warning}")
 

@@ -66,12 +66,15 @@ def as_measured(setup: ProjectSetup, checked: Checked) -> ProjectSetup:
     )
 
 
-def shortfall_of(checked: Checked) -> str:
+def shortfall_of(settings: ProjectSettings, checked: Checked) -> str:
     """Return why a run on a project's unchanged files does not show that its tests work, if it does not."""
-    if checked.is_red and checked.executed:
+    has_failed_tests = checked.counts is not None and checked.counts.failed > 0
+    if checked.is_red and (checked.executed or has_failed_tests):
         return f"the check fails: {checked.cause or f'exit status {checked.exit_code}'}"
     if not checked.passed:
         return checked.reason
+    if checked.counts is None and settings.services:  # such tests often skip themselves silently
+        return f"no test report shows that the tests which need {', '.join(settings.services)} have run"
     if checked.counts is None:
         return ""
     if not checked.counts.passed:
@@ -107,7 +110,7 @@ async def try_settings(
     sound = await run_check(replace(commands, is_fresh=True), tree, TRIAL_SECONDS, Reuse.NONE)
     checked = await explain_preflight(sound, commands, tree, TRIAL_SECONDS)
     checked = msgspec.structs.replace(checked, scratch_seconds=time.monotonic() - began)
-    if shortfall := shortfall_of(checked):
+    if shortfall := shortfall_of(settings, checked):
         return TrialVerdict(checked, shortfall, sound.digest if sound.failed_prerequisite is None else "")
     if broken is None:
         return TrialVerdict(checked)

@@ -20,6 +20,7 @@ from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.settings_format import (
+    LOG_FILE,
     MAX_SETTINGS_BYTES,
     MAX_TRIALS,
     SETTINGS_FILE,
@@ -107,19 +108,21 @@ class _SettingsSearch:
         with Directory(run.sandbox.home) as home:
             content = home.read(SETTINGS_FILE, MAX_SETTINGS_BYTES + 1)
         if secret := run.checkout.secrets.why_refused(SETTINGS_FILE, content or b""):
-            return self._refuse(secret)
+            return await self._refuse(secret)
         try:
             settings, notes = parse_settings(content, self._task.directory)
             if not (settings.check and notes.bug):
                 raise AgentError(_why_impossible(notes))
             broken = notes.bug.plant(self._tree, self._task.directory)
         except BadInput as error:
-            return self._refuse(str(error))
+            return await self._refuse(str(error))
         # No control run could tell a new command's mistake from an outage.
         commands = dataclasses.replace(self._commands, awaits_outages=False)
+        log_start = len(commands.log.content())
         verdict = await try_settings(commands, settings, self._tree, broken)
         if verdict.fault:
-            return self._refuse(verdict.fault, verdict.output)
+            run.write_to_home(LOG_FILE, commands.log.content()[log_start:].decode(errors="replace"))
+            return await self._refuse(verdict.fault, verdict.output)
         setup = ProjectSetup(
             settings=settings,
             broken_file=notes.bug.file,
@@ -128,11 +131,13 @@ class _SettingsSearch:
         )
         return as_measured(setup, verdict.checked)
 
-    def _refuse(self, fault: str, output: str = "") -> Objection:
+    async def _refuse(self, fault: str, output: str = "") -> Objection:
         """Send the agent back. The trials are counted here, since a new round would lose its conversation."""
         cause = fault.partition("\n")[0]
         if self._trials == MAX_TRIALS:
             raise AgentError(f"no settings have passed in {MAX_TRIALS} trials. The last one: {cause}")
+        reason = f"trial {self._trials} of {MAX_TRIALS} has failed: {self._tools.redact(cause)}"
+        await self._tools.writer.report_delay(self._task, reason)
         return Objection(cause, refusal_message(fault, output), is_fault=False, check_cause=cause)
 
     async def _show(self, commands: tuple[str, ...]) -> None:

@@ -19,6 +19,7 @@ from codeconvoy.workers.sandbox.services.ready_made import service_problems
 SETTINGS_FILE = "convoy.toml"
 MAX_SETTINGS_BYTES = 16_000
 MAX_TRIALS = 6
+LOG_FILE = "convoy-trial.log"
 
 _REQUEST = f"""\
 Find out how this project is installed and tested, and write that to ~/{SETTINGS_FILE}, in your home \
@@ -73,6 +74,7 @@ your own shell.
 can't pass here, and list them in `not_covered`.
 * Install only packages from the language's registry. There is no Docker. If the machine lacks a compiler, \
 runtime, server or browser, don't download or imitate it: list it in `missing_programs`.
+* After a failed trial, ~/{LOG_FILE} has the whole output of its commands.
 * With several `check.NAME` lines, only those that run tests need a report.
 * Leave deployments, uploads, and the same tests on other systems or versions out of both lists.
 * The ready-made MariaDB accepts any login, and has no `CREATE USER` or `GRANT`.
@@ -105,7 +107,7 @@ def attempt_message(origin: str, settings: ProjectSettings, fault: str) -> str:
 
 
 def refusal_message(fault: str, output: str) -> str:
-    shown = f"The output:\n{output}" if output else ""
+    shown = f"From the output, which is in ~/{LOG_FILE}:\n{output}" if output else ""
     return paragraphs(f"The settings are not accepted: {fault}", shown, f"Correct ~/{SETTINGS_FILE}.")
 
 

@@ -142,11 +142,12 @@ def init(
     if no_preflight:
         _write(path, chosen, command_rows(ProjectSettings.of(chosen)))
         return
+    if agent_setup and force:
+        _write_tried(path, common, offer.run(chosen, "they are untried, and may test less than CI does"))
+        return
     setup_trial = SetupTrial(settings, tree, start.directory, defaults_for)
     detected = setup_trial.run(projects)
     shortfall = detected.shortfall or detection_gap(layout)
-    if agent_setup and force:
-        shortfall = shortfall or "the check passes, but may run less than CI does"
     if shortfall and offer.is_taken(shortfall):
         _write_tried(path, common, offer.run(detected.defaults, f"{shortfall}\n{detected.result.detail}"))
     else:

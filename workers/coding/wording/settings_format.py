@@ -75,6 +75,8 @@ can't pass here, and list them in `not_covered`.
 * Install only packages from the language's registry. There is no Docker. If the machine lacks a compiler, \
 runtime, server or browser, don't download or imitate it: list it in `missing_programs`.
 * After a failed trial, ~/{LOG_FILE} has the whole output of its commands.
+* Both commands run many times in each job, so keep them quick. Run each test once, on one database, \
+without coverage or a race detector. Leave linters and builds to CI, unless they take only seconds.
 * With several `check.NAME` lines, only those that run tests need a report.
 * Leave deployments, uploads, and the same tests on other systems or versions out of both lists.
 * The ready-made MariaDB accepts any login, and has no `CREATE USER` or `GRANT`.

@@ -145,6 +145,13 @@ def test_the_retry_of_a_campaign_does_not_repeat_the_script(place, runs, script)
     assert runs.count("script") == 1
 
 
+def test_a_finder_whose_tool_fails_behind_a_filter_starts_nothing(place, runs):
+    job_id = place.fleet.submit(place.job(script=FIX, **{**CAMPAIGN, "until": "false | grep old"}))
+    ended = place.fleet.convoy("watch", job_id, "-o", "json").json()
+    assert (ended["status"], runs) == ("failed", [])
+    assert "`false` failed with status 1" in ended["reason"]
+
+
 def test_a_group_runs_the_script_in_each_folder_with_problems(fleet, runs, tmp_path):
     repo = tmp_path / "repo"
     repository(repo, {"a/x.py": b"a - b\n", "b/x.py": b"a - b\n", "c/x.py": b"a + b\n"})

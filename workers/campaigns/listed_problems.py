@@ -14,6 +14,7 @@ from textwrap import dedent
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
 from codeconvoy.schemas.problems import MAX_NOTES_CHARS, MAX_PROBLEM_CHARS, Problem
+from codeconvoy.workers.campaigns.piped_tools import PipedTool
 from codeconvoy.workers.campaigns.printed_paths import PrintedPaths, Resolve
 from codeconvoy.workers.campaigns.pytest_output import pytest_span
 from codeconvoy.workers.campaigns.report_formats import read_report
@@ -95,10 +96,20 @@ _STOPPED_EARLY = re.compile(
     rf"|{node_output.STOPPED_EARLY}|\[build failed\]$|^error: test failed, to rerun",
     re.MULTILINE,
 )
+_TSC_SYNTAX_ERROR = (
+    r"error TS1[01]\d\d: .*(?:expected|Unterminated|Invalid character)"
+    r"|error TS(?:143[4-9]|138[12]|1700[28]): "
+)
+_TSC_STOPPED = re.compile(
+    rf"{_TSC_SYNTAX_ERROR}|^error TS\d+: |config[\w.-]*\.json\S+ (?:- )?error TS"
+    r"|^tsc: The TypeScript Compiler"  # its help, if there is no tsconfig.json
+)
+"""Matches an error in the syntax or the configuration. After one, tsc skips all types without saying so."""
+_ANY_PLACE = re.compile(r"\w\.[A-Za-z]\w*(?::\d|\(\d+,\d+\))|^\s+\d+:\d+\s")
+"""Matches a line with a problem, which may be in a file that the repository does not have."""
 _SYNTAX_ERROR = re.compile(
     r"(?:error )?Parsing error|invalid-syntax|E999 |E0001: "
-    r"|error TS1[01]\d\d: .*(?:expected|Unterminated|Invalid character)"
-    r"|error TS(?:143[4-9]|138[12]|1700[28]): "
+    rf"|{_TSC_SYNTAX_ERROR}"
     r"|pytest can't collect |error: .* \[syntax\]$"
     r"|error: (?:expected (?:one of|item|expression|identifier|`)|this file contains an unclosed delimiter"
     r"|(?:unexpected|mismatched) closing delimiter)|syntax error: |expected .*, found '"
@@ -139,6 +150,7 @@ class FinderRun:
     """A program could not start, and the finder has ignored that."""
     packages: Mapping[str, str] = field(default_factory=dict)
     """The name of the npm package in each folder that has one."""
+    tools: Sequence[PipedTool] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,6 +213,8 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
     _require_no_crash_in_pipe(run, stderr)
     if not problems:
         _require_whole_pipe(run, stderr, has_stopped)
+        for tool in run.tools:
+            _require_finished_tool(tool, _highest_status(run.command), files, paths)
         # The total of a tool also counts the problems that a filter drops.
         if not (total and _excludes(run)) or _first_place(stdout, paths.resolver()):
             complaints = _RUNNER_LOG.sub("", stderr) if run.pipes else stderr
@@ -210,10 +224,13 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
     problems.sort(key=lambda problem: (problem.path, problem.line))
     command = _ENTER_FOLDER.sub("", without_quotes(run.command))
     has_stopped = has_stopped or bool(_CUT_OFF.search(command))
+    is_partial = bool(problems) and (has_stopped or any(map(is_syntax_error, problems)))
+    if problems and not is_partial:
+        _require_provable_end(run, paths)
     change_directory = f"cd {shlex.quote(run.directory)}\n" if run.directory else ""
     return ProblemList(
         problems,
-        is_partial=bool(problems) and (has_stopped or any(map(is_syntax_error, problems))),
+        is_partial=is_partial,
         may_be_chain=bool(_CHAIN.search(command) or _TASK_RUNNER.fullmatch(command)),
         own_total=own_total,
         has_failed=bool(run.status),
@@ -282,20 +299,68 @@ def _require_no_crash_in_pipe(run: FinderRun, stderr: str) -> None:
 def _require_whole_pipe(run: FinderRun, stderr: str, has_stopped: bool) -> None:
     """Refuse an empty list if a command of a pipe may have given up."""
     command = without_quotes(run.command)
-    highest = max(_NO_MATCH) if _HIGH_STATUS_TOOL.search(command) else 1
+    highest = _highest_status(run.command)
     has_complained = bool(_HARMLESS_LOG.sub("", _RUNNER_LOG.sub("", stderr)).strip())
     for statuses in run.pipes:
         *tools, last = statuses
         is_broken = _BROKEN_PIPE in tools and last <= 1 and "yes" not in command.split()
+        failures = [status for status in tools if status not in (0, _BROKEN_PIPE)]
+        # A faulty filter also breaks the pipe, since it ends before it has read anything.
+        if is_broken and (has_complained or max(failures, default=0) > highest):
+            raise UnreadableFinder(_describe_pipe(statuses, stderr))
         if is_broken or (any(tools) and _FILTER_AFTER_CUT.search(command)):
             raise UnreadableFinder("a command in its pipe cuts off its list", "Remove that from the pipe")
-        failures = [status for status in tools if status not in (0, _BROKEN_PIPE)]
         if last not in (0, *_NO_MATCH) or (failures and (has_complained or max(failures) > highest)):
             raise UnreadableFinder(_describe_pipe(statuses, stderr), _OWN_PIPE)
     if has_stopped and has_pipe(run.command):
         raise UnreadableFinder("a tool in its pipe has stopped early")
     if not (run.status or run.stdout or run.reports) and _LAST_SEARCH.search(command):
         raise UnreadableFinder("its last search has matched, but printed nothing", _FORMATS)
+
+
+def _highest_status(command: str) -> int:
+    """Return the highest exit status with which a command may report problems."""
+    return max(_NO_MATCH) if _HIGH_STATUS_TOOL.search(without_quotes(command)) else 1
+
+
+def _require_finished_tool(
+    tool: PipedTool, highest: int, files: Collection[str], paths: PrintedPaths
+) -> None:
+    """Refuse an empty list if a tool has failed, and the dropped problems do not explain that."""
+    if not tool.status and "||" not in without_quotes(tool.command):
+        return
+    output = joined(split_output(tool.output, paths))
+    if not find_failed_tests(output):  # their tracebacks are no crash
+        _require_no_crash(output)
+    lines = output.split("\n")
+    for line in lines:
+        if _TSC_STOPPED.search(line) or _STOPPED_EARLY.search(line):
+            reason = f"`{tool.command}` has stopped early{_quote(line)}"
+            raise UnreadableFinder(reason, "Correct that error first: the filter hides it")
+    if not tool.status:
+        return
+    reason = f"`{tool.command}` failed with status {tool.status}"
+    if tool.status > highest:
+        raise UnreadableFinder(reason + _quote(output), _OWN_PIPE)
+    # The filter may translate a format that is unknown here, so any name of a file counts.
+    words = set(re.findall(r"[\w.-]+", _FAILURE.sub("", output)))
+    if not any(map(_ANY_PLACE.search, lines)) and words.isdisjoint(map(posixpath.basename, files)):
+        remedy = "Correct it. If that is how it reports no match, write `(TOOL || true) | …`"
+        raise UnreadableFinder(f"{reason} and named no problem{_quote(output)}", remedy)
+
+
+def _require_provable_end(run: FinderRun, paths: PrintedPaths) -> None:
+    """Refuse a finder whose empty list would be refused, before agents are paid to get there."""
+
+    def count_places(output: str) -> int:
+        lines = joined(split_output(output, paths)).split("\n")
+        return len([line for line in lines if _ANY_PLACE.search(line) and ": note: " not in line])
+
+    for tool in run.tools if _LAST_SEARCH.search(without_quotes(run.command)) else ():
+        is_refused = tool.status > _highest_status(run.command) and not _has_stopped(tool.output)
+        # No agent fixes the problems that the filter drops, so the tool will keep its status.
+        if is_refused and count_places(tool.output) > count_places(run.stdout) > 0:
+            raise UnreadableFinder(f"`{tool.command}` failed with status {tool.status}", _OWN_PIPE)
 
 
 def _describe_pipe(statuses: Sequence[int], stderr: str) -> str:

@@ -31,6 +31,7 @@ from codeconvoy.workers.campaigns.listed_problems import (
     named_reports,
     read_listing,
 )
+from codeconvoy.workers.campaigns.piped_tools import PipedTool, keeping_tools, read_tools
 from codeconvoy.workers.campaigns.shell import (
     FOLDER,
     STATUSES,
@@ -139,12 +140,12 @@ class SandboxFinders(Finders):
             services=finder.services,
         )
         reports = named_reports(finder.command, finder.directory, tree.files)
-        written = _WrittenFiles(tree, reports)
+        written = _WrittenFiles(tree, finder.command, reports)
         wait = seconds / WAIT_SHARE
         commands = SnapshotCommands(
             self._preparations, setup, log, written.collect, is_fresh=is_fresh, max_core_wait=wait
         )
-        ended = await commands.run(shell_script(finder.command), tree, seconds)
+        ended = await commands.run(shell_script(keeping_tools(finder.command)), tree, seconds)
         if ended.failed_prerequisite is Prerequisite.SANDBOX:
             raise NotStarted("Sandbox", f"the finder can't run: {ended.output}", ended.remedy)
         if ended.failed_prerequisite is Prerequisite.SERVICE:
@@ -170,6 +171,7 @@ class SandboxFinders(Finders):
             pipes=read_statuses(written.texts[STATUSES]),
             lacks_program=ignores_missing_program(written.texts[STATUSES]),
             packages=written.packages,
+            tools=written.tools,
         )
 
 
@@ -178,6 +180,7 @@ class _WrittenFiles:
     """Takes a finder's output and reports out of its sandbox."""
 
     tree: SnapshotTree
+    command: str
     report_paths: list[str]
     texts: dict[str, str] = field(
         default_factory=lambda: dict.fromkeys((FOLDER, STDOUT, STDERR, STATUSES), "")
@@ -185,6 +188,7 @@ class _WrittenFiles:
     reports: dict[str, bytes] = field(default_factory=dict)
     rewritten: list[str] = field(default_factory=list)
     packages: dict[str, str] = field(default_factory=dict)
+    tools: list[PipedTool] = field(default_factory=list)
     room: int = MAX_OUTPUT_BYTES
 
     async def collect(self, sandbox: Sandbox) -> None:
@@ -192,11 +196,13 @@ class _WrittenFiles:
 
     def _read_all(self, sandbox: Sandbox) -> None:
         with Directory(sandbox.home) as home, Directory(sandbox.checkout) as checkout:
-            # A message that names the path of the checkout must be the same problem in every run.
-            self.texts = {
-                name: sandbox.with_usual_paths(self._read(home, name)).decode(errors="replace")
-                for name in self.texts
-            }
+
+            def read_text(name: str) -> str:
+                # A message that names the path of the checkout must be the same problem in every run.
+                return sandbox.with_usual_paths(self._read(home, name)).decode(errors="replace")
+
+            self.texts = {name: read_text(name) for name in self.texts}
+            self.tools = read_tools(self.command, read_text)
             self.reports = {
                 path: sandbox.with_usual_paths(content)
                 for path in self.report_paths

@@ -8,6 +8,7 @@ import pytest
 
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.workers.campaigns.listed_problems import FinderRun, read_listing
+from codeconvoy.workers.campaigns.piped_tools import keeping_tools, read_tools
 from codeconvoy.workers.campaigns.shell import (
     STATUSES,
     STDERR,
@@ -19,7 +20,8 @@ from codeconvoy.workers.campaigns.shell import (
 
 TOOLS = """
 lint() { echo 'a.py:1: E1 long'; echo 'b.py:2: E2 unused'; echo 'Found 2 errors.'; return 1; }
-tsc() { echo 'a.ts(1,7): error TS1110: Type expected.'; return 2; }
+tsc() { echo "${1:-a.ts(1,7): error TS2304: Cannot find name x.}"; return 2; }
+rare() { lint; return 3; }
 mypy() { echo 'a.py: error: Duplicate module'; return 2; }
 """
 
@@ -27,8 +29,9 @@ mypy() { echo 'a.py: error: Duplicate module'; return 2; }
 @pytest.fixture
 def run(tmp_path):
     def run(command):
-        (tmp_path / STATUSES).touch()
-        argv = ["sh", "-c", shell_script(TOOLS + command)]
+        for name in (STATUSES, STDOUT, STDERR):
+            (tmp_path / name).write_text("")
+        argv = ["sh", "-c", shell_script(TOOLS + keeping_tools(command))]
         status = subprocess.run(argv, cwd=tmp_path, env={**os.environ, "HOME": str(tmp_path)}).returncode
         return FinderRun(
             command=command,
@@ -36,6 +39,7 @@ def run(tmp_path):
             stdout=(tmp_path / STDOUT).read_text(),
             stderr=(tmp_path / STDERR).read_text(),
             pipes=read_statuses((tmp_path / STATUSES).read_text()),
+            tools=read_tools(command, lambda name: (tmp_path / name).read_text()),
             lacks_program=ignores_missing_program((tmp_path / STATUSES).read_text()),
         )
 
@@ -56,6 +60,9 @@ def listed(run):
         ("(cd / && (exit 2) | cat); f() { (exit 3) | cat; echo $?; }; f", [(2, 0), (3, 0)]),
         ("set -eu; x=$(false | cat); (trap 'echo own' EXIT; exit 4) || echo $?", [(1, 0)]),
         (r"echo *.{js,ts} 'a\nb' | cat", [(0, 0)]),
+        ("X=1 printenv X \\\n | sort; ! false | sort; { false; } | sort", [(0, 0), (1, 0)]),
+        ("if false | grep a; then :; fi", [(1, 1)]),
+        ("for x in a; do echo $x; done | sort; set -- b; HOME=$HOME/.; expr $1 | sort", [(0, 0)]),
         ("case a in a|b) false | sort;; esac", [(1, 0)]),
         ("cat <<END | sort\nb | c\na\nEND", [(0, 0)]),
     ],
@@ -82,6 +89,13 @@ def test_the_shell_reports_its_pipes_and_changes_neither_output_nor_status(run, 
         "echo 'All checks passed!' | grep E3",
         "echo /dev/null | xargs grep -n x | sort",
         "tsc | grep TS7006",
+        "tsc 'node_modules/x/i.d.ts(1,7): error TS2304: Cannot find name x.' | grep -v node_modules",
+        "(echo 'Would reformat: a.py'; exit 1) | grep b.py",
+        "(echo 'a.py:1:1: invalid-syntax: in a fixture'; exit 1) | grep E3",
+        "(rare 2>&1 || true) | grep E3",
+        "true | grep E3",
+        "git grep --no-index -n x -- '*.py' | grep -v tests | sort",
+        "echo 'fatal: only text' | grep E3",
         "(mypy 2>&1 || true) | grep E3",
         "grep x /dev/null || true",
         "absent 2>/dev/null || grep x /dev/null",
@@ -96,6 +110,18 @@ def test_a_filter_without_a_match_proves_zero(run, command):
     ("command", "cause"),
     [
         ("mypy | grep E1", "statuses 2 . 1"),
+        ("tsc 'a.ts(1,7): error TS1110: Type expected.' | grep TS7006", "stopped early.*TS1110"),
+        ("(tsc 'a.ts(1,7): error TS1110: Type expected.' 2>&1 || true) | grep TS7006", "TS1110"),
+        ("tsc 'error TS18003: No inputs were found in tsconfig.json' | grep TS7006", "TS18003"),
+        ("cd . && tsc 'tsconfig.json(1,2): error TS5095: Bad option' | grep TS7006 || true", "TS5095"),
+        ("tsc 'tsc: The TypeScript Compiler - Version 5.9.3' | grep TS7006", "stopped early"),
+        ("(echo 'Error: cannot read tsconfig.json'; exit 1) | grep E1", "cannot read"),
+        ("false | grep E1", "`false` failed with status 1"),
+        ("lint | grep E3; false | sort", "`false` failed with status 1"),
+        ("echo a.py | xargs false | grep E1", "`xargs false` failed with status 123"),
+        ("(echo 'no such option' >&2; exit 1) 2>&1 | grep E1", "no such option"),
+        ("(lint; echo 'panic: nil'; exit 1) | grep E3", "crashed"),
+        ("rare | grep E1", "status 3"),
         ("(exit 2) | sort; true", "statuses 2 . 0"),
         ("absent 2>/dev/null | grep E1 || true", "statuses 127"),
         ("absent 2>/dev/null | cat; lint", "statuses 127"),
@@ -123,12 +149,19 @@ def test_a_part_of_a_pipe_that_fails_proves_nothing(run, command, cause):
         listed(run(command))
 
 
+def test_an_unknown_tool_may_have_any_status_if_the_filter_drops_no_problem(run):
+    assert len(listed(run("rare | grep ': E'")).problems) == 2
+
+
 def test_without_bash_a_pipe_still_runs(run, tmp_path, monkeypatch):
-    for program in ("sh", "grep"):
+    for program in ("sh", "grep", "cat"):
         (tmp_path / program).symlink_to(shutil.which(program))
     monkeypatch.setenv("PATH", str(tmp_path))
     assert listed(run("lint | grep E3")).problems == []
     assert [problem.path for problem in listed(run("lint | grep E1")).problems] == ["a.py"]
+    for tool, cause in {"false": "status 1", "mypy": "status 2", "absent 2>&1": "not found"}.items():
+        with pytest.raises(UnreadableFinder, match=cause):
+            listed(run(f"{tool} | grep E1"))
 
 
 def test_a_filter_may_keep_only_the_summary_of_pytest(run):

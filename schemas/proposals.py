@@ -478,3 +478,8 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     is_unjudged: bool = False
     """The agent has finished its turn, but an outage has kept the hooks or the check from judging it."""
     script: ScriptRun | None = None
+    began_at: int = 0
+    """When the draft's worker began the round, in milliseconds since the epoch.
+
+    A draft does not replace one of the same round whose worker began later. With 0, it always does.
+    """

@@ -146,7 +146,8 @@ async def hand_back(fleet: Fleet, state: TaskState, worktree: Worktree) -> None:
     writer = fleet.writer(f"client/{user}")
     record = writer.of_round(workspace, task.job_id, task.task_id, stored.proposal.round, draft)
     session = stored.session and replace(stored.session, known=())
-    await writer.store_draft(replace(stored, proposal=record, session=session, objection="", edited_by=user))
+    by_hand = replace(stored, proposal=record, session=session, objection="", edited_by=user, began_at=0)
+    await writer.store_draft(by_hand)
     await asyncio.to_thread(worktree.mark_saved, edited)
 
 

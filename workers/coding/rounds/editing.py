@@ -15,6 +15,7 @@ The edits are stored as a draft every few minutes and, however the round ends, b
 import asyncio
 import logging
 import math
+import time
 from dataclasses import replace
 from functools import partial
 
@@ -93,6 +94,7 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
     async with runs.open() as run:
         check = await _check_for(runs, run, ends)
         again = EditRound(tools, run, work, check, first.others.began, stores_failure=False, hooks=hooks)
+        again.began_at = first.began_at
         return await again.complete_and_store(None, ends)
 
 
@@ -165,9 +167,12 @@ class EditRound:
         self._stores_failure = stores_failure
         self._proposed: Proposed | None = None
         self._is_unjudged = False
+        self.began_at = time.time_ns() // 1_000_000
 
     async def complete_and_store(self, draft: StoredResult | None, ends: float) -> Proposed:
         """Complete the round and store its draft. `ends` is the task's deadline on the loop's clock."""
+        if draft is not None:  # the former worker's clock may be ahead
+            self.began_at = max(self.began_at, draft.began_at + 1)
         if self._stores_failure:
             is_continued = not self.run.program.starts_over
             checkpoints = Checkpoints(self.task, self.tools.writer.store_parts, is_periodic=is_continued)
@@ -330,6 +335,7 @@ class EditRound:
             named_files=self._state.unseen.named,
             is_unjudged=self._is_unjudged,
             script=script,
+            began_at=self.began_at,
         )
 
     async def _store_draft(self) -> None:

@@ -35,7 +35,7 @@ def split_draft(draft: StoredResult, base: StoredResult | None = None) -> Iterat
     for number, start in enumerate(starts):
         content = packed[start : start + PART_BYTES]
         part = DraftPart(sha256=digest, number=number, count=len(starts), content=content, base=base_digest)
-        yield StoredResult(proposal=header, is_draft=True, part=part)
+        yield StoredResult(proposal=header, is_draft=True, part=part, began_at=draft.began_at)
 
 
 def join_draft(records: Sequence[StoredResult]) -> StoredResult | None:

@@ -31,6 +31,8 @@ class Stored(msgspec.Struct, frozen=True, array_like=True):
     """The hash of a newer draft of which parts are missing."""
     parts: tuple[int, ...] = ()
     """The offsets of its parts so far."""
+    began_at: int = 0
+    """`StoredResult.began_at` of the draft."""
 
 
 def change_field(workspace: str, number: int) -> str:

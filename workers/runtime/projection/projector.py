@@ -219,7 +219,9 @@ def _with_draft(state: Stored, draft: StoredResult, offset: int) -> Stored:
     """Index a draft or a part of one. Only a complete draft replaces the previous one; a delta extends it."""
     round_ = draft.proposal.round
     part = draft.part
-    if round_ < state.draft_round:
+    # A worker that has lost the task stores its draft when it notices, which may be minutes later.
+    is_of_former_worker = round_ == state.draft_round and 0 < draft.began_at < state.began_at
+    if round_ < state.draft_round or is_of_former_worker:
         return state
     offsets: tuple[int, ...] = (offset,)
     if part is not None:
@@ -233,7 +235,9 @@ def _with_draft(state: Stored, draft: StoredResult, offset: int) -> Stored:
             if round_ != state.draft_round:
                 return state
             offsets = (*state.draft, *offsets)
-    return msgspec.structs.replace(state, draft_round=round_, draft=offsets, incomplete="", parts=())
+    return msgspec.structs.replace(
+        state, draft_round=round_, draft=offsets, incomplete="", parts=(), began_at=draft.began_at
+    )
 
 
 def changed_fields(states: Mapping[str, tuple[ProjectedWorkspace | None, ProjectedWorkspace]]) -> list[str]:

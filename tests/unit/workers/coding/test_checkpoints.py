@@ -141,6 +141,28 @@ def test_deltas_of_a_former_worker_are_skipped():
     assert log.draft() == draft_of(text + b"present, later")
 
 
+@pytest.mark.parametrize("records_of", [lambda draft: [draft], draft_parts.split_draft])
+def test_a_late_draft_of_a_former_worker_replaces_no_checkpoint(records_of):
+    log = ResultsLog()
+    present = log.checkpoints()
+    first, second = (replace(draft_of(b"talk", a=content), began_at=2) for content in (b"1", b"2"))
+    late = replace(draft_of(b"former"), began_at=1)
+    store(present, first)
+    asyncio.run(log.write(records_of(late)))
+    assert log.draft() == first
+    store(present, second)
+    assert log.draft() == second
+
+
+@pytest.mark.parametrize(("round_", "began_at"), [(1, 0), (1, 3), (2, 1)])
+def test_a_draft_of_a_person_or_of_a_later_worker_or_round_replaces_a_checkpoint(round_, began_at):
+    log = ResultsLog()
+    newer = StoredResult(proposal=record(proposed(), "t", round_), is_draft=True, began_at=began_at)
+    store(log.checkpoints(), replace(draft_of(b"talk"), began_at=2))
+    asyncio.run(log.write([newer]))
+    assert log.draft() == newer
+
+
 def test_a_failed_write_stops_no_agent_and_breaks_no_later_checkpoint():
     log = ResultsLog()
     text = bytes(range(256)) * 20

@@ -41,6 +41,13 @@ kind = "edit"
 provider = "agent"
 options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'], start_over = true }
 
+[roles.stepping]
+kind = "edit"
+provider = "agent"
+options.preset = "codex"
+options.base_url = "SERVER/v1"
+options.argv = ['sh', '-c', 'eval "$(grep "^RUN " | cut -c5-)"']
+
 [roles.listening]
 kind = "edit"
 provider = "agent"
@@ -57,7 +64,7 @@ options.base_url = "SERVER/v1"
 options.argv = ['sh', '-c', 'cat >> told.txt; echo "{\"thread_id\": \"s\"}"; sleep 1000']
 options.stuck_seconds = 15
 """
-"""Shell scripts. The first three are like `sed`.
+"""Shell scripts. The first four are like `sed`.
 The others only write down their messages: one while it runs, the other each time that it is resumed."""
 SILENT = ("listening", "deaf")
 
@@ -68,7 +75,7 @@ def shared(redis_server, tmp_path_factory):
     with ModelServer(model=editor, key=KEY) as server:
         roles = SED_ROLE + ROLES.replace("SERVER", server.url)
         with HostedFleet(redis_server, directory, roles=roles, environment=KEYS) as fleet:
-            fleet.share(*CORE, "sed", "impatient", "prompted", "afresh", *SILENT)
+            fleet.share(*CORE, "sed", "impatient", "prompted", "afresh", "stepping", *SILENT)
             yield fleet, server
 
 
@@ -94,6 +101,16 @@ def test_work_that_is_undone_after_a_notice_is_reported(place: Place) -> None:
     assert "undid" in fleet.convoy("why", "first.txt:1", "-w", spec["workspace"]).good().out
     assert git(place.directory / "repo", "show", f"convoy/{spec['workspace']}:calc.py").count("a + b")
     assert fleet.audit().clean
+
+
+def test_a_file_that_a_step_writes_among_build_output_is_in_the_draft(place: Place) -> None:
+    script = "echo dist > .gitignore; mkdir dist; echo own > dist/shim.js; echo built > dist/bundle.js"
+    step = """printf '{"type": "item.started", "item": {"changes": [{"path": "%s/dist/shim.js"}]}}' $PWD"""
+    step += """; echo; echo '{"type": "turn.completed"}'"""
+    job_id = place.fleet.submit(place.job({**sed(f"{script}; {step}"), "role": "stepping"}))
+    (ignored,) = place.fleet.convoy("watch", job_id, "-o", "json").good().json()["ignored_files"]
+    assert ignored["path"] == "dist/shim.js"
+    assert "+own" in place.fleet.convoy("task", "show", ignored["task_id"], "--diff").good().out
 
 
 TOKEN = "echo ghp_$(head -c 99 /dev/urandom | base64 | tr -dc A-Za-z0-9 | head -c 36)"

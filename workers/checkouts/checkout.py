@@ -11,7 +11,7 @@ from pathlib import Path
 from codeconvoy.schemas.errors import CacheEmptied
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.checkouts.collecting import Collected, collect
-from codeconvoy.workers.checkouts.ignored_work import IgnoredFile, find_ignored
+from codeconvoy.workers.checkouts.ignored_work import IgnoredFile, find_ignored, paths_in_step
 from codeconvoy.workers.checkouts.moving import Moved, Mover, Newer
 from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.sandboxed_git import GitRunner
@@ -52,6 +52,7 @@ class Checkout:
         self._work = CheckoutFiles(path, tree, overlay, git, outdated)
         self.commits = self._work.commits
         self._mover = Mover(self._work, newer)
+        self._step_paths = set[str]()
         self.to_confirm: Mapping[str, tuple[str, ...]] = {}
         """`Moved.to_confirm` of the last move."""
         self.refusals: Mapping[str, str] = {}
@@ -96,9 +97,13 @@ class Checkout:
             raise CacheEmptied
         return collected
 
+    def note_step(self, step: str, directory: str) -> None:
+        """Remember the files that a step of the program names. It has started in `directory`."""
+        self._step_paths.update(paths_in_step(step, directory))
+
     def find_ignored(self, collected: Collected) -> list[IgnoredFile]:
         """Return the program's files that git ignores, without caches and build output. Reads files."""
-        return find_ignored(self._work, collected)
+        return find_ignored(self._work, collected, self._step_paths.copy())
 
     async def move_to(self, number: int, *, with_markers: bool = False, all_rules: bool = False) -> Moved:
         """Bring the checkout to a newer snapshot, with the program's edits on top.

@@ -5,13 +5,18 @@ agent and the user, and never which ones are proposed.
 
 A file counts as output if `prepare` has created it, if its name or folder is typical of output, if its
 folder is very large, or if it has a source file or a header that marks it as generated.
+
+Folders of output are not searched. A file in one is still found if a step of the program names it, or if it
+is at the folder's top and of a kind that builds rarely write. It may be output, so it never costs a turn.
 """
 
 import contextlib
 import os
+import posixpath
 import re
 import stat
 from collections.abc import Collection, Iterator, Mapping
+from functools import cached_property
 from itertools import combinations
 from typing import NamedTuple
 
@@ -20,6 +25,7 @@ from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.working_tree import CheckoutFiles
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.snapshots.file_table import BaseFiles, FileTable
 from codeconvoy.workers.snapshots.ignored import IgnoreRules
 
 MAX_FOLDER_ENTRIES = 500
@@ -45,6 +51,11 @@ _SOURCE_NAME = re.compile(
     r"|dart|sh|sql|proto|tf|html|s?css|md|rst|json|ya?ml|toml|ini|cfg|cmake|example|sample)"
     r"|Makefile|Dockerfile"
 )
+_RARELY_BUILT = re.compile(
+    r".*(?<!\.d)\.(?:py|tsx?|vue|svelte|go|rs|java|kt|cs|swift|rb|sh|sql|proto|tf|scss|md|rst|ya?ml|toml)|Dockerfile"
+)
+_PATH_WORD = re.compile(r"[\w.@+/-]+")
+_MAX_PATH_CHARS = 300
 
 
 class IgnoredFile(NamedTuple):
@@ -55,11 +66,24 @@ class IgnoredFile(NamedTuple):
     """Whether the file seems to belong to the change: it is a source file, or an edit refers to it."""
 
 
-def find_ignored(work: CheckoutFiles, collected: Collected) -> list[IgnoredFile]:
+def paths_in_step(step: str, directory: str) -> Iterator[str]:
+    """Yield the paths of the checkout that a command or a call of a tool may name."""
+    for word in _PATH_WORD.findall(step):
+        if "/" in word and len(word) <= _MAX_PATH_CHARS:
+            path = posixpath.normpath(posixpath.join(directory, word))
+            # The checkout has another path in each kind of sandbox, so every ending counts.
+            parts = [part for part in path.split("/") if part not in ("", "..")]
+            yield from ("/".join(parts[start:]) for start in range(len(parts) - 1))
+
+
+def find_ignored(work: CheckoutFiles, collected: Collected, step_paths: Collection[str]) -> list[IgnoredFile]:
     """Return the ignored files of the program, sorted by path. The user's shared files are not among them."""
     with Directory(work.path) as directory, contextlib.closing(IgnoreRules(work.tree.files)) as generated:
         search = _Search(work, collected, directory, generated)
-        return sorted(file for path in collected.ignored for file in search.find_at(path))
+        found = {file.path: file for path in collected.ignored for file in search.find_at(path)}
+        for path in search.find_among_output(frozenset(collected.ignored), step_paths):
+            found.setdefault(path, IgnoredFile(path, is_work=False))
+        return sorted(found.values())
 
 
 class _Search:
@@ -74,12 +98,10 @@ class _Search:
         self._edits = {edit.path: edit for edit in collected.edits if not edit.path.endswith(".gitignore")}
 
     def find_at(self, root: str) -> Iterator[IgnoredFile]:
-        work = self._work
         if any(map(self._is_output_folder, parents_of(root))):
             return
         for path, status in self._list(root).items():
-            is_known = path in work.tree.files or path in work.secrets.paths or work.tree.why_refused(path)
-            if is_known or work.known.is_prepared(path, status) or self._generated.is_ignored(path):
+            if self._is_known(path, status) or self._generated.is_ignored(path):
                 continue
             name = path.rpartition("/")[2]
             if _OUTPUT_NAME.fullmatch(name):
@@ -87,6 +109,48 @@ class _Search:
                     yield IgnoredFile(path, is_work=False)
             elif not self._is_built(path):
                 yield IgnoredFile(path, bool(_SOURCE_NAME.fullmatch(name)) or self._is_mentioned(name))
+
+    def find_among_output(self, roots: frozenset[str], step_paths: Collection[str]) -> Iterator[str]:
+        """Yield the files that seem hand-written, even if their folders hold output."""
+        # Without a project, the rules cover only caches and installed packages.
+        with contextlib.closing(IgnoreRules(FileTable(BaseFiles({})))) as caches:
+            named = (path for path in step_paths if not roots.isdisjoint((path, *parents_of(path))))
+            for path in {*named, *(path for root in roots for path in self._sources_at_top(root))}:
+                if self._may_be_hand_written(path) and not caches.is_ignored(path):
+                    yield path
+
+    def _sources_at_top(self, root: str) -> list[str]:
+        try:
+            with self._directory.folder(root) as folder:
+                paths = [f"{root}/{name}" for name in os.listdir(folder)]
+        except OSError:  # a rule such as `build/*` ignores the files one by one
+            paths = [root]
+        sources = [path for path in paths if _RARELY_BUILT.fullmatch(posixpath.basename(path))]
+        if len(sources) > MAX_FOLDER_ENTRIES:
+            return []
+        return [path for path in sources if posixpath.basename(path) not in self._project_names]
+
+    @cached_property
+    def _project_names(self) -> frozenset[str]:
+        """The names of the project's files, which a build may copy."""
+        return frozenset(map(posixpath.basename, (*self._work.tree.files, *self._edits)))
+
+    def _may_be_hand_written(self, path: str) -> bool:
+        parent, _, name = path.rpartition("/")
+        try:
+            with self._directory.folder(parent) as folder:
+                status = os.stat(name, dir_fd=folder, follow_symlinks=False)
+        except OSError:
+            return False
+        if not stat.S_ISREG(status.st_mode) or path in self._edits or self._is_known(path, status):
+            return False
+        is_binary = b"\0" in (self._directory.read(path, _HEADER_BYTES) or b"")
+        return not (is_binary or _OUTPUT_NAME.fullmatch(name) or self._is_built(path))
+
+    def _is_known(self, path: str, status: os.stat_result) -> bool:
+        work = self._work
+        is_given = path in work.tree.files or path in work.secrets.paths
+        return is_given or bool(work.tree.why_refused(path)) or work.known.is_prepared(path, status)
 
     def _list(self, root: str) -> Mapping[str, os.stat_result]:
         files = dict[str, os.stat_result]()

@@ -260,11 +260,16 @@ class AgentRun:
             may_interrupt=self._interrupts < MAX_INTERRUPTS,
             was_nudged=self._was_nudged,
             inbox=self.inbox,
-            record=self.record,
+            record=self._note_printed,
             check_loop=self._check_loop,
             is_awaited=self.reporter.is_draft_requested,
         )
         return turn, start.stdin
+
+    def _note_printed(self, kind: EntryKind, text: str) -> None:
+        self.record(kind, text)
+        if kind is EntryKind.TOOL:
+            self.checkout.note_step(text, self.task.directory)
 
     async def _check_loop(self) -> str:
         """Return a notice if the agent is in a loop.

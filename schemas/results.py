@@ -7,6 +7,7 @@ import msgspec
 from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.campaign_records import LeftProblem, Share
 from codeconvoy.schemas.carried import CarriedChange
+from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.project_setup import CheckCounts, ProjectSetup
@@ -200,6 +201,8 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The workspace has a pull request already, which people may merge while the job works."""
     left_out: tuple[str, ...] = ()
     """Sentences for the user on earlier goals that the job starts without, each with its remedy."""
+    shared_check: DirectoryCheck | None = None
+    """The check of a result that the job shares, with its settings. None in old logs."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

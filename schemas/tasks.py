@@ -10,7 +10,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.campaign_records import Demand, Example, Finder
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.events import Tried
-from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.gate_records import DirectoryCheck, GateSettings
 from codeconvoy.schemas.job_spec import OnMove, PullRequestSpec, StrategyOverride
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.named_checks import ProjectCheck, shell_line
@@ -233,6 +233,8 @@ class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The commit of the user's branch with which a failure is compared; empty: any failure counts."""
     may_excuse: bool = False
     """A snapshot that fails only as `control` does may be published, even after a green one."""
+    shared: DirectoryCheck | None = None
+    """The check of a shared result. It runs with its own settings, which differ from the job's."""
 
 
 class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RevertWork"):

@@ -74,14 +74,22 @@ class RunnerTasks(Executor):
         return proposed
 
     async def _last_check(self, task: Task, work: CheckWork, head: WorkspaceView | None) -> Proposed:
-        """Run a job's last check. If the gate has another `prepare`, the job's own must pass as well."""
-        if head is None or head.base.gate is None:
-            return await self.sandboxed.check(task, work, head)
-        async with self.sandboxed.recording(task) as log:
-            control = self.sandboxed.control(task, work, head, log)
-            checked = await self.gate.check_head(head, task, work, log, control)
-        if checked.passed and work.prepare not in ("", CheckSetup.of_gate(head.base).prepare):
-            own = await self.sandboxed.check(task, work)
-            if not (isinstance(own.result, Checked) and own.result.passed):
+        """Run a job's last check. If the result has another `prepare`, the job's own must pass as well."""
+        if head is not None and head.base.gate is not None:
+            async with self.sandboxed.recording(task) as log:
+                control = self.sandboxed.control(task, work, head, log)
+                checked = await self.gate.check_head(head, task, work, log, control)
+            proposed = self.sandboxed.propose(task, checked.snapshot, checked)
+            is_prepared_alike = work.prepare == head.base.gate.prepare
+        else:
+            proposed = await self.sandboxed.check(task, work, head)
+            is_prepared_alike = work.shared is None
+        if _has_passed(proposed) and work.prepare and not is_prepared_alike:
+            own = await self.sandboxed.check(task, msgspec.structs.replace(work, shared=None))
+            if not _has_passed(own):
                 return own
-        return self.sandboxed.propose(task, checked.snapshot, checked)
+        return proposed
+
+
+def _has_passed(proposed: Proposed) -> bool:
+    return isinstance(proposed.result, Checked) and proposed.result.passed

@@ -240,6 +240,8 @@ class SandboxTasks:
 
     def _check_commands(self, task: Task, work: CheckWork, log: CommandLog) -> SnapshotCommands:
         commands = self._commands(task, log).with_setup(check=work.command, check_report=work.check_report)
+        if work.shared is not None:
+            commands = commands.with_setup(**msgspec.structs.asdict(work.shared))
         return replace(commands, is_fresh=work.is_fresh)
 
     async def _head(self, task: Task) -> int:

@@ -173,7 +173,9 @@ def _import_work(
 
 def on_imported(step: Step, state: TaskState, result: Imported) -> None:
     if result.inherited_check:
-        step.change(spec=msgspec.structs.replace(step.spec, check=result.inherited_check))
+        needed = result.shared_check.services if result.shared_check else {}
+        services = {**needed, **step.spec.services}
+        step.change(spec=msgspec.structs.replace(step.spec, check=result.inherited_check, services=services))
     if isinstance(state.task.work, ImportWork) and state.task.work.is_again:
         if result.choice is not None or not state.task.work.only_if_merged:
             _on_imported_again(step, result)
@@ -209,7 +211,11 @@ def _on_imported_again(step: Step, result: Imported) -> None:
     _note_work_to_follow(step, result)
     left_out = tuple(dict.fromkeys((*before.left_out, *result.left_out)))
     imported = msgspec.structs.replace(
-        before, commit=result.commit, has_gate=result.has_gate, left_out=left_out
+        before,
+        commit=result.commit,
+        has_gate=result.has_gate,
+        left_out=left_out,
+        shared_check=result.shared_check,
     )
     if result.choice is not None:
         imported = msgspec.structs.replace(

@@ -45,7 +45,7 @@ from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_p
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
 from codeconvoy.workers.tasks.git_work.left_out_goals import describe_left_out
 from codeconvoy.workers.tasks.git_work.merged_early import is_merged_early
-from codeconvoy.workers.tasks.git_work.ownership import shared_check
+from codeconvoy.workers.tasks.git_work.ownership import add_shared_check
 from codeconvoy.workers.tasks.git_work.pull_request_remote import link_of, open_remote
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, files_after
 
@@ -136,9 +136,9 @@ async def import_files(
         has_gate=view.base.gate is not None,
         protected=linked,
         is_control=work.follows_ref,
-        inherited_check=await shared_check(access, view, task, work),
         has_pull_request=link_of(view).number > 0,
     )
+    result = await add_shared_check(access, view, task, work, result)
     if work.follows_ref and not _is_for_plan(task):
         source = replace(source, commit=result.commit)
         result = await add_carry_plan(access, task, work, source, view, result)

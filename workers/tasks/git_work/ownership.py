@@ -10,12 +10,17 @@ from itertools import islice
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.job.branch.publication import last_check
-from codeconvoy.schemas.named_checks import ProjectCheck
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.named_checks import is_same_check
+from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.result.directories import directory_check
 from codeconvoy.workers.result.lifetime import why_unfit
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 
 _RECENT_JOBS = 10
@@ -70,22 +75,39 @@ async def why_red(access: WorkspaceAccess, name: str, asked: Base, named_branch:
     return ""
 
 
-async def shared_check(
-    access: WorkspaceAccess, view: WorkspaceView, task: Task, work: ImportWork
-) -> ProjectCheck:
-    """Return the check that a job without one takes on, since strangers may land work beside it at any time.
+async def add_shared_check(
+    access: WorkspaceAccess, view: WorkspaceView, task: Task, work: ImportWork, result: Imported
+) -> Imported:
+    """Give a job without a check that of its result, since strangers may land work beside it at any time.
 
     A gate holds every job to the workspace's check by itself. With another preparation the check may fail
-    on good work, so such a job takes it on only if there is red work.
+    on good work, so such a job does not take it on as its own, and only runs it before it publishes.
     """
     base = view.base
     is_shared = work.chooses_workspace and not (task.owner or base.owner or base.adopted_by)
     if not (is_shared and base.check) or work.check or base.gate:
-        return ""
-    is_prepared_alike = (base.prepare, base.directory) == (work.prepare, task.directory)
-    if is_prepared_alike or await why_red(access, view.name, base):
-        return base.check
-    return ""
+        return result
+    shared = _check_of(base, await read_jobs(access, task, view.name))
+    is_prepared_alike = (shared.prepare, shared.directory) == (work.prepare, task.directory)
+    return replace(result, shared_check=shared, inherited_check=base.check if is_prepared_alike else "")
+
+
+def _check_of(base: Base, jobs: Sequence[JobState]) -> DirectoryCheck:
+    """Return a workspace's check. Without a gate, only the jobs that have run it know all its settings."""
+    known = DirectoryCheck(directory=base.directory, check=base.check, prepare=base.prepare or "")
+    for job in sorted(jobs, key=lambda job: (_has_passed_check(job), job.submitted_at)):
+        spec = job.spec
+        if spec is None or job.owner or (spec.repository, spec.ref) != (base.repository, base.ref):
+            continue
+        is_prepared_alike = base.prepare in (None, spec.prepare) and spec.directory == base.directory
+        if is_prepared_alike and is_same_check(spec.check, base.check):
+            known = directory_check(base.check, spec)
+    return known
+
+
+def _has_passed_check(job: JobState) -> bool:
+    check = last_check(job)
+    return check is not None and check.passed
 
 
 def with_shared_check(base: Base, earlier: Base) -> Base:

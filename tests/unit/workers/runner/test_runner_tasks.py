@@ -8,6 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from codeconvoy.schemas.errors import Relocated
+from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Work
@@ -161,3 +162,16 @@ def test_a_failure_that_the_change_causes_stays_on_its_runner(tmp_path):
             tmp_path / "2", edits, RunWork(command=f"test ! -e new && {COMMAND}", subjects=())
         ).result
     assert (checked.passed, tested.outcome) == (False, "regressed")
+
+
+@pytest.mark.parametrize(
+    ("content", "prepare", "passed"),
+    [(b"green", "true", True), (b"red", "true", False), (b"green", "false", False)],
+)
+def test_a_shared_check_runs_with_its_own_settings_and_the_jobs_prepare_must_pass_too(
+    tmp_path: Path, content: bytes, prepare: str, passed: bool
+) -> None:
+    shared = DirectoryCheck(directory="api", prepare="echo green > wanted", check="grep -f wanted state")
+    made = run(tmp_path, {"api/state": content}, CheckWork(command="", prepare=prepare, shared=shared))
+    assert isinstance(made.result, Checked)
+    assert made.result.passed is passed, made.result.detail

@@ -24,6 +24,7 @@ pytestmark = pytest.mark.slow
 
 ANN = {"owner": "ann", "has_default_owner": True}
 BOB = {"owner": "bob", "has_default_owner": True}
+SERVICES = {"db": {"start": "serve", "ready": "true"}}
 
 
 @pytest.fixture
@@ -225,14 +226,24 @@ def test_a_job_that_could_not_run_the_shared_check_starts_apart(repo, jobs):
 
 
 def test_such_a_job_continues_a_branch_that_it_names_but_not_with_red_work(repo, jobs):
-    checked = {"check": "test", "prepare": "install", "branch": "out"}
+    checked = {"check": "test", "prepare": "install", "branch": "out", "services": SERVICES}
     end_with_check(jobs, jobs.submit("green", **checked), passed=True)
-    assert pending(repo, jobs.run("n1", branch="out")[0]) == ["green", "n1"]
-    end_with_check(jobs, jobs.submit("more", **checked), passed=True)
-    job_id, may_answer = start_held(jobs, "n2", branch="out")
-    end_with_check(jobs, jobs.submit("red", **checked), passed=False)
+    red, may_answer = start_held(jobs, "red", **checked)
+    job_id = jobs.submit("n1", branch="out")
+    shared = check_of(jobs, job_id).work.shared
+    assert (shared.check, shared.prepare, list(shared.services)) == ("test", "install", ["db"])
     may_answer.set()
-    assert end_with_check(jobs, job_id, passed=False).status is JobStatus.FAILED
+    end_with_check(jobs, red, passed=False)
+    job = end_with_check(jobs, job_id, passed=True)
+    assert pending(repo, job.published.job_commit) == ["green", "n1"]
+    assert end_with_check(jobs, start_follow_up(jobs, job), passed=False).status is JobStatus.FAILED
+
+
+def test_an_inherited_check_has_its_services(jobs):
+    end_with_check(jobs, jobs.submit("green", check="test", services=SERVICES), passed=True)
+    job = end_with_check(jobs, jobs.submit("n1"), passed=True)
+    served = {state.task.role for state in job.tasks.values() if "db" in state.task.services}
+    assert served >= {"writer", "runner"}
 
 
 def test_a_result_from_before_the_upgrade_shares_its_check_too(jobs):

@@ -85,14 +85,15 @@ def runs_in(own: StoredResult | None, of_gate: StoredResult | None) -> list[Logg
         if stored is None:
             continue
         bounds = pairwise((0, *(run.start for run in stored.runs), len(stored.output)))
-        before, *texts = (stored.output[start:end].rstrip() for start, end in bounds)
-        if before and not (by_gate and texts):  # the gate's first line only introduces its runs
-            runs.append(LoggedRun(before, by_gate))
-        for run, text in zip(stored.runs, texts, strict=True):
-            revision = len(revisions) if by_gate else revisions.get(run.turn, 0)
-            runs.append(
-                LoggedRun(text.partition("\n")[2], by_gate, run.name, run.files, run.result, revision)
-            )
+        texts = [stored.output[start:end].rstrip() for start, end in bounds]
+        for text, (run, following) in zip(texts, pairwise((None, *stored.runs, None)), strict=True):
+            is_introduction = by_gate and following is not None and following.files
+            if run is not None and run.files:
+                revision = len(revisions) if by_gate else revisions.get(run.turn, 0)
+                output = text.partition("\n")[2]
+                runs.append(LoggedRun(output, by_gate, run.name, run.files, run.result, revision))
+            elif text and not is_introduction:
+                runs.append(LoggedRun(text, by_gate))
     return runs[::-1]
 
 

@@ -80,7 +80,7 @@ class SandboxChecker(Checker):
     snapshots: Snapshots
     preparations: Preparations
     outputs: CommandOutputs | None = None
-    """Stores a run's whole output with the round of its last proposal, in place of an earlier run's."""
+    """Stores a run's whole output with the round for which it counts: see `task_for`."""
 
     @override
     async def run(self, request: CheckRequest) -> CheckRun:
@@ -88,10 +88,10 @@ class SandboxChecker(Checker):
             return await self._run(request)
         head = request.stack.head
         task = task_for(request.stack, request.prefix)
-        if not request.prefix or request.unedited:
-            return await self._run(replace(request, log=request.log or self.outputs.counting_installs(task)))
+        queued = f"and {request.prefix} queued, ending with" if request.prefix else "without"
+        old_tests = ", with the old tests" if request.unedited else ""
         async with self.outputs.recording(task) as log:
-            log.note(f"[gate: snapshot {head.changes} and {request.prefix} queued, ending with this task]")
+            log.note(f"[gate: snapshot {head.changes} {queued} this task{old_tests}]")
             return await self._run(replace(request, log=log))
 
     async def _run(self, request: CheckRequest) -> CheckRun:

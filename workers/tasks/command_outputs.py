@@ -1,31 +1,44 @@
 """Stores the whole output of the `prepare`, checks and tests that a round has run, for `convoy output`.
 
-It is stored on `results` like a draft, in parts and for as long, but under an id of its own.
+It is stored on `results` like a draft, in parts and for as long, but under an id of its own. The gate records
+several runs for one round, and a draft replaces the one before it, so each is stored with the earlier runs.
 """
 
 import asyncio
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
+from weakref import WeakValueDictionary
+
+from cachetools import TTLCache
+from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import Refused, Unavailable
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.proposals import StoredResult, Void
+from codeconvoy.schemas.proposals import CommandRun, StoredResult, Void
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.projection.protocol import Records
-from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_log import MAX_LOG_BYTES, CommandLog
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 STORE_SECONDS = 60.0
 REPORT_SECONDS = 10.0
 CANCELLED_SECONDS = 3.0
 """The time to store the output of a cancelled task: its worker may be shutting down."""
+_CONTINUED_SECONDS = 2 * 3600.0
+"""How long a round's output is kept in memory for its next run."""
 
 logger = logging.getLogger(__name__)
+
+
+def _recent_outputs() -> TTLCache[str, StoredResult]:
+    return TTLCache(
+        MAX_LOG_BYTES, _CONTINUED_SECONDS, getsizeof=lambda stored: min(len(stored.output), MAX_LOG_BYTES)
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +47,8 @@ class CommandOutputs:
 
     writer: ProposalWriter
     redact: Redact
+    _recent: TTLCache[str, StoredResult] = field(default_factory=_recent_outputs)
+    _locks: WeakValueDictionary[str, asyncio.Lock] = field(default_factory=WeakValueDictionary)
 
     def counting_installs(self, task: Task) -> CommandLog:
         """Return a log that reports each run of `prepare` to a task's job. Only `recording` stores one."""
@@ -80,9 +95,22 @@ class CommandOutputs:
         if text:
             output_id = _output_id(task.task_id, task.round, is_gate=kind_of(task.work).is_shared)
             header = self.writer.further(task, output_id, Void(reason="the output of commands"))
-            await self.writer.store_draft(
-                StoredResult(proposal=header, is_draft=True, output=text, runs=runs)
-            )
+            stored = StoredResult(proposal=header, is_draft=True, output=text, runs=runs)
+            async with self._locks.setdefault(output_id, asyncio.Lock()):
+                if (earlier := self._recent.get(output_id)) is not None:
+                    stored = _joined(earlier, stored)
+                self._recent[output_id] = stored
+                await self.writer.store_draft(stored)
+
+
+def _joined(earlier: StoredResult, later: StoredResult) -> StoredResult:
+    """Return two outputs of a round as one. A run without files marks the start of the later one."""
+    if len(earlier.output) + len(later.output) >= MAX_LOG_BYTES:
+        earlier = replace(earlier, output="[earlier runs left out]\n", runs=())
+    before = f"{earlier.output}\n"
+    runs = (CommandRun(files="", result="", ending=""), *later.runs)
+    moved = (replace(run, start=len(before) + run.start) for run in runs)
+    return replace(later, output=before + later.output, runs=(*earlier.runs, *moved))
 
 
 async def read_output(records: Records, task_id: str, round_: int) -> str:

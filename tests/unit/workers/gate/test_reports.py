@@ -5,6 +5,7 @@ import sys
 
 import pytest
 
+from codeconvoy.orchestrator.views.versions import runs_in
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
@@ -13,11 +14,13 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.checks import time_limits
 from codeconvoy.workers.checks.runs.preparation import Preparations
+from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.gate.checker import SandboxChecker
 from codeconvoy.workers.gate.gate import Gate
 from codeconvoy.workers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.snapshots.snapshots import Snapshots
+from codeconvoy.workers.tasks.command_outputs import CommandOutputs, read_log, read_output
 from tests.support.samples.git_repos import git, repository
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.git_world import GitWorld
@@ -50,7 +53,9 @@ def serve(tmp_path, files, proposals, check=PYTEST, report="report.xml", recheck
         )
         world.log.add(world.record(proposed, name))
     reader = FileReader(world.log, world.cache)
-    checks = RecordedChecks(SandboxChecker(Snapshots(reader), Preparations(world.cache)), world.access.writer)
+    outputs = CommandOutputs(world.access.writer, str)
+    checker = SandboxChecker(Snapshots(reader), Preparations(world.cache), outputs)
+    checks = RecordedChecks(checker, world.access.writer)
     queued = world.log.workspace
     asyncio.run(Gate(reader, world.log, checks).serve(queued.name, queued.gate.queue[-1].proposal))
     return world
@@ -107,3 +112,20 @@ def test_a_service_that_fails_on_the_head_too_blames_nobody_and_lets_nothing_lan
     assert answer.is_head_red
     assert "out of disk" in answer.check_output
     assert world.log.workspace.changes == 0
+
+
+@pytest.mark.extended
+def test_the_output_of_a_flaky_check_keeps_its_failed_run(tmp_path, monkeypatch):
+    checks = iter(["echo $((6 * 7)) too early; false"])
+
+    def fail_once(commands, *arguments):
+        return run_check(commands.with_setup(check=next(checks, "true")), *arguments)
+
+    monkeypatch.setattr("codeconvoy.workers.gate.checker.run_check", fail_once)
+    log = serve(tmp_path, {"a": b"a"}, {"good": {"b": b"b"}}, "true", "").log
+    assert (log.workspace.changes, log.workspace.gate.flaky) == (1, 1)
+    assert "42 too early" in asyncio.run(read_output(log, "good", 1))
+    again, control, first = runs_in(None, asyncio.run(read_log(log, "good", 1, is_gate=True)))
+    assert (first.result, control.result, again.result) == ("failed", "passed", "passed")
+    assert first.files == again.files != control.files
+    assert "[gate" not in first.output

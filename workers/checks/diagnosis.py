@@ -66,4 +66,6 @@ def remedy_for_prepare(command: str, output: str) -> str:
     remedy = diagnose_check(command, 1, output).remedy
     if remedy == NETWORK_REMEDY:
         return MIRROR_REMEDY
+    if remedy == _UNKNOWN and (lost := find_symptom(Fault.LOST_CONNECTION, output)):
+        return lost.remedy
     return remedy

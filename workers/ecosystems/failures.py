@@ -21,6 +21,8 @@ class Fault(Enum):
     """The tests need something that the user's shell has, a sandbox lacks, and no agent can add."""
     WATCH_MODE = auto()
     """A test runner has finished, and waits for edits."""
+    LOST_CONNECTION = auto()
+    """A transfer has broken off. In a check, which has no network, that is an ordinary failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +142,12 @@ SYMPTOMS = (
         r"Wa(?:it|tch)ing for file changes\.\.\.$|\[mocha\] waiting for changes|^Watch Usage"
         r"|^No tests found related to files changed since last commit",
         "Put CI=true before the command, and leave out `watch`, --watch and --watchAll",
+    ),
+    Symptom(
+        Fault.LOST_CONNECTION,
+        r"ECONNRESET|E(?:SOCKET)?TIMEDOUT|socket hang up|[Cc]onnection (?:reset|timed out)|Read timed out"
+        r"|IncompleteRead|RemoteDisconnected|transfer closed with|i/o timeout|TLS handshake timeout",
+        "A download has broken off. Check the network and the mirror",
     ),
 )
 """The known symptoms, by priority: the first one that matches any line counts."""

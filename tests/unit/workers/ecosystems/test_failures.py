@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.checks.diagnosis import remedy_for_prepare
+from codeconvoy.workers.checks.diagnosis import diagnose_check, remedy_for_prepare
 from codeconvoy.workers.checks.runs.causes import find_cause
 from codeconvoy.workers.ecosystems.failures import SYMPTOMS, Fault, find_symptom
 
@@ -70,3 +70,17 @@ Failing command: /checkout/.venv/bin/python3
 
 def test_the_table_stays_short():
     assert len(SYMPTOMS) <= 15
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "\u2009ECONNRESET\u2009 request to https://mirror.invalid/a.tgz failed, reason: socket hang up",
+        "npm error code ETIMEDOUT",
+        "curl: (56) Recv failure: Connection reset by peer",
+        "ReadTimeoutError: HTTPSConnectionPool(host='mirror.invalid', port=443): Read timed out.",
+    ],
+)
+def test_a_lost_connection_points_to_the_network_only_in_prepare(output):
+    assert "network" in remedy_for_prepare("sh install.sh", output)
+    assert "network" not in diagnose_check("sh test.sh", 1, output).remedy

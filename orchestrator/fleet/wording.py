@@ -1,5 +1,6 @@
 """Formats numbers and text for people, in a terminal and on the board."""
 
+import unicodedata
 from datetime import UTC, datetime
 
 SHORT_ID = 8
@@ -40,8 +41,12 @@ def counted(number: int, noun: str) -> str:
 
 def plain(text: str) -> str:
     """Escape the control characters of untrusted text, so that it can't steer a terminal."""
-    escaped = (c if c.isprintable() or c in "\n\t" else f"\\x{ord(c):02x}" for c in text)
+    escaped = (c if c.isprintable() or _is_spacing(c) else f"\\x{ord(c):02x}" for c in text)
     return "".join(escaped)
+
+
+def _is_spacing(character: str) -> bool:
+    return character in "\n\t" or unicodedata.category(character) == "Zs"
 
 
 def short_line(text: str) -> str:

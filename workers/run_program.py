@@ -8,7 +8,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import IO, NamedTuple
 
 Argv = Sequence[str | os.PathLike[str]]
@@ -84,16 +84,26 @@ def run_program(
         ProgramTimeout: it has not ended in time.
         OSError: it can't be started.
     """
-    with subprocess.Popen(
-        argv,
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        env=environment,
-        cwd=directory,
-        pass_fds=descriptors,
-        start_new_session=own_session,
-    ) as process:
+    with ExitStack() as stack:
+        stdin: int | IO[bytes] = subprocess.PIPE
+        if watch is not None and given:
+            from tempfile import TemporaryFile  # `convoy merge` must start quickly
+
+            # After its first timeout, `communicate` neither writes the rest to a pipe nor closes it.
+            stdin = stack.enter_context(TemporaryFile())
+            stdin.write(given)
+            stdin.seek(0)
+        process = subprocess.Popen(
+            argv,
+            stdin=stdin,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            env=environment,
+            cwd=directory,
+            pass_fds=descriptors,
+            start_new_session=own_session,
+        )
+        stack.enter_context(process)
         try:
             stdout, stderr = _communicate(process, given, seconds, watch)
         except subprocess.TimeoutExpired as late:

@@ -64,3 +64,11 @@ def test_no_other_module_runs_a_program_to_its_end():
     # The container's launcher starts a watcher that outlives it.
     names = {one.name for one in calls if "--merge-tool" not in one.read_text()}
     assert names == {"image.py", "launcher.py", "print_credentials.py"}
+
+
+def test_a_watched_program_that_reads_late_gets_all_of_its_input(tmp_path, monkeypatch):
+    monkeypatch.setattr("codeconvoy.workers.run_program.WATCH_SECONDS", 0.01)
+    watched = tmp_path / "watched"
+    argv = ["/bin/sh", "-c", 'until [ -e "$0" ]; do sleep 0.01; done; wc -c', watched]
+    done = run_program(argv, WAIT_SECONDS, given=bytes(2_000_000), watch=lambda pid: watched.touch())
+    assert int(done.stdout) == 2_000_000

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import subprocess
+import sys
 import threading
 import traceback
 from collections.abc import Iterator, Mapping
@@ -132,6 +133,18 @@ class _Handler(BaseHTTPRequestHandler):
         pass
 
 
+def _print_open_requests() -> None:
+    """Show in a failed test's report where the stub is stuck.
+
+    The garbage collector can run in a request's thread. If an earlier test has left a Kafka consumer
+    open, its finaliser can block there, and git gets no reply.
+    """
+    for frame in sys._current_frames().values():
+        stack = traceback.extract_stack(frame)
+        if any(call.name == "process_request_thread" for call in stack):
+            sys.stderr.writelines(["A request is still open:\n", *stack.format()])
+
+
 S = TypeVar("S", bound=ForgeStub)
 
 
@@ -144,5 +157,6 @@ def serving(stub: S) -> Iterator[S]:
         try:
             yield stub
         finally:
+            _print_open_requests()
             server.shutdown()
             assert not stub.violations, stub.violations[0]

@@ -246,13 +246,18 @@ def _note_work_to_follow(step: Step, result: Imported) -> None:
 
 def on_preflight(step: Step, result: Checked) -> None:
     """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
+    needs_pass = step.spec.group and not (step.spec.retry.follow_up or repairs_check(step.spec))
     if not result.executed:
         step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
-    elif result.is_red and step.spec.group and not (step.spec.retry.follow_up or repairs_check(step.spec)):
+    elif result.is_red and needs_pass:
         # Nobody watches each target, and its pull request would be red.
         cause = result.cause or f"exit status {result.exit_code}"
         reason = f"no agent was started, because the check fails already: {cause}"
         step.ends(JobStatus.FAILED, f"{reason}\nRemedy: If the goal is to repair that, add --no-preflight")
+    elif result.timed_out and needs_pass:  # no later run gets more time than a group's preflight
+        reason = "no agent was started, because the check exceeds its time limit already"
+        remedy = "Use a quicker check, or raise task_deadline_seconds. To repair a hang, add --no-preflight"
+        step.ends(JobStatus.FAILED, f"{reason}\nRemedy: {remedy}")
     elif result.checks_nothing and step.spec.human.confirms_unchecked:
         step.ends(JobStatus.CANCELLED, "no agent was started, because nothing would be checked")
     plan_or_begin(step)

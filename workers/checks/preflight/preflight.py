@@ -131,7 +131,7 @@ def _judge_stopped(outcome: CommandOutcome, seconds: float, checked: partial[Che
         reason = f"{_WATCH_MODE}: {shorten(prompt.line)}"
         return checked(executed=False, reason=reason, remedy=prompt.remedy)
     reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
-    return checked(executed=True, reason=reason)
+    return checked(executed=True, reason=reason, timed_out=True)
 
 
 def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, seconds: float) -> Checked:

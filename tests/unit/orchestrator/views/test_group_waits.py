@@ -92,3 +92,17 @@ def test_only_a_group_waits_for_the_verdict_of_a_slow_check(monkeypatch, group):
     asyncio.run(sandbox_tasks.SandboxTasks.preflight(runner, *world.one(CheckWork)))
     seconds = preflight.call_args.args[2]
     assert (seconds > sandbox_tasks.CHECK_SECONDS) is bool(group)
+
+
+@pytest.mark.parametrize(
+    ("group", "timed_out", "starts"),
+    [(GROUP, True, False), (None, True, True), (GROUP, False, True)],
+    ids=["group", "job", "old log"],
+)
+def test_a_target_whose_check_exceeds_its_time_limit_starts_no_agent(group, timed_out, starts):
+    world = JobWorld()
+    world.say(submitted(spec(group=group, files=(), until="mypy .", check="make")), JobAdmitted())
+    world.imports()
+    stopped = Checked(passed=False, executed=True, exit_code=-1, timed_out=timed_out)
+    world.answer(world.one(CheckWork)[0], result=stopped)
+    assert ("exceeds its time limit" not in world.state.reason) is starts

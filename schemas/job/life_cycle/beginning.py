@@ -256,7 +256,7 @@ def on_preflight(step: Step, result: Checked) -> None:
         step.ends(JobStatus.FAILED, f"{reason}\nRemedy: If the goal is to repair that, add --no-preflight")
     elif result.timed_out and needs_pass:  # no later run gets more time than a group's preflight
         reason = "no agent was started, because the check exceeds its time limit already"
-        remedy = "Use a quicker check, or raise task_deadline_seconds. To repair a hang, add --no-preflight"
+        remedy = "Give a quicker --check. If the goal is to repair that, add --no-preflight"
         step.ends(JobStatus.FAILED, f"{reason}\nRemedy: {remedy}")
     elif result.checks_nothing and step.spec.human.confirms_unchecked:
         step.ends(JobStatus.CANCELLED, "no agent was started, because nothing would be checked")

@@ -13,13 +13,16 @@ def toolchains_of(sandbox: SandboxSettings) -> Toolchains:
     return find_toolchains(os.environ, sandbox.paths, sandbox.variables, sandbox.mirrors, sandbox.files)
 
 
-def preparations_of(settings: WorkerSettings, outages: InstallOutages | None = None) -> Preparations:
+def policy_of(settings: WorkerSettings) -> SandboxPolicy:
     sandbox = settings.sandbox
-    policy = SandboxPolicy(
+    return SandboxPolicy(
         toolchains_of(sandbox),
         settings.servers,
         settings.unsandboxed,
         sandbox.overlay_files,
         sandbox.agent_downloads,
     )
-    return Preparations(settings.cache, policy, sandbox.prepared_megabytes, outages)
+
+
+def preparations_of(settings: WorkerSettings, outages: InstallOutages | None = None) -> Preparations:
+    return Preparations(settings.cache, policy_of(settings), settings.sandbox.prepared_megabytes, outages)

@@ -5,8 +5,10 @@ Every finding that is not good has a remedy. Keys are never shown, only whether 
 
 import asyncio
 import os
+import platform
+import re
 import shutil
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -22,6 +24,7 @@ from codeconvoy.orchestrator.admin.operations.model_health import (
     diagnose_servers,
 )
 from codeconvoy.orchestrator.admin.operations.redis_health import diagnose_redis
+from codeconvoy.orchestrator.fleet.build import build_name
 from codeconvoy.orchestrator.fleet.connection import (
     Connection,
     credentials_of,
@@ -35,6 +38,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.versions import oldest, why_too_old
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.roles.factory import check_role
 from codeconvoy.workers.roles.sandboxes import toolchains_of
@@ -49,6 +53,7 @@ from codeconvoy.workers.sandbox.toolchains.toolchains import Toolchains
 LITTLE_DISK = 1024**3
 """Bytes that should be free where repositories are mirrored."""
 PROGRAM_SECONDS = 10.0
+_URL_LOGIN = re.compile(r"(?<=://)[^\s/]+@")
 
 
 def describe_view(toolchains: Toolchains) -> Iterator[Finding]:
@@ -93,6 +98,7 @@ async def examine(
     processes: Sequence[str] = (),
     *,
     calls_models: bool = False,
+    on_note: Callable[[str], None] = lambda note: None,
 ) -> list[Finding]:
     """Run all checks, also after one has failed. The findings contain no secrets.
 
@@ -100,7 +106,8 @@ async def examine(
         settings: of the fleet.
         environment: the variables of this process.
         processes: those that this user of Kafka is to run; none: any.
-        calls_models: whether a short request may be sent to each model, which costs a little.
+        calls_models: whether to try each model and coding agent, which costs a little.
+        on_note: called before each turn of a coding agent.
 
     Raises:
         BadInput: there is no such process.
@@ -118,21 +125,37 @@ async def examine(
         findings += [finding async for finding in diagnose_broker(settings, connection, processes)]
         findings.append(await diagnose_redis(connection.redis, connection.prefix))
         findings += diagnose_bounds(settings)
-    findings += [finding async for finding in _roles(settings, environment, connection, calls_models)]
+    findings += [
+        finding async for finding in _roles(settings, environment, connection, calls_models, on_note)
+    ]
+    findings.append(_versions())
     findings += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
     findings += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
     findings.append(_cache(settings.cache))
-    redact = find_redactor(environment)
+    redactor = find_redactor(environment)
+
+    def redact(text: str) -> str:
+        return _URL_LOGIN.sub("", redactor(text))  # a user name may be a token, too
+
     return [
         replace(finding, says=redact(finding.says), remedy=redact(finding.remedy)) for finding in findings
     ]
 
 
-def diagnose_bounds(settings: Settings) -> Iterator[Finding]:
-    """Warn of the bounds that the operator of a shared fleet has not set."""
+def _versions() -> Finding:
+    system = f"{platform.system()} {platform.release()} {platform.machine()}"
+    return good("versions", f"codeconvoy {build_name()}, Python {platform.python_version()}, {system}")
+
+
+def _is_users_machine(settings: Settings) -> bool:
     local = read_connection(settings.data)
     is_local = not settings.kafka or (local is not None and local.kafka == settings.kafka)
-    if is_local or settings.own_machine:
+    return is_local or settings.own_machine
+
+
+def diagnose_bounds(settings: Settings) -> Iterator[Finding]:
+    """Warn of the bounds that the operator of a shared fleet has not set."""
+    if _is_users_machine(settings):
         return
     risks = {
         "allow_repositories": "use any repository that the fleet can reach",
@@ -154,7 +177,11 @@ def _no_fleet() -> Finding:
 
 
 async def _roles(
-    settings: Settings, environment: Mapping[str, str], connection: Connection | None, calls_models: bool
+    settings: Settings,
+    environment: Mapping[str, str],
+    connection: Connection | None,
+    calls_models: bool,
+    on_note: Callable[[str], None],
 ) -> AsyncIterator[Finding]:
     there = [name for name, key in settings.model_keys.items() if key is not None]
     keys_note = f"set: {', '.join(there)}" if there else "none; rule-based agents need none"
@@ -173,12 +200,19 @@ async def _roles(
         names = ", ".join(name for name, _ in alike)
         yield Finding("roles", Grade.NOTE, f"{names} can't: {reason}", alike[0][1])
     credentials = credentials_of(settings, roles, environment)
-    for finding in diagnose_servers([roles[name] for name in able]):
+    usable = [roles[name] for name in able]
+    for finding in diagnose_servers(usable):
         yield finding
-    async for finding in diagnose_models([roles[name] for name in able], credentials, connection):
+    async for finding in diagnose_models(usable, credentials, connection):
         yield finding
     if calls_models:
-        for finding in await call_models([roles[name] for name in able], credentials):
+        from codeconvoy.orchestrator.admin.operations.agent_health import try_agents  # slow to import
+
+        for finding in await call_models(usable, credentials):
+            yield finding
+        user = UserSetup(environment, _is_users_machine(settings))
+        redact = redactor_of(settings, roles, environment, settings.redis)
+        async for finding in try_agents(usable, settings.for_workers(), credentials, user, redact, on_note):
             yield finding
 
 

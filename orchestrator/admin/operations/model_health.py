@@ -110,42 +110,27 @@ async def call_models(roles: Sequence[Role], credentials: Credentials) -> Sequen
     """Send a short request to each model that these roles ask. It costs a few tokens.
 
     Args:
-        roles: those that ask no model are passed over.
+        roles: coding agents and those that ask no model are passed over.
         credentials: keys by name.
     """
-    called = [model for role in roles if _can_call(role) for model in _models(role)]
+    called = [model for role in roles if role.provider != CODING_AGENT for model in _models(role)]
     models = {(server_of(model), model.options.get("key", "")): model for model in called}
-    findings = await asyncio.gather(*(_call(model, credentials) for model in models.values()))
-    if skipped := [role.name for role in roles if _models(role) and not _can_call(role)]:
-        text = f"not tried for {', '.join(skipped)}: only the agent itself can make this call"
-        findings.append(Finding("model call", Grade.NOTE, text, "Run a small job with it"))
-    return findings
+    return await asyncio.gather(*(_call(model, credentials) for model in models.values()))
 
 
-def _can_call(role: Role) -> bool:
-    """Return whether a role's model can be called without its coding agent. Aliases such as `sonnet`
-    can't."""
-    if role.provider != CODING_AGENT:
-        return True
-    api = model_of(role).provider
-    if api == "anthropic":
-        return "-" in role.model
-    return api == "openai" and bool(role.model)
+def remedy_for_call(failed: CallFailed) -> str:
+    return _CALL_REMEDIES.get(failed.failure, "See the status of its provider, and try again")
 
 
 async def _call(role: Role, credentials: Credentials) -> Finding:
-    # A coding agent's role has further options, which its model's provider does not know.
-    names = ("base_url", "key", "cloud", "headers", *(("api",) if role.provider == "openai" else ()))
-    options = {name: role.options[name] for name in names if name in role.options}
-    provider = open_provider(replace(role, options=options), credentials)
+    provider = open_provider(role, credentials)
     server = server_of(role)
     adapting = AdaptingProvider(provider, server, LocalAtomicMap[Dialect](time.monotonic), role.options)
     request = Call(role.model, "", (Message("user", "Say yes."),), CALL_TOKENS, deadline_seconds=CALL_SECONDS)
     try:
         usage = (await adapting.call(request)).usage
     except CallFailed as failed:
-        remedy = _CALL_REMEDIES.get(failed.failure, "See the status of its provider, and try again")
-        return Finding("model call", Grade.BAD, failed.reason, remedy)
+        return Finding("model call", Grade.BAD, failed.reason, remedy_for_call(failed))
     finally:
         await provider.close()
     return good("model call", f"{server} answered, {usage.tokens_in} tokens in, {usage.tokens_out} out")

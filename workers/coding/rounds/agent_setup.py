@@ -1,7 +1,5 @@
 """Sets up a coding agent for a task: its dependencies, sandbox, checkout and connection to the model."""
 
-import asyncio
-import math
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -27,7 +25,6 @@ from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import passes_again
-from codeconvoy.workers.coding.programs.managed_settings import install_managed_settings
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent_check import JobChecks
@@ -36,6 +33,7 @@ from codeconvoy.workers.coding.rounds.briefing import briefing_of, read_jobs
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.inbox import Inbox
+from codeconvoy.workers.coding.turns.launch import agent_limits, connect_agent, make_socket_path
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.transcript import Transcript
 from codeconvoy.workers.coding.wording.first_message import Briefing, Network
@@ -54,10 +52,7 @@ from codeconvoy.workers.relocation import (
 )
 from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
 from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.forwarding import Forwarding
-from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits
 from codeconvoy.workers.sandbox.sandbox import Sandbox
-from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -137,28 +132,18 @@ class AgentRuns:
         await self._try_hooks(tree)
         warm = await tools.preparations.warm_start(task.prepare, tree, prepared, directory=task.directory)
         prepared = warm.files
-        opening = sandbox_for(tree, tools.preparations.policy, self._limits(), self.commands.log, prepared)
+        limits = agent_limits(program, task.deadline_seconds)
+        opening = sandbox_for(tree, tools.preparations.policy, limits, self.commands.log, prepared)
         async with opening as project, AsyncExitStack() as stack:
             sandbox = project.sandbox
             checkout, conflicts = await self._open_checkout(sandbox, tree, prepared, begun.snapshot, draft)
             socket, calls = await self._open_proxy(stack)
-            subscription = program.subscription
-            servers = subscription.servers if subscription else ()
-            forwarding = Forwarding(sandbox, servers)
-            stack.push_async_callback(forwarding.close)
-            url = "" if subscription else await forwarding.to_socket(socket)
-            personal = await asyncio.to_thread(tools.user.install, program, sandbox.home)
-            self.warnings += await sandbox.in_thread(install_managed_settings, program, sandbox)
-            if program.has_internet:
-                variables = await forwarding.to_internet(sandbox.policy.refused)
-            else:
-                variables = await forwarding.to_registries()
-            stack.callback(lambda: self.warnings.extend(forwarding.failures))
+            network = await connect_agent(stack, program, sandbox, socket, tools.user, self.warnings)
+            variables = dict(network.web_variables)
             await self._start_services(project, has_edits=draft is not None)
             await stack.enter_async_context(project.services.restarting())
             for name in variables.keys() & {"no_proxy", "NO_PROXY"}:  # services are on the loopback, too
                 variables[name] = ",".join((variables[name], *task.services))
-            login = subscription.variables if subscription else {}
             run = AgentRun(
                 program=program,
                 task=task,
@@ -166,8 +151,8 @@ class AgentRuns:
                 checkout=checkout,
                 calls=calls,
                 activities=tools.activities,
-                url=url,
-                variables={**variables, **personal, **login},
+                url=network.url,
+                variables={**variables, **network.user_variables},
                 web_variables=variables,
                 conflicts=conflicts,
                 instructions=tools.instructions,
@@ -175,8 +160,8 @@ class AgentRuns:
                 is_repeated=begun.is_again,
                 inbox=self._inbox(),
                 record=await self._start_transcript(stack),
-                refusals=Refusals(forwarding.failures),
-                web_contacts=lambda: forwarding.contacts,
+                refusals=Refusals(network.forwarding.failures),
+                web_contacts=lambda: network.forwarding.contacts,
                 folders=tools.folders,
             )
             try:
@@ -217,9 +202,7 @@ class AgentRuns:
     async def _open_proxy(self, stack: AsyncExitStack) -> tuple[Path, AgentCalls]:
         """Serve the agent's model calls until `stack` closes. Return the proxy's socket, and those calls."""
         task = self.task
-        scratch = await asyncio.to_thread(ScratchDirectory)
-        stack.push_async_callback(asyncio.to_thread, scratch.remove)
-        socket = scratch.path / "model"
+        socket = await make_socket_path(stack)
         report = partial(self.tools.writer.report_delay, task)
         proxy = self.tools.proxy.open(Origin.of(task), socket, task.deadline_seconds, report)
         calls = await stack.enter_async_context(proxy)
@@ -281,18 +264,6 @@ class AgentRuns:
                 raise AgentError(f"no agent was started, because {failed.reason}", retryable=True) from failed
         else:
             note_success(SERVICES_STEP)
-
-    def _limits(self) -> Limits:
-        program = self.tools.program
-        return replace(
-            FOR_CHECKOUTS,
-            wall_seconds=math.inf,  # the task's handler keeps its time, which outages extend
-            cpu_seconds=self.task.deadline_seconds,
-            memory_bytes=program.memory_bytes,
-            disk_bytes=program.memory_bytes,
-            processes=program.processes,
-            file_bytes=program.memory_bytes,
-        )
 
     async def _try_hooks(self, tree: SnapshotTree) -> None:
         """Try a job's hooks once, if the task could move. After the agent's turn, it would be too late."""

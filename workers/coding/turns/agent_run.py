@@ -25,6 +25,7 @@ from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from codeconvoy.workers.coding.turns.agent_conversation import AgentConversation
 from codeconvoy.workers.coding.turns.failures import ObjectedTurns, Objection, failure_of
 from codeconvoy.workers.coding.turns.inbox import Inbox
+from codeconvoy.workers.coding.turns.launch import start_agent
 from codeconvoy.workers.coding.turns.loops import LoopGuard, session_entries, tool_uses_in
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.run_reporter import RunReporter
@@ -242,14 +243,8 @@ class AgentRun:
             ),
             install_instructions(program.preset, instructions, self.sandbox, self.task.directory),
         )
-        for path, content in start.files.items():
-            self.write_to_home(path, content)
-        session = await self.sandbox.start(
-            (program.path, *start.argv[1:]),
-            {**self.variables, **start.environment},
-            read_only=(*program.read_only, *self.checkout.tree.shared),
-            directory=self.task.directory,
-            has_input=bool(start.stdin) or program.preset.listens,
+        session = await start_agent(
+            program, self.sandbox, start, self.variables, self.checkout.tree.shared, self.task.directory
         )
         turn = AgentTurn(
             preset=program.preset,

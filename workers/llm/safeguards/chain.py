@@ -73,7 +73,6 @@ from codeconvoy.workers.llm.safeguards.recorded_replies import (
     TTL_SECONDS,
     RecordedProvider,
     RedisReplies,
-    ReplyStore,
 )
 from codeconvoy.workers.llm.safeguards.redacting import RedactingProvider
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
@@ -165,7 +164,8 @@ class CountedProvider(ProviderWrapper):
 class Chain:
     """Builds the chains of one process."""
 
-    redis: Redis
+    redis: Redis | None
+    """None outside a fleet: all states are in this process, and no reply is recorded."""
     prefix: str
     metrics: ModelMetrics
     clock: Callable[[], float]
@@ -211,9 +211,7 @@ class Chain:
         logged = CostLoggingProvider(retrying, self.budget_log)
         paid = BudgetedProvider(logged, role, price, self.budgets(), attempts)
         allowed = usage_limit.UsageLimitedProvider(paid, role, self.usage_limits())
-        recorded = RecordedProvider(
-            allowed, server, self._replies(role), self.metrics, self.tracing, self.redact
-        )
+        recorded = self._recorded(role, allowed)
         if self.prompts is None:
             return recorded
         return StoringProvider(recorded, server, self.prompts, self.metrics, self.redact, self.now)
@@ -257,19 +255,26 @@ class Chain:
                     self.metrics.breakers.labels(server, str(candidate)).set(candidate is now)
             await sleep_unless(stop, WATCH_SECONDS)
 
-    def _replies(self, role: Role) -> ReplyStore:
+    def _recorded(self, role: Role, provider: Provider) -> Provider:
+        if self.redis is None:
+            return provider
         ttl = int(role.options.get("reply_ttl_seconds", TTL_SECONDS))
-        return RedisReplies(self.redis, self.prefix, ttl)
+        replies = RedisReplies(self.redis, self.prefix, ttl)
+        return RecordedProvider(provider, server_of(role), replies, self.metrics, self.tracing, self.redact)
 
     def budgets(self) -> Budgets:
-        """Return the fleet's budgets, never the process's own: another one may have spent them."""
+        """Return the budgets. A fleet's have no local fallback: another process may have spent them."""
         if self._budgets is None:
-            states = budget_states(self.redis, self.prefix)
+            states: AtomicMap[BudgetState] = LocalAtomicMap(self.clock)
+            if self.redis is not None:
+                states = budget_states(self.redis, self.prefix)
             self._budgets = Budgets(states, self.budget_log, self.metrics, self.ceilings)
         return self._budgets
 
     def states(self, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS) -> AtomicMap[S]:
         """Return a map that the fleet shares. It falls back to a local one while Redis is unavailable."""
+        if self.redis is None:
+            return LocalAtomicMap(self.clock)
         shared = shared_states(self.redis, self.prefix, what, kind, keep_seconds)
         return FallbackAtomicMap(shared, LocalAtomicMap(self.clock), self._note_access)
 

@@ -11,7 +11,14 @@ from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, print_table, stdout
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    print_json,
+    print_note,
+    print_table,
+    stdout,
+)
 
 MARKS = {Grade.GOOD: "ok ", Grade.NOTE: "note", Grade.BAD: "BAD"}
 STYLES = {Grade.GOOD: "green", Grade.NOTE: "yellow", Grade.BAD: "red"}
@@ -26,7 +33,7 @@ def doctor(
         ),
     ] = None,
     call_models: Annotated[
-        bool, typer.Option("--call-models", help="Send each model a short request, which costs a few tokens.")
+        bool, typer.Option("--call-models", help="Make one tiny, paid turn of each coding agent and model.")
     ] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
@@ -39,7 +46,9 @@ def doctor(
     convoy doctor -o json | jq '.[] | select(.grade == "bad")'
     ```
     """
-    findings = asyncio.run(examine(load_settings(), os.environ, processes or (), calls_models=call_models))
+    findings = asyncio.run(
+        examine(load_settings(), os.environ, processes or (), calls_models=call_models, on_note=print_note)
+    )
     if output is Output.JSON:
         print_json(findings)
     else:

@@ -196,11 +196,3 @@ def test_servers_and_assumed_prices_are_named() -> None:
     assert servers.says == "a: gateway.invalid"
     assert price.grade is Grade.NOTE
     assert "gpt-9-astra has no list price" in price.says
-
-
-def test_no_call_is_made_for_a_model_that_only_its_agent_knows() -> None:
-    options = {"preset": "claude-code", "base_url": f"http://127.0.0.1:{CLOSED_PORT}"}
-    aliased = Role("coder", RoleKind.EDIT, "", "agent", model="sonnet", options=options)
-    [finding] = asyncio.run(call_models([aliased], {}))
-    assert finding.grade is Grade.NOTE
-    assert "not tried for coder" in finding.says

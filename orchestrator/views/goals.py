@@ -213,8 +213,11 @@ _HELPING = {
 }
 
 
-def goals_of(view: JobView) -> list[GoalView]:
-    """Return a job's own goals, and those of earlier jobs that it carries onto the user's branch."""
+def goals_of(view: JobView, *, with_uncarried: bool = True) -> list[GoalView]:
+    """Return a job's own goals, and those of earlier jobs that it carries onto the user's branch.
+
+    `with_uncarried` includes the earlier goals that a running job has not begun to carry.
+    """
     job = view.job
     of_unit: dict[str, list[TaskView]] = {}
     for task in view.tasks:
@@ -226,6 +229,13 @@ def goals_of(view: JobView) -> list[GoalView]:
             continue  # a person's commit on the result branch
         key = goal.goal_id or unit_id
         goals[key] = _joined(goals[key], goal) if key in goals else goal
+    if with_uncarried and job.ends_as is None:
+        for change in job.following.pending:
+            if change.continues:  # any other change is a person's commit
+                author = change.author
+                waiting = _Standing(GoalState.WAITING, "waits to be carried onto your branch")
+                title = author.path or first_line(author.goal)
+                goals.setdefault(change.goal_key, waiting.view(title, author.role))
     if own_units(job):
         return list(goals.values())
     return [*goals.values(), *_announced(job, goals.keys())]

@@ -108,7 +108,7 @@ def _attempts_by_goal(views: Sequence[JobView]) -> Sequence[Sequence[_Attempt]]:
     first_ids = repeated_goals(view.job for view in views)
     groups: dict[str, list[_Attempt]] = {}
     for view in views:
-        for index, goal in enumerate(goals_of(view)):
+        for index, goal in enumerate(goals_of(view, with_uncarried=False)):  # earlier jobs have those
             if goal.authors:
                 groups.setdefault(first_ids.get(goal.goal_id, goal.goal_id), []).append((view, goal))
             elif not view.job.ended:  # it has no task yet, and so no record

@@ -3,6 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.views.goals import goals_of
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.result_goals import follow_goals
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.carried import CarriedChange
@@ -61,6 +64,15 @@ def test_the_later_changes_of_a_failed_goal_are_left_out_and_the_goal_is_named(w
     world.answer(waiting(world)["own"], result=Worked())
     world.ends(JobStatus.PARTIAL, "not carried onto HEAD: first")
     assert reason_of(world.state, count="1 ready").startswith("1 ready; not carried onto HEAD: first")
+
+
+def test_the_goals_of_later_waves_are_counted_once(world):
+    later = change("second", 2, "a"), change("first", 3, "a"), change("second", 4, "a")
+    answer_import(world, change("first", 1, "a"), *later)
+    view = JobView(world.state)
+    assert [goal.title for goal in goals_of(view)] == ["first", "second", "own"]
+    in_result = [followed.view.title for followed in follow_goals([view], {}, "main")]
+    assert in_result == ["first", "own"], "the result has the second goal from its earlier job"
 
 
 def test_a_cancelled_job_names_the_goals_that_it_has_not_begun_to_carry(world):

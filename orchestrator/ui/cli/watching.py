@@ -123,7 +123,10 @@ async def show_to_end(
             if live is not None:
                 live.show(view)
             if before is None or _has_changed(before, view):
-                for line in _event_lines(before, view, has_screen=live is not None, is_verbose=is_verbose):
+                lines = _event_lines(
+                    before, view, has_screen=live is not None, is_verbose=is_verbose, is_new=is_new
+                )
+                for line in lines:
                     console.print(wrapped(line, console) if live else line, soft_wrap=True)
 
         async def show_pilot(job: JobState) -> None:
@@ -200,12 +203,14 @@ def _print_json(view: JobView) -> None:
 
 
 def _event_lines(
-    before: JobView | None, view: JobView, *, has_screen: bool, is_verbose: bool
+    before: JobView | None, view: JobView, *, has_screen: bool, is_verbose: bool, is_new: bool
 ) -> Iterable[str]:
     if has_screen:
         return lasting_notices(before, view)
     events = verbose_events if is_verbose else everyday_events
-    return (f"{time.strftime('%H:%M:%S')} {line}" for line in events(before, view))
+    # The first view has all that happened before the watch, without the times.
+    when = "earlier " if before is None and not is_new else time.strftime("%H:%M:%S")
+    return (f"{when} {line}" for line in events(before, view))
 
 
 def _has_changed(before: JobView, view: JobView) -> bool:

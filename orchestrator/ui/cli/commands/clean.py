@@ -86,13 +86,18 @@ def clean(
             ]
         )
         return
-    print_table(
-        ("what", "takes", "removed", "where"),
-        [
-            (part.name, decimal(left), decimal(freed), ", ".join(map(str, part.paths)))
-            for part, freed, left in rows
-        ],
-    )
+    table = [
+        (part.name, decimal(left), decimal(freed), ", ".join(map(str, part.paths)))
+        for part, freed, left in rows
+    ]
+    if dry_run:
+        print_table(("what", "takes", "where"), [(name, size, paths) for name, size, _, paths in table])
+        print_note(
+            "`convoy clean` removes the caches and logs that are not in use, and the worktrees of "
+            "`convoy open` that have no unsaved work. It asks before it deletes applied result branches."
+        )
+    else:
+        print_table(("what", "takes", "removed", "where"), table)
     if after[0] and not history:
         print_note("The history of jobs is removed only by `convoy clean --history`.")
 

@@ -35,9 +35,9 @@ from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_job, find_task
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.workers.llm.prompt_store import TranscriptEntry
 from codeconvoy.workers.runtime.projection.job_index import by_task
 
@@ -166,9 +166,8 @@ def _follow(task: str | None, output: Output) -> None:
                 continue
             status = f"{news.status}: {news.reason}" if news.reason else news.status
             text = "\n".join((status, *question_lines(news)))
-            _print_entry(
-                {"at": fleet.now(), "round": news.task.round, "kind": "status", "text": text}, output
-            )
+            at = fleet.now() if state.status.is_open else await _read_end_time(fleet, job, state)
+            _print_entry({"at": at, "round": news.task.round, "kind": "status", "text": text}, output)
             if was_down and news.status.is_open:
                 remedy = f"Continue it: convoy retry {job.job_id}"
                 raise Unavailable("fleet", f"none is working on job {job.job_id}", remedy)
@@ -178,6 +177,23 @@ def _follow(task: str | None, output: Output) -> None:
             )
 
     with_fleet(work)
+
+
+async def _read_end_time(fleet: Fleet, job: JobState, state: TaskState) -> int:
+    """Return when a task has ended. If the log can't be read in time, use its job's last event."""
+    from codeconvoy.orchestrator.ui.board.timelines import Timelines  # it loads the job's fold
+
+    timelines = Timelines(fleet)
+    try:
+        timeline = await timelines.of(job)
+    except ConvoyError:
+        return job.updated_at
+    finally:
+        timelines.cancel()
+    is_whole = timeline.job.facts >= job.facts
+    if is_whole and (spans := timeline.tasks[state.task.task_id].spans):
+        return spans[-1].end or job.updated_at
+    return job.updated_at
 
 
 def _print_entry(entry: dict[str, Any], output: Output) -> None:

@@ -48,7 +48,7 @@ class AsyncClient:
         self._settings = load_settings(**data)
         self._control = JobControl(self._settings, on_note)
         self._returned: set[str] = set()
-        """The requests with which `wait` has returned."""
+        """The requests for a person that `wait` has already reported. They don't end a later `wait`."""
         # A library prints nothing by itself. Commands import this package too, and do print warnings.
         logging.getLogger("codeconvoy").addHandler(_SILENCE)
 

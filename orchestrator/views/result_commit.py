@@ -55,7 +55,11 @@ def result_commit(job_changes: JobChanges, source: Source) -> ResultCommit:
 
 
 def _last_needed(job_changes: JobChanges) -> int:
-    """Return the last change of the result: it has passed the job's check, and lacks no later undo."""
+    """Return the number of the last change that a job's result has to include.
+
+    That is the job's own last change or, if later, the last one that was checked and published with it. If
+    work up to there was undone afterwards, the result extends to that undo.
+    """
     checked = (job.published.change for job in job_changes.jobs if job.published)
     last = max([job_changes.own[-1].number, *checked])
     first_changes = {

@@ -74,7 +74,11 @@ class GroupCommands:
 
     def approve(self, comment: str) -> None:
         if comment:
-            raise BadInput("COMMENT", "a pilot takes none", f'Give a rule: convoy tell {self._name} "RULE"')
+            raise BadInput(
+                "COMMENT",
+                "the approval of a pilot can't have a comment",
+                f'Leave it out. To instruct the agents: convoy tell {self._name} "RULE"',
+            )
         with (
             stored_fleet(writes=True),
             self._control.attend_group(self.steer(GroupSteering.open_specs)) as kind,

@@ -60,7 +60,9 @@ def _decide(task: str | None, approved: bool, comment: str, output: Output) -> N
         if approved and (job_id := await _campaign_with_pilot(fleet, task)):
             if comment:
                 raise BadInput(
-                    "COMMENT", "a pilot takes none", f'Give a rule: convoy tell {job_id[:SHORT_ID]} "RULE"'
+                    "COMMENT",
+                    "the approval of a pilot can't have a comment",
+                    f'Leave it out. To instruct the agents: convoy tell {job_id[:SHORT_ID]} "RULE"',
                 )
             await approve_pilot(fleet, job_id)
             return job_id

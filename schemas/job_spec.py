@@ -25,6 +25,8 @@ TASK_SECONDS = 600
 """The default deadline of a round, in seconds."""
 CODING_AGENT_SECONDS = 3_600
 """The default deadline of a coding agent's round, in seconds."""
+SETUP_SECONDS = 2 * CODING_AGENT_SECONDS
+"""The same for a round that writes settings. It includes all trials, and the next round would start over."""
 CAMPAIGN_SECONDS = 365 * 86_400
 """The default deadline of a campaign, which ends by its budget or its lack of progress instead."""
 MAX_PARALLEL = 1_000
@@ -483,6 +485,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     @property
     def round_seconds(self) -> int:
         """Seconds for each round of a task."""
+        if self.setup is not None:
+            return self.task_deadline_seconds or SETUP_SECONDS
         return self.task_deadline_seconds or (
             CODING_AGENT_SECONDS if JobMode.GOALS in self.mode else TASK_SECONDS
         )

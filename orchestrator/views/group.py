@@ -90,7 +90,7 @@ def view_group(
     for name, target in group.targets.items():
         pull_url = target.pull.url if target.pull else ""
         step = steps[name]
-        reason = step.reason
+        reason = step.reason or _untested(target, step)
         if step.state == "closed":
             reason = f"for a new pull request: {_retry_command(group, names[name])}"
         rows[name] = TargetRow(
@@ -125,6 +125,14 @@ def view_group(
         merged=len([step for step in steps.values() if step.state == "merged"]),
         problems=sum(counts) if counts else None,
     )
+
+
+def _untested(target: GroupTarget, step: TargetStep) -> str:
+    """Return what an agent's settings leave out, while the user decides about the work that they passed."""
+    setup = target.last_setup
+    if setup and setup.has_settings and setup.note and step.state in ("ready", "published", "open"):
+        return f"its setup has left out: {setup.note}"
+    return ""
 
 
 def _problems_on_base(target: GroupTarget, step: TargetStep) -> int | None:

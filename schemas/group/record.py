@@ -73,7 +73,7 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     is_published_later: bool = False
     """Only its push had failed, and `convoy publish` has made up for that."""
     note: str = ""
-    """The reason why it has changed nothing, or has no pull request."""
+    """The reason why it has changed nothing, or has no pull request. For a setup, what its check omits."""
     followed_rules: tuple[str, ...] | None = None
     """Digests of the rules that all authors of its changes have read; None if it has no such authors."""
     given_rules: tuple[str, ...] = ()
@@ -203,6 +203,9 @@ def _unsettled_revision(job: JobState) -> str:
 
 
 def _last_answer(job: JobState) -> str:
+    if job.setup is not None:
+        missing = (f"tests that need {program}" for program in job.setup.missing_programs)
+        return "; ".join((*job.setup.not_covered, *missing))
     results = (state.result for state in job.tasks.values())
     answers = [result.summary for result in results if isinstance(result, Worked) and result.summary]
     return "".join(answers[-1:])

@@ -2,12 +2,13 @@
 
 import json
 import tomllib
-from unittest.mock import patch
+from functools import partial
+from unittest.mock import DEFAULT, patch
 
 import pytest
 import typer
 
-from codeconvoy.orchestrator.ui.cli import run_job
+from codeconvoy.orchestrator.ui.cli import init_trial, run_job
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.views.job_view import read_job_view
 from codeconvoy.workers.coding.rounds import project_setup
@@ -49,7 +50,7 @@ result='<skipped/>'
 if [ "$DATABASE" ]; then result=; grep -q right ${1:-app} || result='<failure/>'; fi
 echo "<testsuite><testcase name='sum'>$result</testcase></testsuite>" > report.xml
 """
-FILES = {"app": b"right\n", "notes": b"legacy\n", "tests/run": SUITE}
+FILES = {"app": b"right\n", "notes": b"legacy\n", "tests/run": SUITE, ".gitignore": b"report.xml\n"}
 CHECK = "DATABASE=1 sh tests/run"
 INIT = ("init", "--agent", "reader")
 GROUP = ("run", "--agent", "reader", "--each")
@@ -146,6 +147,41 @@ def test_old_settings_do_not_replace_an_edited_file_and_no_setup_hides_a_result(
     fleet.convoy("publish").good()
 
 
+def test_a_check_goes_back_if_agents_would_commit_its_files(fleet):
+    prepare = """prepare = "touch .env; mkdir out; echo '*' > out/.gitignore" """
+    tidy = f"touch out/log .convoy-junit.xml; {CHECK}"
+    untidy = answer(f"echo A=1 > .env; touch log; {tidy}", prepare)
+    path = enter(fleet, answer1=untidy, expected2=b"ignore: '.env', 'log'", answer2=answer(tidy, prepare))
+    fleet.convoy(*INIT, "--agent-setup").good()
+    assert tomllib.loads(path.read_text())["check"] == tidy
+
+
+def test_a_setup_obeys_the_files_budget_and_keeps_an_edit_that_is_made_meanwhile(fleet, setups):
+    path = enter(fleet, answer1=answer())
+    path.write_text('agent = ["reader", "reader"]\nbudget = 2\n')
+    edited = path.read_text() + "parallel = 3\n"
+
+    def edit(*_):
+        path.write_text(edited)
+        return DEFAULT
+
+    setups.side_effect = edit
+    assert "has changed during the setup" in fleet.convoy("init", "--force", "--agent-setup").err
+    assert path.read_text() == edited
+    (job,) = fleet.ask(lambda connected: connected.jobs().recent())
+    assert job.spec.budget.usd == 2
+    assert setups.call_args.args[0].deadline_seconds >= job.spec.deadline_seconds, "no round starts over"
+    fleet.convoy("init", "--force", "--agent-setup").good()
+    assert tomllib.loads(path.read_text()).items() > tomllib.loads(edited).items()
+
+
+def test_no_agent_is_paid_for_a_check_that_is_only_slow(fleet, setups):
+    path = enter(fleet, Makefile=b"test:\n\tsleep 2\n")
+    with patch.object(init_trial, "run_preflight", partial(init_trial.run_preflight, seconds=1)):
+        fleet.convoy(*INIT, "--agent-setup").good()
+    assert (tomllib.loads(path.read_text())["check"], setups.call_count) == ("make test", 0)
+
+
 def test_init_returns_to_a_setup_that_was_left_running(fleet, setups):
     enter(fleet, answer1=answer("sleep 600"))
 
@@ -240,6 +276,20 @@ def test_a_retry_replaces_settings_that_no_longer_fit_the_base(fleet, setups, tm
     assert run_group(fleet, *command)[0]["state"] == "failed"
     (row,) = fleet.convoy("retry", "modern", "-o", "json").good().json()["targets"]
     assert (fleet.job(row["job_id"]).spec.check, setups.call_count) == (f"{CHECK}2", 2)
+
+
+def test_a_row_names_what_is_left_out_and_a_red_test_is_not_added_to_that(fleet, setups):
+    suite = SUITE.replace(b"</testsuite>", b"<testcase name='other'/></testsuite>")
+    repo = enter(fleet, answer1=answer(), **{"tests/run": suite}).parent
+    first = fleet.convoy(*GROUP, str(repo), "--agent-setup", GOAL, "--name", "first").good()
+    assert "left out: the browser tests" in first.out
+    commit(repo, {"app": b"wrong\n", "copy": b"right\n", "answer1": answer(f"{CHECK} copy", file="copy")})
+    (row,) = run_group(fleet, str(repo), "--agent-setup")
+    assert (row["state"], setups.call_count) == ("failed", 1)
+    assert "convoy init --force --agent-setup" in row["reason"]
+    fleet.convoy(*INIT, "--force", "--agent-setup").good()
+    assert setups.call_count == 2
+    assert "1 ready" in fleet.convoy("retry", "modern").good().out
 
 
 class TestPaidGroups:

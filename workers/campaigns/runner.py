@@ -8,8 +8,8 @@ import asyncio
 import os
 import posixpath
 import stat
-from collections.abc import Hashable, Iterator
-from contextlib import suppress
+from collections.abc import AsyncIterator, Hashable, Iterator
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import groupby
@@ -143,7 +143,7 @@ class SandboxFinders(Finders):
         written = _WrittenFiles(tree, finder.command, reports)
         wait = seconds / WAIT_SHARE
         commands = SnapshotCommands(
-            self._preparations, setup, log, written.collect, is_fresh=is_fresh, max_core_wait=wait
+            self._preparations, setup, log, watching=written.collecting, is_fresh=is_fresh, max_core_wait=wait
         )
         ended = await commands.run(shell_script(keeping_tools(finder.command)), tree, seconds)
         if ended.failed_prerequisite is Prerequisite.SANDBOX:
@@ -191,7 +191,9 @@ class _WrittenFiles:
     tools: list[PipedTool] = field(default_factory=list)
     room: int = MAX_OUTPUT_BYTES
 
-    async def collect(self, sandbox: Sandbox) -> None:
+    @asynccontextmanager
+    async def collecting(self, sandbox: Sandbox) -> AsyncIterator[None]:
+        yield
         await sandbox.in_thread(self._read_all, sandbox)
 
     def _read_all(self, sandbox: Sandbox) -> None:

@@ -6,7 +6,7 @@ import os
 import posixpath
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple, Self
@@ -83,8 +83,8 @@ class SnapshotCommands:
     setup: CheckSetup = field(default_factory=CheckSetup)
     log: CommandLog = field(default_factory=CommandLog)
     """Receives the whole output of `prepare` and the commands."""
-    take_files: Callable[[Sandbox], Awaitable[None]] | None = None
-    """Reads what a command has written, before its sandbox is removed."""
+    watching: Callable[[Sandbox], AbstractAsyncContextManager[object]] = nullcontext
+    """Surrounds each command, to see what it writes."""
     job_id: str = ""
     is_fresh: bool = False
     """Commands run as in a fresh clone: `prepare` runs again, and nothing is reused but downloads."""
@@ -301,17 +301,16 @@ class SnapshotCommands:
         async with self.open(tree, seconds, files, clone=clone) as project:
             command_line = _with_arguments(command, arguments) if arguments else command
             report_path = posixpath.normpath(posixpath.join(setup.directory, report)) if report else ""
-            outcome = await run_tests(
-                project,
-                command_line,
-                directory=setup.directory,
-                stdio=stdio,
-                junit=report_path,
-                needs_junit=needs_junit,
-                needs_tests=tests,
-            )
-            if self.take_files is not None:
-                await self.take_files(project.sandbox)
+            async with self.watching(project.sandbox):
+                outcome = await run_tests(
+                    project,
+                    command_line,
+                    directory=setup.directory,
+                    stdio=stdio,
+                    junit=report_path,
+                    needs_junit=needs_junit,
+                    needs_tests=tests,
+                )
             for note_need in unneeded:
                 await project.sandbox.in_thread(note_need, project.sandbox)
             if warm is not None and not (stdio or arguments):

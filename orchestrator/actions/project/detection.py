@@ -8,7 +8,7 @@ from dataclasses import asdict, replace
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
 from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
 from codeconvoy.orchestrator.actions.project.job_of_goals import Warn
-from codeconvoy.orchestrator.actions.project.services import detect_services
+from codeconvoy.orchestrator.actions.project.services import detect_services, lacks_mysql
 from codeconvoy.orchestrator.fleet.connection import credentials_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.job_file.model_checks import require_model
@@ -16,6 +16,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.project_setup import ProjectSettings, SetupRequest
 from codeconvoy.schemas.roles import Role
+from codeconvoy.schemas.services import Services
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.ecosystems.repository import (
     UNKNOWN_COMMANDS,
@@ -55,15 +56,19 @@ def request_setup(files: ProjectFiles, directory: str) -> SetupRequest:
         detected = ProjectSettings.of(detect_defaults(files, directory, lambda _: None))
     except BadInput as error:
         return SetupRequest(shortfall=str(error))
-    return SetupRequest(detected=detected, shortfall=detection_gap(detect_layout(files.inside(directory))))
+    project = files.inside(directory)
+    gap = detection_gap(detect_layout(project), project, detected.services)
+    return SetupRequest(detected=detected, shortfall=gap)
 
 
-def detection_gap(layout: Layout) -> str:
+def detection_gap(layout: Layout, files: ProjectFiles, services: Services) -> str:
     """Return why the detected commands can't be the project's whole suite; empty if they may be."""
     if unknown := layout.left_out.get(UNKNOWN_COMMANDS):
         return f"no commands are known for {first_names(unknown, _NAMES_SHOWN)}"
     if not any(project.kind.check for project in layout.projects):
         return "no tests were found"
+    if lacks_mysql(files, services):  # tests often skip themselves silently without their database
+        return "CI runs tests with MySQL or MariaDB, which is not set up"
     return ""
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import yaml
 
-from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.schemas.services import Services, ServiceSpec
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.sandbox.services.ready_made import (
     POSTGRES_PREFIX,
@@ -25,6 +25,7 @@ _IMAGE = re.compile(r"(?:.*/)?([\w.-]+)(?:[:@].*)?")
 _OTHER_SERVERS = re.compile(
     r"mysql|mariadb|mongo(?:db)?|rabbitmq|memcached|elasticsearch|(?:cp-)?kafka|minio"
 )
+_MYSQL = frozenset(("mysql", "mariadb"))
 _BLOCKS = ("env", "environment", "variables")
 _REFERENCE = re.compile(r"\$\{(\w+)(?::?-([^}]*))?\}|\$(\w+)|\$\{\{ *env\.(\w+) *\}\}")
 _MAPPED_PORT = re.compile(r"\$\{\{ *job\.services\.[\w-]+\.ports\W+(\d+)\W* *\}\}")
@@ -101,6 +102,14 @@ def detect_services(files: ProjectFiles, directory: str = "") -> tuple[dict[str,
                     note += " with `start` and `ready`"
                 notes.setdefault(container.image, note)
     return services, list(notes.values())
+
+
+def lacks_mysql(files: ProjectFiles, services: Services) -> bool:
+    """Return whether CI starts MySQL or MariaDB, and none of the services does."""
+    if any(_MYSQL & {name, service.preset} for name, service in services.items()):
+        return False
+    documents = (_parse(files.text(path)) for path in files.paths if _CI.fullmatch(path))
+    return any(container.image in _MYSQL for document in documents for container in _containers(document))
 
 
 def _paths(files: ProjectFiles, directory: str) -> list[str]:

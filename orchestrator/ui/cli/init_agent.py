@@ -33,7 +33,8 @@ class AgentOffer:
     start: StartingPoint
     chosen: JobDefaults
     """The agent, its model and the budget."""
-    replaced: JobDefaults
+    replaced: ProjectSettings | None
+    """With --force, the settings of the user's file; they are empty if there is no file."""
     is_agreed: bool
     may_ask: bool
 
@@ -47,11 +48,10 @@ class AgentOffer:
 
     def run(self, detected: JobDefaults, shortfall: str) -> ProjectSetup:
         """Run the job, and exit with 1 unless it finds settings."""
-        replaced = ProjectSettings.of(self.replaced) if self.replaced != JobDefaults() else None
         request = SetupRequest(
             detected=ProjectSettings.of(detected),
             shortfall=PATTERN_REDACTOR(readable(shortfall)),
-            replaced=replaced,
+            replaced=self.replaced,
         )
         chosen = self.chosen
         without_commands = JobDefaults(agent=chosen.agents[0], model=chosen.model, budget=chosen.budget)

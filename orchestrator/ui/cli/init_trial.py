@@ -51,6 +51,12 @@ class DetectedSetup(NamedTuple):
     def shortfall(self) -> str:
         return shortfall_of(self.setup.settings, self.result) or "\n".join(self.warnings)
 
+    def fault(self, gap: str) -> str:
+        """Return what an agent is told. If that is nothing, its job first gives these commands more time."""
+        result = self.result
+        is_only_slow = result.executed and not (result.passed or result.is_red or self.warnings)
+        return gap if is_only_slow else f"{self.shortfall or gap}\n{result.detail}"
+
     @property
     def setup(self) -> ProjectSetup:
         return as_measured(ProjectSetup(settings=ProjectSettings.of(self.defaults)), self.result)

@@ -9,11 +9,13 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from codeconvoy.schemas.errors import AgentError, BadInput
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job_spec import TEST_GLOBS
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.preflight.preflight import explain_preflight, refuse_watcher
+from codeconvoy.workers.checks.preflight.stray_files import StrayFiles
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
@@ -22,6 +24,7 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 TRIAL_SECONDS = 600.0
 """The limit of the check, which is also its default limit after an agent's turn."""
+_PATHS_SHOWN = 10
 
 
 class PlantedBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -107,13 +110,18 @@ async def try_settings(
     if refusal := await asyncio.to_thread(refuse_watcher, commands.setup, tree):
         return TrialVerdict(refusal, f"{refusal.reason}. {refusal.remedy}")
     began = time.monotonic()
-    sound = await run_check(replace(commands, is_fresh=True), tree, TRIAL_SECONDS, Reuse.NONE)
+    stray_files = StrayFiles(tree)
+    from_scratch = replace(commands, is_fresh=True, watching=stray_files.watching)
+    sound = await run_check(from_scratch, tree, TRIAL_SECONDS, Reuse.NONE)
     checked = await explain_preflight(sound, commands, tree, TRIAL_SECONDS)
     checked = msgspec.structs.replace(checked, scratch_seconds=time.monotonic() - began)
     if shortfall := shortfall_of(settings, checked):
         return TrialVerdict(checked, shortfall, sound.digest if sound.failed_prerequisite is None else "")
     if broken is None:
         return TrialVerdict(checked)
+    if stray_files.paths:
+        paths = first_names([repr(path) for path in sorted(stray_files.paths)], _PATHS_SHOWN)
+        return TrialVerdict(checked, f"the check leaves files that git does not ignore: {paths}")
     # Jobs reuse this result. So the bug stays unnoticed, as it should, if the tests use an installed copy.
     with suppress(AgentError):
         await commands.prepare(tree)

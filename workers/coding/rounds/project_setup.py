@@ -6,9 +6,9 @@ from contextlib import suppress
 from codeconvoy.schemas.campaign_records import Finder
 from codeconvoy.schemas.errors import AgentError, BadInput, UnreadableFinder
 from codeconvoy.schemas.events import Usage
-from codeconvoy.schemas.project_setup import ProjectSetup, SetupRequest
+from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup, SetupRequest
 from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.schemas.results import Planned
+from codeconvoy.schemas.results import Checked, Planned
 from codeconvoy.schemas.tasks import PlanWork
 from codeconvoy.workers.agents.contract import Plan
 from codeconvoy.workers.campaigns.runner import SandboxFinders
@@ -75,7 +75,7 @@ class _SettingsSearch:
         attempts = []
         if request.shortfall:
             attempts.append(attempt_message(_DETECTION, request.detected, request.shortfall))
-        if request.replaced and request.replaced != request.detected:
+        if request.replaced and request.replaced not in (request.detected, ProjectSettings()):
             attempts.append(
                 attempt_message("The user's file", request.replaced, "the user wants a better one")
             )
@@ -83,6 +83,8 @@ class _SettingsSearch:
             verdict = await try_settings(self._commands, candidate.settings, self._tree)
             if not verdict.fault:
                 return as_measured(candidate, verdict.checked), None
+            if candidate.broken_file and request.replaced is None:
+                _refuse_red_base(verdict.checked)
             attempts.append(
                 attempt_message(origin, candidate.settings, paragraphs(verdict.fault, verdict.output))
             )
@@ -143,6 +145,16 @@ class _SettingsSearch:
     async def _show(self, commands: tuple[str, ...]) -> None:
         activity = Activity(step=f"trying the settings: {', '.join(commands)}")
         await self._tools.activities.write(self._task.task_id, activity)
+
+
+def _refuse_red_base(checked: Checked) -> None:
+    """Stop if proven settings still pass most tests. An agent would leave out the failing ones for good."""
+    if checked.counts and 0 < checked.counts.failed <= checked.counts.passed:
+        raise AgentError(
+            f"tests fail with the settings that have passed before: {checked.cause}\n"
+            "Remedy: Repair them, and try again. If they need other settings, run "
+            "`convoy init --force --agent-setup` in the project, and commit the file"
+        )
 
 
 def _why_impossible(notes: TrialNotes) -> str:

@@ -14,6 +14,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checks.check_setup import check_prepare_inputs, check_reporting
 from codeconvoy.workers.checks.preflight.settings_trial import TRIAL_SECONDS, PlantedBug
 from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs, project_notes
+from codeconvoy.workers.ecosystems.project import REPORT_FILE
 from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
 SETTINGS_FILE = "convoy.toml"
@@ -40,10 +41,10 @@ prepare = "python3 -m venv .venv && .venv/bin/pip install -r requirements.txt"
 prepare_inputs = ["requirements.txt"]
 # Runs the migrations and the tests, with only localhost as its network. It must end by itself within
 # {TRIAL_SECONDS / 60:.0f} minutes. Instead, `check.NAME = "…"` lines run side by side, each in its own clone.
-check = "export APP_ENV=test && .venv/bin/alembic upgrade head && .venv/bin/pytest --junitxml=.junit.xml"
+check = "export APP_ENV=test && .venv/bin/alembic upgrade head && .venv/bin/pytest --junitxml={REPORT_FILE}"
 # A glob of the JUnit XML files that the check writes in the clone, also when tests fail. If the test runner
 # can't write them, install a reporter or converter in `prepare`.
-check_report = ".junit.xml"
+check_report = "{REPORT_FILE}"
 
 # Servers that start empty, on localhost, before each run of the check. `postgres`, `mariadb` (also for
 # MySQL) and `redis` are ready-made, on their usual ports. The check gets all `variables`. For these three,
@@ -72,6 +73,9 @@ your own shell.
 
 * The commands must not change the project's code or tests, or hide failures. Leave out only tests that \
 can't pass here, and list them in `not_covered`.
+* The check must leave no file that git does not ignore, or other agents would commit it. `prepare` may, so \
+create files such as `.env` there. The name {REPORT_FILE} is ignored in any folder. For other output, use \
+/tmp, or a new folder in which `prepare` writes `*` to a `.gitignore`.
 * Install only packages from the language's registry. There is no Docker. If the machine lacks a compiler, \
 runtime, server or browser, don't download or imitate it: list it in `missing_programs`.
 * After a failed trial, ~/{LOG_FILE} has the whole output of its commands.

@@ -61,6 +61,7 @@ from codeconvoy.workers.ecosystems.repository import (
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
+_UNTRIED = "they are untried, and may test less than CI does"
 _OTHER_WAYS = f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check"
 
 
@@ -106,15 +107,17 @@ def init(
     if os.path.lexists(path) and not force:
         raise BadInput(os.path.relpath(path), "it exists already", "Edit it, or replace it with --force")
     roles = roles_of(settings)
-    agents = tuple(agent or [choose_agent(settings, roles, print_note)])
-    budget = _choose_budget(agents, budget, roles)
-    tree = local_tree(settings, start.repository, start.ref)
     replaced = _read_replaced(path)
-    common = _without_commands(agents, budget, parallel, replaced)
+    kept = replaced if agent_setup else JobDefaults()  # new commands must not change who is paid how much
+    agents = tuple(agent or kept.agents or [choose_agent(settings, roles, print_note)])
+    budget = _choose_budget(agents, budget, kept.budget or DEFAULT_BUDGET, roles)
+    tree = local_tree(settings, start.repository, start.ref)
+    common = _without_commands(agents, budget, parallel or kept.parallel, replaced)
     trial = None if no_preflight else local_commands(settings, CheckSetup(), CommandLog())
     common = with_services_and_hooks(common, tree, start.directory, trial)
     may_ask = is_interactive() and COMMAND_FLAGS.isdisjoint(flags)
-    offer = AgentOffer(start, common, replaced, is_agreed=agent_setup, may_ask=may_ask)
+    unwanted = ProjectSettings.of(replaced) if force else None
+    offer = AgentOffer(start, common, unwanted, is_agreed=agent_setup, may_ask=may_ask)
     layout = Layout()
     try:
         if prepare is None or check is None:
@@ -122,7 +125,7 @@ def init(
     except BadInput as error:
         if not offer.is_taken(error.reason):
             raise
-        _write_tried(path, common, offer.run(common, error.reason))
+        _write_tried(path, replaced, common, offer.run(common, error.reason))
         return
     has_own_report = check is not None or check_report is not None
     projects = [
@@ -132,10 +135,9 @@ def init(
     def defaults_for(detected: JoinedCommands) -> JobDefaults:
         chosen = common.overridden(**asdict(detected))
         chosen = chosen.overridden(prepare=prepare, check=check, check_report=check_report)
-        kept = replaced.prepare_inputs if replaced.prepare == chosen.prepare else ()
-        inputs = kept or _choose_inputs(chosen.prepare, start.directory)
-        usable_recheck = recheck if chosen.check_report else None
-        return chosen.overridden(prepare_inputs=inputs, recheck=usable_recheck)
+        own_inputs = replaced.prepare_inputs if replaced.prepare == chosen.prepare else ()
+        inputs = own_inputs or _choose_inputs(chosen.prepare, start.directory)
+        return chosen.overridden(prepare_inputs=inputs, recheck=recheck if chosen.check_report else None)
 
     chosen = defaults_for(join_commands(projects))
     check_reporting(chosen.check, chosen.check_report, recheck or chosen.recheck, start.directory)
@@ -143,13 +145,14 @@ def init(
         _write(path, chosen, command_rows(ProjectSettings.of(chosen)))
         return
     if agent_setup and force:
-        _write_tried(path, common, offer.run(chosen, "they are untried, and may test less than CI does"))
+        _write_tried(path, replaced, common, offer.run(chosen, _UNTRIED))
         return
     setup_trial = SetupTrial(settings, tree, start.directory, defaults_for)
     detected = setup_trial.run(projects)
-    shortfall = detected.shortfall or detection_gap(layout)
+    gap = detection_gap(layout, files_of(tree).inside(start.directory), common.services)
+    shortfall = detected.shortfall or gap
     if shortfall and offer.is_taken(shortfall):
-        _write_tried(path, common, offer.run(detected.defaults, f"{shortfall}\n{detected.result.detail}"))
+        _write_tried(path, replaced, detected.defaults, offer.run(detected.defaults, detected.fault(gap)))
     else:
         _write_detected(path, setup_trial, detected, advises_agent=COMMAND_FLAGS.isdisjoint(flags))
 
@@ -167,15 +170,20 @@ def _write_detected(
     _write(path, detected.defaults, rows)
 
 
-def _write_tried(path: Path, common: JobDefaults, setup: ProjectSetup) -> None:
+def _write_tried(path: Path, replaced: JobDefaults, proposed: JobDefaults, setup: ProjectSetup) -> None:
     """Show an agent's settings, and write them unless the user objects."""
-    chosen = msgspec.structs.replace(common, **msgspec.structs.asdict(setup.settings))
+    recheck = proposed.recheck if ProjectSettings.of(proposed) == setup.settings else ""
+    chosen = msgspec.structs.replace(proposed, recheck=recheck, **msgspec.structs.asdict(setup.settings))
     lines = (line for line in render_defaults(chosen).split("\n") if line and not line.startswith("#"))
     stdout().print(plain("\n".join(("", *lines, ""))), soft_wrap=True)
     _print_rows(trial_rows(setup))
     if is_interactive() and not typer.confirm(f"Write this {FILE_NAME}?", default=True, err=True):
         print_note("Nothing was written. The same command offers these settings again, at no cost")
+        print_note(f"For others, accept these, and edit the file or run: convoy init --force {AGENT_SETUP}")
         raise typer.Exit(1)
+    if _read_replaced(path) != replaced:
+        reason = "it has changed during the setup, so it was not replaced"
+        raise BadInput(os.path.relpath(path), reason, "Copy the settings above into it")
     _write(path, chosen, ())
 
 
@@ -216,7 +224,9 @@ def _choose_inputs(prepare: str, directory: str) -> tuple[str, ...]:
     return tuple(from_top)
 
 
-def _choose_budget(agents: tuple[str, ...], requested: float | None, roles: Mapping[str, Role]) -> float:
+def _choose_budget(
+    agents: tuple[str, ...], requested: float | None, default: float, roles: Mapping[str, Role]
+) -> float:
     """Check the agents and the budget as a job would."""
 
     def problem(usd: float) -> BadInput | None:
@@ -224,7 +234,7 @@ def _choose_budget(agents: tuple[str, ...], requested: float | None, roles: Mapp
 
     if (error := problem(0)) is not None:
         raise BadInput("--agent", error.reason, error.remedy)
-    budget = DEFAULT_BUDGET if requested is None else requested
+    budget = default if requested is None else requested
     if (error := problem(budget)) is not None:
         raise BadInput("--budget", error.reason, error.remedy)
     return budget

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, read_defaults, render_defaults
+from codeconvoy.orchestrator.actions.project.detection import request_setup
 from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
 from codeconvoy.orchestrator.actions.project.services import detect_services
 from codeconvoy.orchestrator.job_file.job_yaml import as_spec
@@ -104,6 +105,12 @@ def test_services_are_proposed_with_the_variables_that_reach_them(files, expecte
 def test_mysql_is_named_as_a_ready_made_service():
     _, [note] = detect_services(project({".travis.yml": "services: [mysql]"}))
     assert note.endswith("add [services.mysql]")
+
+
+@pytest.mark.parametrize(("path", "falls_short"), [(".travis.yml", True), ("compose.yml", False)])
+def test_detection_falls_short_if_ci_tests_with_mysql(path, falls_short):
+    files = project({path: "services: [mysql]", "Makefile": "test:\n\ttrue\n"})
+    assert bool(request_setup(files, "").shortfall) is falls_short
 
 
 def test_a_server_without_a_preset_is_named():

@@ -123,6 +123,7 @@ def test_a_terminal_is_asked_twice_and_declined_settings_are_not_paid_for_again(
     path = enter(fleet, answer1=answer())
     with (
         patch("codeconvoy.orchestrator.ui.cli.commands.init.is_interactive"),
+        patch("codeconvoy.orchestrator.ui.cli.init_file.is_interactive"),
         patch("typer.confirm", side_effect=[False, True, False]) as confirm,
     ):
         assert (fleet.convoy(*INIT).status, setups.call_count) == (2, 0)

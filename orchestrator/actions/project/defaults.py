@@ -7,6 +7,7 @@ import json
 import os
 import shlex
 import tomllib
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated
 
@@ -195,21 +196,32 @@ def _check_services(path: Path, value: object) -> None:
 
 
 def render_defaults(defaults: JobDefaults) -> str:
-    parts = ['# Defaults of `convoy run "GOAL"`. Options on the command line override them.\n']
+    heading = '# Defaults of `convoy run "GOAL"`. Options on the command line override them.\n'
+    return "\n".join((heading, *(f"# {_MEANINGS[key]}\n{text}" for key, text in render_entries(defaults))))
+
+
+def render_entries(defaults: JobDefaults) -> Iterator[tuple[str, str]]:
+    """Yield the key and the TOML of each setting, and of each service."""
     values = msgspec.to_builtins(defaults)
     services = values.pop("services", {})
-    parts += (f"# {_MEANINGS[key]}\n{_assignment(key, value)}" for key, value in values.items())
+    yield from ((key, _assignment(key, value)) for key, value in values.items())
     for name, service in services.items():
         variables = service.pop("variables")
         lines = [_assignment(key, value) for key, value in service.items() if value]
         lines += (_assignment(f"variables.{key}", value) for key, value in variables.items())
-        parts.append(f"# {_MEANINGS['services']}\n[services.{name}]\n{''.join(lines)}")
-    return "\n".join(parts)
+        yield "services", f"[services.{name}]\n{''.join(lines)}"
 
 
 def _assignment(key: str, value: object) -> str:
     if isinstance(value, dict):
         return "".join(_assignment(f"{key}.{name}", inner) for name, inner in value.items())
+    if isinstance(value, str) and _is_plain_script(value):
+        return f"{key} = '''\n{value}'''\n"
     # JSON's strings, numbers and arrays are valid TOML, except that TOML escapes DEL too.
     text = json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
     return f"{key} = {text}\n"
+
+
+def _is_plain_script(text: str) -> bool:
+    """Return whether a text has several lines, and needs no escapes in a literal string."""
+    return "\n" in text and "'''" not in text and text.replace("\n", "").isprintable()

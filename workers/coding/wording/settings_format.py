@@ -76,12 +76,12 @@ can't pass here, and list them in `not_covered`.
 * The check must leave no file that git does not ignore, or other agents would commit it. `prepare` may, so \
 create files such as `.env` there. The name {REPORT_FILE} is ignored in any folder. For other output, use \
 /tmp, or a new folder in which `prepare` writes `*` to a `.gitignore`.
-* Install only packages from the language's registry. There is no Docker. If the machine lacks a compiler, \
+* Install only packages from languages' registries. There is no Docker. If the machine lacks a compiler, \
 runtime, server or browser, don't download or imitate it: list it in `missing_programs`.
 * After a failed trial, ~/{LOG_FILE} has the whole output of its commands.
 * Both commands run many times in each job, so keep them quick. Run each test once, on one database, \
 without coverage or a race detector. Leave linters and builds to CI, unless they take only seconds.
-* With several `check.NAME` lines, only those that run tests need a report.
+* With several `check.NAME` lines, each has its own services, and only tests need a report.
 * Leave deployments, uploads, and the same tests on other systems or versions out of both lists.
 * The ready-made MariaDB accepts any login, and has no `CREATE USER` or `GRANT`.
 * If no test can run here, write only `[trial]`, with `not_covered` and `missing_programs`."""

@@ -1,19 +1,16 @@
 """`convoy init`: detects a project's commands, tries them, and writes convoy.toml."""
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
 
-import msgspec
 import typer
 
 from codeconvoy.orchestrator.actions.project.defaults import (
     FILE_NAME,
     JobDefaults,
-    read_defaults,
-    render_defaults,
 )
 from codeconvoy.orchestrator.actions.project.detection import (
     DEFAULT_BUDGET,
@@ -39,16 +36,22 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     RecheckOption,
     UncommittedOption,
 )
-from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note, stderr, stdout
-from codeconvoy.orchestrator.ui.cli.init_agent import AgentOffer, describe_budget
+from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note, stderr
+from codeconvoy.orchestrator.ui.cli.init_agent import AgentOffer
 from codeconvoy.orchestrator.ui.cli.init_detection import with_services_and_hooks
-from codeconvoy.orchestrator.ui.cli.init_trial import DetectedSetup, SetupTrial
+from codeconvoy.orchestrator.ui.cli.init_file import (
+    OTHER_WAYS,
+    read_replaced,
+    write_defaults,
+    write_detected,
+    write_tried,
+)
+from codeconvoy.orchestrator.ui.cli.init_trial import SetupTrial
 from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
-from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH
-from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
+from codeconvoy.orchestrator.views.coverage import command_rows
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.group.command import AGENT_SETUP, COMMAND_FLAGS, check_agent_setup, options_of
-from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
+from codeconvoy.schemas.group.command import COMMAND_FLAGS, check_agent_setup, options_of
+from codeconvoy.schemas.project_setup import ProjectSettings
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.checks.check_setup import CheckSetup, check_reporting
 from codeconvoy.workers.ecosystems.catalog import default_inputs
@@ -62,7 +65,6 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _UNTRIED = "they are untried, and may test less than CI does"
-_OTHER_WAYS = f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check"
 
 
 def init(
@@ -107,7 +109,7 @@ def init(
     if os.path.lexists(path) and not force:
         raise BadInput(os.path.relpath(path), "it exists already", "Edit it, or replace it with --force")
     roles = roles_of(settings)
-    replaced = _read_replaced(path)
+    replaced = read_replaced(path)
     kept = replaced if agent_setup else JobDefaults()  # new commands must not change who is paid how much
     agents = tuple(agent or kept.agents or [choose_agent(settings, roles, print_note)])
     budget = _choose_budget(agents, budget, kept.budget or DEFAULT_BUDGET, roles)
@@ -125,7 +127,7 @@ def init(
     except BadInput as error:
         if not offer.is_taken(error.reason):
             raise
-        _write_tried(path, replaced, common, offer.run(common, error.reason))
+        write_tried(path, replaced, common, offer.run(common, error.reason))
         return
     has_own_report = check is not None or check_report is not None
     projects = [
@@ -142,54 +144,19 @@ def init(
     chosen = defaults_for(join_commands(projects))
     check_reporting(chosen.check, chosen.check_report, recheck or chosen.recheck, start.directory)
     if no_preflight:
-        _write(path, chosen, command_rows(ProjectSettings.of(chosen)))
+        write_defaults(path, chosen, command_rows(ProjectSettings.of(chosen)))
         return
     if agent_setup and force:
-        _write_tried(path, replaced, common, offer.run(chosen, _UNTRIED))
+        write_tried(path, replaced, common, offer.run(chosen, _UNTRIED))
         return
     setup_trial = SetupTrial(settings, tree, start.directory, defaults_for)
     detected = setup_trial.run(projects)
     gap = detection_gap(layout, files_of(tree).inside(start.directory), common.services)
     shortfall = detected.shortfall or gap
     if shortfall and offer.is_taken(shortfall):
-        _write_tried(path, replaced, detected.defaults, offer.run(detected.defaults, detected.fault(gap)))
+        write_tried(path, replaced, detected.defaults, offer.run(detected.defaults, detected.fault(gap)))
     else:
-        _write_detected(path, setup_trial, detected, advises_agent=COMMAND_FLAGS.isdisjoint(flags))
-
-
-def _write_detected(
-    path: Path, setup_trial: SetupTrial, detected: DetectedSetup, *, advises_agent: bool
-) -> None:
-    detected.require_start(f"{_OTHER_WAYS}; --no-preflight writes the file without trying them")
-    setup_trial.report(detected)
-    rows = [*command_rows(detected.setup.settings), *trial_rows(detected.setup)]
-    if advises_agent:
-        rows.append(
-            ("advice", f"if CI tests more, let an agent write the file: convoy init --force {AGENT_SETUP}")
-        )
-    _write(path, detected.defaults, rows)
-
-
-def _write_tried(path: Path, replaced: JobDefaults, proposed: JobDefaults, setup: ProjectSetup) -> None:
-    """Show an agent's settings, and write them unless the user objects."""
-    recheck = proposed.recheck if ProjectSettings.of(proposed) == setup.settings else ""
-    chosen = msgspec.structs.replace(proposed, recheck=recheck, **msgspec.structs.asdict(setup.settings))
-    lines = (line for line in render_defaults(chosen).split("\n") if line and not line.startswith("#"))
-    stdout().print(plain("\n".join(("", *lines, ""))), soft_wrap=True)
-    _print_rows(trial_rows(setup))
-    if is_interactive() and not typer.confirm(f"Write this {FILE_NAME}?", default=True, err=True):
-        print_note("Nothing was written. The same command offers these settings again, at no cost")
-        print_note(f"For others, accept these, and edit the file or run: convoy init --force {AGENT_SETUP}")
-        raise typer.Exit(1)
-    if _read_replaced(path) != replaced:
-        reason = "it has changed during the setup, so it was not replaced"
-        raise BadInput(os.path.relpath(path), reason, "Copy the settings above into it")
-    _write(path, chosen, ())
-
-
-def _print_rows(rows: Iterable[tuple[str, str]]) -> None:
-    for name, value in rows:
-        stdout().print(f"{name:<{NAME_WIDTH}}{plain(value)}", soft_wrap=True)
+        write_detected(path, setup_trial, detected, advises_agent=COMMAND_FLAGS.isdisjoint(flags))
 
 
 def _without_commands(
@@ -208,13 +175,6 @@ def _without_commands(
         hooks=replaced.hooks,
         fresh_check=replaced.fresh_check,
     )
-
-
-def _read_replaced(path: Path) -> JobDefaults:
-    try:
-        return read_defaults(path)
-    except BadInput:  # there is no such file, or it is replaced because it is invalid
-        return JobDefaults()
 
 
 def _choose_inputs(prepare: str, directory: str) -> tuple[str, ...]:
@@ -249,23 +209,5 @@ def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> Layout:
     if not layout.projects and is_needed:
         reason = "this folder has no committed manifest of Python, Node, Go, Rust, Maven, Gradle or CMake"
         reason += ", and no Makefile with a target `test`"
-        raise BadInput("project", reason, f"Run it in the project's folder. {_OTHER_WAYS}")
+        raise BadInput("project", reason, f"Run it in the project's folder. {OTHER_WAYS}")
     return layout
-
-
-def _write(path: Path, chosen: JobDefaults, rows: Iterable[tuple[str, str]]) -> None:
-    """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
-    name = os.path.relpath(path)
-    new = path.with_name(f".{path.name}.{os.getpid()}")
-    try:
-        with new.open("x", encoding="utf-8") as file:
-            file.write(render_defaults(chosen))
-        new.replace(path)
-    except (OSError, UnicodeError) as error:
-        new.unlink(missing_ok=True)
-        raise BadInput(name, f"it can't be written: {error}", "Check the folder and the options") from error
-    if not chosen.check:
-        print_note("Warning: there is no check, so the work of agents is not tested. Set one with --check")
-    stdout().print(plain(f"Wrote {name}, for {', '.join(chosen.agents)} {describe_budget(chosen.budget)}"))
-    _print_rows(rows)
-    stdout().print('Next: convoy run "your first goal" "your second goal"')

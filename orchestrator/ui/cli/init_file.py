@@ -1,0 +1,87 @@
+"""Writes the convoy.toml of `convoy init`, and says what it covers."""
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+
+import msgspec
+import typer
+
+from codeconvoy.orchestrator.actions.project.defaults import (
+    FILE_NAME,
+    JobDefaults,
+    read_defaults,
+    render_defaults,
+    render_entries,
+)
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note, stdout
+from codeconvoy.orchestrator.ui.cli.init_agent import describe_budget
+from codeconvoy.orchestrator.ui.cli.init_trial import DetectedSetup, SetupTrial
+from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH
+from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import AGENT_SETUP
+from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
+
+OTHER_WAYS = f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check"
+
+
+def read_replaced(path: Path) -> JobDefaults:
+    try:
+        return read_defaults(path)
+    except BadInput:  # there is no such file, or it is replaced because it is invalid
+        return JobDefaults()
+
+
+def write_detected(
+    path: Path, setup_trial: SetupTrial, detected: DetectedSetup, *, advises_agent: bool
+) -> None:
+    detected.require_start(f"{OTHER_WAYS}; --no-preflight writes the file without trying them")
+    setup_trial.report(detected)
+    rows = [*command_rows(detected.setup.settings), *trial_rows(detected.setup)]
+    if advises_agent:
+        rows.append(
+            ("advice", f"if CI tests more, let an agent write the file: convoy init --force {AGENT_SETUP}")
+        )
+    write_defaults(path, detected.defaults, rows)
+
+
+def write_tried(path: Path, replaced: JobDefaults, proposed: JobDefaults, setup: ProjectSetup) -> None:
+    """Show an agent's settings, and write them unless the user objects."""
+    recheck = proposed.recheck if ProjectSettings.of(proposed) == setup.settings else ""
+    chosen = msgspec.structs.replace(proposed, recheck=recheck, **msgspec.structs.asdict(setup.settings))
+    text = "".join(entry for _, entry in render_entries(chosen))
+    stdout().print(plain(f"\n{text}"), soft_wrap=True)
+    _print_rows(trial_rows(setup))
+    if is_interactive() and not typer.confirm(f"Write this {FILE_NAME}?", default=True, err=True):
+        print_note("Nothing was written. The same command offers these settings again, at no cost")
+        print_note(f"For others, accept these, and edit the file or run: convoy init --force {AGENT_SETUP}")
+        raise typer.Exit(1)
+    if read_replaced(path) != replaced:
+        reason = "it has changed during the setup, so it was not replaced"
+        raise BadInput(os.path.relpath(path), reason, "Copy the settings above into it")
+    write_defaults(path, chosen, ())
+
+
+def write_defaults(path: Path, chosen: JobDefaults, rows: Iterable[tuple[str, str]]) -> None:
+    """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
+    name = os.path.relpath(path)
+    new = path.with_name(f".{path.name}.{os.getpid()}")
+    try:
+        with new.open("x", encoding="utf-8") as file:
+            file.write(render_defaults(chosen))
+        new.replace(path)
+    except (OSError, UnicodeError) as error:
+        new.unlink(missing_ok=True)
+        raise BadInput(name, f"it can't be written: {error}", "Check the folder and the options") from error
+    if not chosen.check:
+        print_note("Warning: there is no check, so the work of agents is not tested. Set one with --check")
+    stdout().print(plain(f"Wrote {name}, for {', '.join(chosen.agents)} {describe_budget(chosen.budget)}"))
+    _print_rows(rows)
+    stdout().print('Next: convoy run "your first goal" "your second goal"')
+
+
+def _print_rows(rows: Iterable[tuple[str, str]]) -> None:
+    for name, value in rows:
+        stdout().print(f"{name:<{NAME_WIDTH}}{plain(value)}", soft_wrap=True)

@@ -84,10 +84,9 @@ def show(report: Report) -> None:
         ("commits", str(report.commits)),
         ("projection", f"{report.fields} fields"),
         ("dead letters", str(report.dead_letters)),
-        *(
-            (check.value, str(report.found[check]))
-            for check in (Check.LOST, Check.DOUBLED, Check.ORDER, Check.UNDONE)
-        ),
+        *((check.value, str(report.found[check])) for check in (Check.LOST, Check.DOUBLED, Check.ORDER)),
+        # A job's summary lists as `undone` the work that was rewritten after a notice, which is allowed.
+        ("overwritten without a notice", str(report.found[Check.UNDONE])),
     ):
         table.add_row(name, value)
     console = stdout()

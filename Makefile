@@ -24,7 +24,7 @@ ROTATE :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup demo quick test test-all test-extended programs services explore agents soak bench picture reference docs check lock clean
+.PHONY: help setup demo demo-large quick test test-all test-extended programs services explore agents soak bench picture reference docs check lock clean
 
 help: ## explain the targets
 	@echo "codeconvoy: many coding agents on one repository, and no work is lost"
@@ -35,9 +35,13 @@ help: ## explain the targets
 
 setup: $(VENV)/.dev ## make .venv with everything, for work on the project
 
-demo: $(VENV)/.runtime ## modernise a real package with a fleet of agents (BROKER=auto|embedded|kafka)
-	@$(INSTALL) bwrap || echo "The demo goes on without running its tests."
+demo: $(VENV)/.runtime ## give four goals to agents on a real package, gated by its tests (BROKER=auto|embedded|kafka)
+	@$(INSTALL) bwrap || echo "The demo goes on without a sandbox."
 	$(BIN)/python -m codeconvoy.orchestrator.ui.demo --broker $(BROKER)
+
+demo-large: $(VENV)/.runtime ## make bulk edits in 116 files of docutils, in several minutes (BROKER=auto|embedded|kafka)
+	@$(INSTALL) bwrap || echo "The demo goes on without running its tests."
+	$(BIN)/python -m codeconvoy.orchestrator.ui.demo --broker $(BROKER) --large
 
 quick: check ## run the checks, and the tests that need only Python and git
 	$(PYTEST) -n $(CORES) -m 'not (extended or kafka or redis or sandbox)'

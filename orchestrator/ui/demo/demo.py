@@ -1,21 +1,17 @@
-"""`make demo`: a whole fleet on a real job, audited at the end.
+"""`make demo` and `make demo-large`: a whole fleet on a real job, audited at the end.
 
-The fleet is that of `convoy up`, and the job goes through the logs like any other. The demo fails unless the
-agents have really collided and the audit is clean.
+The fleet is that of `convoy up`, and the job goes through the logs like any other.
 """
 
 import asyncio
 import os
-import shlex
 import shutil
 import sys
 import time
 import uuid
-import warnings
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
-from itertools import takewhile
 from pathlib import Path
 from typing import Annotated
 
@@ -41,24 +37,22 @@ from codeconvoy.orchestrator.hosting.local.local_fleet import (
 )
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
-from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.orchestrator.job_file.loading import load, roles_asked
 from codeconvoy.orchestrator.ui.cli import INTERRUPTED, report, report_bug, set_up_output
 from codeconvoy.orchestrator.ui.cli.boards import fleet_board
-from codeconvoy.orchestrator.ui.cli.commands.audit import show, sources_of
+from codeconvoy.orchestrator.ui.cli.commands.audit import sources_of
 from codeconvoy.orchestrator.ui.cli.commands.up import FORCES, BrokerChoice
 from codeconvoy.orchestrator.ui.cli.common import has_live_view, print_note, stdout
 from codeconvoy.orchestrator.ui.cli.live.terminal import live_view
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.watching import follow
-from codeconvoy.orchestrator.ui.demo.repository import download, make_repository, uncompilable
+from codeconvoy.orchestrator.ui.demo import goals_result, large_result
+from codeconvoy.orchestrator.ui.demo.repository import download, make_repository
 from codeconvoy.orchestrator.views.goals import goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
-from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.reviews.written_tests import KeptTests
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.sandbox.sandbox import bubblewrap
 
@@ -70,12 +64,6 @@ UP_SECONDS = 240.0
 """Timeout for the fleet's processes to start."""
 LINE_SECONDS = 5.0
 """Interval between progress lines if there is no terminal."""
-LEAST_FILES = 5
-"""The fewest files that each role changes in a successful demo."""
-LEAST_CONFLICTS = 10
-"""The fewest proposals that meet concurrent changes in a successful demo."""
-LEAST_REWORKS = 1
-"""The fewest proposals that git cannot merge in a successful demo."""
 NO_KAFKA = (
     "a real Kafka. The demo used a mock broker, which forgets everything when it stops. With a real one, "
     "you can kill any process of a fleet, and no work is lost. The first lines above have the reason"
@@ -84,27 +72,44 @@ NO_KAFKA = (
 
 def demo(
     broker: Annotated[BrokerChoice, typer.Option(help="As for `convoy up`.")] = BrokerChoice.AUTO,
+    large: Annotated[bool, typer.Option("--large", help="Make bulk edits in all of docutils.")] = False,
 ) -> None:
-    """Modernise docutils 0.16 with a fleet of rule-based agents that edit the same files at once."""
+    """Modernise a real package with a fleet of rule-based agents that edit the same files at once."""
     console = stdout()
+    no_sandbox = _sandbox_problem()
+    if no_sandbox is not None and not large:
+        print_note(f"Coding agents need a sandbox: {no_sandbox.reason}. {no_sandbox.remedy}")
+        print_note("Running the large demo instead, which works without one and takes several minutes.")
+        large = True
+    package = "docutils" if large else "simplejson"
+    conclude = large_result.conclude if large else goals_result.conclude
+    if not large:
+        # The fleet inherits both. A ruff other than the pinned one might make other edits.
+        os.environ["CONVOY_ROLES"] = str(HERE / "roles.toml")
+        os.environ["PATH"] = os.pathsep.join((str(Path(sys.executable).parent), *os.get_exec_path()))
     home = load_settings().data / "demo"
     settings = load_settings(data=home / "fleet", prefix=f"{PREFIX}-{uuid.uuid4().hex[:8]}")
     with terminating(), ExitStack() as stack:
         stack.enter_context(only_here(home))
-        console.print("Downloading docutils 0.16, and making it a git repository …")
-        job = _prepare(home)
+        console.print(f"Downloading {package}, and making it a git repository …")
+        job_file = _prepare(home, package)
         connection = bring_up(settings, FORCES[broker], partial(console.print, soft_wrap=True), stack)
-        job_preview = preview(load(job), roles_of(settings), settings.cache)
-        roles = {role for stage in _stages(job_preview) for role in stage}
-        services = fleet_services(settings.data.resolve(), sorted(roles), 1)
-        has_mock = connection.embedded and broker is BrokerChoice.AUTO
-        lacking = partial(lacks, _sandbox_problem(), no_kafka=has_mock)
+        job_preview = preview(load(job_file), roles_of(settings), settings.cache)
+        services = fleet_services(settings.data.resolve(), sorted(roles_asked(job_preview.spec)), 1)
         board = stack.enter_context(fleet_board(settings_at(settings, connection), _refuse_job))
         print_note(f"Board: {board.to()}")  # the live view repeats notes, and covers all else
         if not (connection.embedded or service_paths(settings).has_local_logs):
             stack.callback(lambda: asyncio.run(_erase(settings, connection)))
-        done = asyncio.run(_run(settings, connection, services, job_preview, console, lacking))
-    raise typer.Exit(done)
+        job, audited = asyncio.run(_run(settings, connection, services, job_preview, console))
+        problems = asyncio.run(conclude(job, audited, console))
+    if not audited.clean:
+        first = audited.kept[0]
+        problems.append(f"the audit found {audited.found.total()} differences; {first.where}: {first.what}")
+    for problem in problems:
+        console.print(f"Problem: {plain(problem)}", soft_wrap=True)
+    has_mock = connection.embedded and broker is BrokerChoice.AUTO
+    _show_lacks(console, list(lacks(no_sandbox, JobView(job).tests, no_kafka=has_mock)))
+    raise typer.Exit(1 if problems else 0)
 
 
 async def _erase(settings: Settings, connection: Connection) -> None:
@@ -121,19 +126,14 @@ def _refuse_job(spec: JobSpec) -> None:
     raise BadInput("job", "the demo's fleet stops with the demo", "Run `convoy board` in your own repository")
 
 
-def _prepare(home: Path) -> Path:
+def _prepare(home: Path, package: str) -> Path:
     """Make a fresh repository, and remove the log of an earlier demo. Return the job file beside the
     repository."""
-    wheel = download(HERE / "requirements.txt", home / "downloads")
-    for old in ("fleet", "docutils"):
+    wheel = download(HERE / f"{package}.txt", home / "downloads")
+    for old in ("fleet", package):
         shutil.rmtree(home / old, ignore_errors=True)
-    make_repository(wheel, home / "docutils")
-    return Path(shutil.copy(HERE / "job.yaml", home / "job.yaml"))
-
-
-def _stages(job_preview: Preview) -> tuple[tuple[str, ...], ...]:
-    pipeline = job_preview.spec.pipeline
-    return pipeline.generate, pipeline.review, pipeline.test
+    make_repository(wheel, home / package)
+    return Path(shutil.copy(HERE / f"{package}.yaml", home / "job.yaml"))
 
 
 async def _run(
@@ -142,9 +142,8 @@ async def _run(
     services: Sequence[Service],
     job_preview: Preview,
     console: Console,
-    lacking: Callable[[KeptTests], Iterator[str]],
-) -> int:
-    """Start the fleet and run the job. The fleet is always drained afterwards. Return an exit code."""
+) -> tuple[JobState, Report]:
+    """Start the fleet and run the job. The fleet is always drained afterwards."""
     local = LocalFleet(settings, connection, services, changed=partial(_report_exit, console))
     async with local.running() as fleet:
         working = asyncio.create_task(_work(fleet, local.supervisor.children, job_preview, console))
@@ -153,12 +152,8 @@ async def _run(
         is_interrupted = working.cancel()
         console.print("Stopping the fleet …")
     if is_interrupted:
-        return INTERRUPTED
-    job, problems = working.result()
-    _show_lacks(console, list(lacking(JobView(job).tests)))
-    if problems:
-        return 1
-    return 0
+        raise typer.Exit(INTERRUPTED)
+    return working.result()
 
 
 def _sandbox_problem() -> Unavailable | None:
@@ -192,37 +187,19 @@ def _report_exit(console: Console, child: Child) -> None:
 
 async def _work(
     fleet: Fleet, children: Sequence[Child], job_preview: Preview, console: Console
-) -> tuple[JobState, Sequence[str]]:
-    """Submit the job, follow it, audit it. Returns it, and what is not as it should be."""
+) -> tuple[JobState, Report]:
+    """Submit the job, follow it, and audit it."""
     began = time.monotonic()
     console.print(
         f"Starting {len(children)} processes: {', '.join(child.service.name for child in children)}"
     )
     await _wait_until_up(children)
     console.print(f"The fleet is up after {time.monotonic() - began:.0f} s.")
-    spec = job_preview.spec
-    job_id = await submit(fleet, spec)
-    console.print(
-        f"Job {job_id}: {len(job_preview.files)} files, {len(job_preview.tasks)} tasks to begin with"
-    )
+    job_id = await submit(fleet, job_preview.spec)
+    console.print(f"Job {job_id}: {len(job_preview.tasks)} tasks to begin with")
     job = await _follow(fleet, job_id, console)
-    # The demo's fleet ends with it, so only git can show the result afterwards.
-    rows = list(takewhile(lambda row: row[0] != "next", summary(JobView(job), now_ms())))
-    if (published := job.published) is not None:
-        commits = f"{published.base_commit[:12]}..{published.branch}"
-        rows.append(("next", shlex.join(("git", "-C", spec.repository, "log", "--stat", commits))))
-    for name, value in rows:
-        console.print(f"{name:<10}{value}", soft_wrap=True)
-    console.print("\nAudit: comparing all files, events and commits with the log of proposals")
-    audited = await audit(sources_of(fleet))
-    show(audited)
-    missing = list(_missing(job, audited))
-    console.print()
-    for line in missing:
-        console.print(f"Problem: {plain(line)}", soft_wrap=True)
-    if not missing:
-        console.print("The agents edited the same files at the same time, and no work was lost.")
-    return job, missing
+    console.print("Auditing the job …")
+    return job, await audit(sources_of(fleet))
 
 
 async def _wait_until_up(children: Sequence[Child]) -> None:
@@ -254,27 +231,6 @@ async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
             console.print(f"  {headline(view, goals_of(view), now_ms(), console.width)}", soft_wrap=True)
 
     return await follow(fleet, job_id, show)
-
-
-def _missing(job: JobState, audited: Report) -> Iterator[str]:
-    if job.spec is None or job.published is None or job.status is not JobStatus.SUCCEEDED:
-        yield f"the job ended as {job.status}: {job.reason}"
-    if not audited.clean:
-        yield f"the audit found {audited.found.total()} differences"
-    if job.tally.conflicts < LEAST_CONFLICTS:
-        yield f"{job.tally.conflicts} conflicts, expected at least {LEAST_CONFLICTS}"
-    if (reworked := job.tally.resolved.get(Strategy.REWORK, 0)) < LEAST_REWORKS:
-        yield f"{reworked} conflicts resolved by rework, expected at least {LEAST_REWORKS}"
-    if job.spec is None or job.published is None:
-        return
-    changed = JobView(job).files_changed
-    for role in job.spec.pipeline.generate:
-        if (count := len(changed.get(role, ()))) < LEAST_FILES:
-            yield f"{role} changed {count} files, expected at least {LEAST_FILES}"
-    with warnings.catch_warnings():
-        # Old code is full of them, and they are not errors.
-        warnings.simplefilter("ignore", SyntaxWarning)
-        yield from uncompilable(Path(job.spec.repository), job.published.commit)
 
 
 def main() -> None:

@@ -42,8 +42,10 @@ def test_the_build_has_every_source_and_data_file(tmp_path) -> None:
     packed = {path.relative_to(built / "codeconvoy") for path in built.rglob("*") if path.is_file()}
     # The demo runs only from a clone.
     assert {path.parts[-2:] for path in files ^ packed} == {
-        ("demo", "job.yaml"),
-        ("demo", "requirements.txt"),
+        ("demo", "docutils.txt"),
+        ("demo", "docutils.yaml"),
+        ("demo", "simplejson.txt"),
+        ("demo", "simplejson.yaml"),
     }
 
 

@@ -1,4 +1,4 @@
-# The job of `make demo`. A relative repository path starts from this file's directory.
+# The job of `make demo-large`. A relative repository path starts from this file's directory.
 repository: docutils
 goal: Modernise docutils for Python 3.9 and later
 branch: convoy/modernise

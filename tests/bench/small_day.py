@@ -23,7 +23,7 @@ from tests.bench.user import COMMAND_SECONDS, User
 from tests.bench.waiting import ROLES
 from tests.support.samples.git_repos import git
 
-AIM = 1.5
+AIM = 1.2
 NOTES = "NOTES.txt"
 MENDED = "MENDED.txt"
 

@@ -19,6 +19,11 @@ Most changes pass, so a warm run that takes nearly as long as one from scratch i
 """
 WASTED_RUNS = 2
 """The estimated number of runs from scratch that are saved if a failure is found before the gate."""
+MAX_WARM_SHARE = 0.85
+"""The share of a run from scratch up to which warm runs show a suspect's failure before it is blamed."""
+WAIT_FOR_OTHERS = 0.2
+"""A change waits this share of a check's duration for working agents, whose changes could join its run."""
+MAX_WAIT_SECONDS = 15.0
 OVERDUE_FACTOR = 3
 MIN_OVERDUE_SECONDS = 120.0
 MIN_SLOWDOWN = 2
@@ -48,6 +53,20 @@ def time_after_turn(scratch_seconds: float, agents: float) -> float:
 def is_much_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:
     """Return whether the gate should search with warm runs, although their passes land nothing."""
     return ROUND_SECONDS + 2 * warm_seconds <= scratch_seconds
+
+
+def is_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:
+    """Return whether two warm runs should show a failure, in place of the two or three runs for blame."""
+    return max(ROUND_SECONDS, warm_seconds) <= MAX_WARM_SHARE * scratch_seconds
+
+
+def wait_for_others(scratch_seconds: float) -> float:
+    """Return how long queued changes wait for a further one, which would otherwise need a run of its own.
+
+    Agents with equal work end seconds apart however short the check is, since they get checkouts in turn.
+    """
+    least = min(ROUND_SECONDS, scratch_seconds / 2)
+    return max(least, min(WAIT_FOR_OTHERS * scratch_seconds, MAX_WAIT_SECONDS))
 
 
 def overdue_after(usual_seconds: float) -> float:

@@ -91,6 +91,8 @@ class Evidence:
     can_recheck: bool = False
     prefers_warm: bool = False
     """A run with caches is much cheaper than a verdict, and the job still trusts them."""
+    is_warm_cheaper: bool = False
+    """Such a run saves enough to show a suspect's failure, though perhaps not enough for the search."""
     needs_check: bool = False
     """The first proposal has a merge that must never land unchecked."""
     deleted: Mapping[int, Collection[str]] = field(default_factory=dict)

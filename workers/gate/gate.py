@@ -38,7 +38,12 @@ from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.passes import Reuse
-from codeconvoy.workers.checks.time_limits import is_much_cheaper, patience_within
+from codeconvoy.workers.checks.time_limits import (
+    is_cheaper,
+    is_much_cheaper,
+    patience_within,
+    wait_for_others,
+)
 from codeconvoy.workers.gate.checker import CheckRequest
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
 from codeconvoy.workers.gate.inspection import Inspection
@@ -67,9 +72,6 @@ from codeconvoy.workers.tasks.task_handler import is_awaited
 
 MAX_REMEMBERED = 64
 """The number of workspaces whose runs a worker remembers."""
-WAIT_FOR_OTHERS = 0.2
-"""A change waits this share of a check's duration for working agents, whose changes could join its run."""
-MAX_WAIT_SECONDS = 15.0
 MAX_WAIT_RUNS = 2
 """The longest wait, in runs, for the last changes of a job while they are checked after their turns."""
 _WAITS_FOR = {
@@ -174,25 +176,42 @@ class Gate:
     async def _expects_more(self, chosen: Sequence[QueueEntry], memory: CheckMemory) -> bool:
         """Return whether a short wait may save a run."""
         now = self._writer.now()
-        waited = abs(now - chosen[0].since) / 1000  # the author's clock may be ahead
-        if waited >= MAX_WAIT_RUNS * memory.latest or len(chosen) >= memory.batch_size:
+        if len(chosen) >= memory.batch_size:
             return False
-        working = await self._working_tasks(chosen[0].job_id)
+        patience = wait_for_others(memory.latest)
+        has_just_returned = abs(now - memory.returned_at) / 1000 < patience
+        if has_just_returned and await self._lacks_only(memory.returned, chosen):
+            return True
+        waited = abs(now - chosen[0].since) / 1000  # the author's clock may be ahead
+        if waited >= MAX_WAIT_RUNS * memory.latest:
+            return False
+        working = await self._working_tasks(chosen[0].job_id, chosen)
         if working and self._are_checking and await self._are_checking(working):
             memory.last_expected = now
         waited_in_vain = min(waited, (now - memory.last_expected) / 1000)
-        patience = min(WAIT_FOR_OTHERS * memory.latest, MAX_WAIT_SECONDS)
         may_get_more = working is None or len(working) > 0
         return may_get_more and waited_in_vain < patience
 
-    async def _working_tasks(self, job_id: str) -> list[str] | None:
-        """Return the tasks whose changes have yet to come; None if the job is too busy to be read."""
+    async def _lacks_only(self, returned: QueueEntry | None, chosen: Sequence[QueueEntry]) -> bool:
+        """Return whether a change that was sent back is the last one of the job that has these proposals."""
+        if returned is None or self._jobs is None:
+            return False
+        if any(entry.job_id != returned.job_id or entry.task_id == returned.task_id for entry in chosen):
+            return False
+        return await self._working_tasks(returned.job_id, (*chosen, returned)) == []
+
+    async def _working_tasks(self, job_id: str, known: Sequence[QueueEntry] = ()) -> list[str] | None:
+        """Return the tasks whose changes have yet to come; None if the job is too busy to be read.
+
+        The tasks of the `known` proposals are left out, since a job learns of them later than the gate.
+        """
         try:
             job = await self._jobs.job(job_id) if self._jobs and job_id else None
         except TornState:
             return None
         if job:
-            return tasks_on_the_way(job)
+            arrived = {entry.task_id for entry in known}
+            return [task_id for task_id in tasks_on_the_way(job) if task_id not in arrived]
         return []
 
     async def check_head(
@@ -439,6 +458,7 @@ class Gate:
             # `recheck` can't run the tests of another directory.
             can_recheck=bool(_settings(head).recheck) and not _settings(head).other_checks,
             prefers_warm=may_be_warm and is_much_cheaper(memory.warm, memory.latest),
+            is_warm_cheaper=may_be_warm and is_cheaper(memory.warm, memory.latest),
             needs_check=first.proposed.needs_check,
             deleted={
                 prefix: [path for path, entry in stack.edited(prefix).items() if entry is None]
@@ -538,7 +558,7 @@ class Gate:
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
         )
-        memory.note_rejection()
+        memory.note_rejection(entry, self._writer.now())
         if move.doubt is not None:
             memory.backlog.note_question(entry, move.doubt, _now())
 

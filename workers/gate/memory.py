@@ -16,7 +16,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.schemas.workspace.state import Base, QueueEntry
 from codeconvoy.workers.checks.time_limits import overdue_after
 from codeconvoy.workers.gate.backlog import Backlog
 from codeconvoy.workers.gate.evidence import CheckRun
@@ -57,6 +57,10 @@ class CheckMemory:
     """The duration of the latest warm run, in seconds; 0 if there has been none."""
     last_expected: int = 0
     """When all further changes of a job were last seen in their checks, in milliseconds since the epoch."""
+    returned: QueueEntry | None = None
+    """The latest proposal that was sent back."""
+    returned_at: int = 0
+    """When it was sent back, in milliseconds since the epoch."""
     batch_size: int = FIRST_BATCH
     """The most proposals in the next stack. The larger a stack that fails, the longer the search in it."""
     backlog: Backlog = field(default_factory=Backlog)
@@ -118,7 +122,9 @@ class CheckMemory:
         if size == len(self.trees) - 1:
             self.batch_size = min(MAX_BATCH, 2 * self.batch_size)
 
-    def note_rejection(self) -> None:
+    def note_rejection(self, entry: QueueEntry, now: int) -> None:
+        self.returned = entry
+        self.returned_at = now
         self.batch_size = max(MIN_BATCH, min(self.batch_size, FIRST_BATCH) // 2)
 
     def time_limit(self, prefix: int, seconds: float, *, is_slow: bool) -> float:

@@ -252,18 +252,21 @@ def _judge_first(evidence: Evidence) -> Move:
 
 
 def _show_early(evidence: Evidence) -> Move | None:
-    """Show the agent a failure from warm runs, which takes much less time than blame."""
+    """Show the agent a failure from warm runs, which takes less time than blame."""
     is_possible = evidence.is_green and Doubt.CACHE in evidence.first.free
     if not is_possible or any(map(_doubt_about, evidence.runs_on(1))):
         return None
+    # After a failure and its control, blame takes only one more run.
+    has_control = any(run.was_alone and run.order < evidence.head.order for run in evidence.verdicts(1))
+    saves_time = evidence.prefers_warm or (evidence.is_warm_cheaper and not has_control)
     if not (warm := [run for run in evidence.runs_on(1) if run.is_warm]):
-        if evidence.prefers_warm:
+        if saves_time:
             return RunChecks((1,), is_warm=True)
         return None
     if warm[-1].status is not CheckOutcome.FAILED:
         return None
     if not (controls := [run for run in evidence.runs_on(0) if run.is_warm and run.order > warm[-1].order]):
-        if evidence.prefers_warm:
+        if saves_time:
             return RunChecks((0,), is_warm=True)
         return None
     if not controls[-1].has_passed:

@@ -31,6 +31,14 @@ class SetupRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     """The reason why the detected settings are not enough; empty if they are yet to be tried."""
     replaced: ProjectSettings | None = None
     """The settings that the user wants replaced. They are not offered again."""
+    main_worktree: str = ""
+    """Set in a linked worktree, which shares the kept settings of the main one."""
+
+    def known_to_author(self, written: ProjectSettings) -> tuple[ProjectSettings | None, ...]:
+        """Return the settings that would tell the agent which has answered this request nothing new."""
+        services = self.detected.services | written.services  # `convoy init --force` keeps them
+        detected_again = msgspec.structs.replace(self.detected, services=services)
+        return self.replaced, self.detected, detected_again
 
 
 class CheckCounts(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,3 +68,5 @@ class ProjectSetup(msgspec.Struct, frozen=True, kw_only=True):
     """What CI runs and the check does not, according to the agent."""
     missing_programs: tuple[str, ...] = ()
     """The programs that the worker lacks for that rest, according to the agent."""
+    projects: tuple[str, ...] = ()
+    """The projects that the folder had when the agent read it."""

@@ -161,11 +161,10 @@ class TargetPlanner:
             make_job_at(start, defaults, self.goal, self.options), pull_request=wanted, setup=setup
         )
         if not (spec.check or setup) and self.options.get("check") is None and not (wanted and wanted.ci):
-            raise BadInput(
-                "check",
-                "none was found",
-                f"Add --agent-setup or a {FILE_NAME}, or give --check; '' checks nothing",
-            )
+            remedy = f"Add --agent-setup or a {FILE_NAME}, or give --check; '' checks nothing"
+            if self.may_set_up:
+                remedy = f"Commit one in its {FILE_NAME}; `convoy init --force --agent-setup` finds one"
+            raise BadInput("check", "none was found", remedy)
         spec = replace(spec, group=self.group, workspace=_workspace_of(spec, self.group.name))
         settings = self.control.settings
         spec = replace(spec, target=identify(spec, wanted, settings.cache))

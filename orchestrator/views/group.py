@@ -128,10 +128,10 @@ def view_group(
 
 
 def _untested(target: GroupTarget, step: TargetStep) -> str:
-    """Return what an agent's settings leave out, while the user decides about the work that they passed."""
+    """Return what a setup may leave untested, while the user decides about the work that it passed."""
     setup = target.last_setup
     if setup and setup.has_settings and setup.note and step.state in ("ready", "published", "open"):
-        return f"its setup has left out: {setup.note}"
+        return setup.note
     return ""
 
 

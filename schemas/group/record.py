@@ -204,8 +204,11 @@ def _unsettled_revision(job: JobState) -> str:
 
 def _last_answer(job: JobState) -> str:
     if job.setup is not None:
+        if job.setup.counts is None:
+            return "no report shows that its check runs tests"
         missing = (f"tests that need {program}" for program in job.setup.missing_programs)
-        return "; ".join((*job.setup.not_covered, *missing))
+        left_out = "; ".join((*job.setup.not_covered, *missing))
+        return f"its setup has left out: {left_out}" if left_out else ""
     results = (state.result for state in job.tasks.values())
     answers = [result.summary for result in results if isinstance(result, Worked) and result.summary]
     return "".join(answers[-1:])

@@ -49,6 +49,7 @@ SUITE = b"""
 result='<skipped/>'
 if [ "$DATABASE" ]; then result=; grep -q right ${1:-app} || result='<failure/>'; fi
 echo "<testsuite><testcase name='sum'>$result</testcase></testsuite>" > report.xml
+test "$result" != '<failure/>'
 """
 FILES = {"app": b"right\n", "notes": b"legacy\n", "tests/run": SUITE, ".gitignore": b"report.xml\n"}
 CHECK = "DATABASE=1 sh tests/run"
@@ -146,6 +147,31 @@ def test_old_settings_do_not_replace_an_edited_file_and_no_setup_hides_a_result(
     latest = fleet.ask(lambda connected: connected.jobs().recent())[0]
     assert "`convoy init --force --agent-setup` writes" in fleet.convoy("watch", latest.job_id).out
     fleet.convoy("publish").good()
+
+
+def test_a_check_goes_back_if_it_hides_the_runners_exit_status(fleet):
+    path = enter(fleet, answer1=answer(f"{CHECK} | cat"), expected2=b"exits with 0", answer2=answer())
+    fleet.convoy(*INIT, "--agent-setup").good()
+    assert tomllib.loads(path.read_text())["check"] == CHECK
+
+
+def test_settings_are_free_after_detection_has_replaced_them(fleet, setups):
+    service = '[services.mail]\nstart = "sleep 600"\nready = "true"'
+    path = enter(fleet, answer1=answer(more=service), Makefile=b"test:\n\ttrue\n")
+    fleet.convoy(*INIT, "--force", "--agent-setup").good()
+    written = path.read_text()
+    assert f"replaced  check: {CHECK}" in fleet.convoy(*INIT, "--force").good().out
+    fleet.convoy(*INIT, "--force", "--agent-setup").good()
+    assert (path.read_text(), setups.call_count) == (written, 1)
+
+
+def test_worktrees_share_kept_settings(fleet, setups, tmp_path):
+    repo = enter(fleet, answer1=answer(), Gemfile=b"").parent
+    git(repo, "worktree", "add", str(tmp_path / "feature"))
+    for folder in (tmp_path / "feature", repo):
+        fleet.directory = folder
+        fleet.convoy(*INIT, "--agent-setup").good()
+    assert setups.call_count == 1
 
 
 def test_a_check_goes_back_if_agents_would_commit_its_files(fleet):
@@ -252,6 +278,7 @@ class TestGroups:
         options = ("--name", "modern", "--agent-setup", "--until", "git grep -n legacy", "-o", "json")
         table = fleet.convoy(*GROUP, "clean", "detected", "red", *options, GOAL).good().json()
         assert [row["state"] for row in table["targets"]] == ["clean", "ready", "ready"]
+        assert "no report shows" in table["targets"][1]["reason"]
         assert setups.call_count == 1
 
 
@@ -264,6 +291,22 @@ def test_finished_work_keeps_its_check_if_the_command_changes_to_a_setup(fleet, 
     run_group(fleet, "a", "--check", "grep right app")
     (row,) = run_group(fleet, "a", "--agent-setup")
     assert (row["state"], fleet.job(row["job_id"]).spec.check) == ("ready", "grep right app")
+
+
+def test_a_target_whose_file_has_no_check_is_told_how_to_get_one(fleet, tmp_path):
+    repository(tmp_path / "a", FILES | {"convoy.toml": b"budget = 3"})
+    assert "convoy init --force" in fleet.convoy(*GROUP, "a", "--agent-setup", GOAL, "--name", "modern").err
+
+
+def test_an_agent_revises_kept_settings_for_a_new_project(fleet, setups):
+    path = enter(fleet, answer1=answer())
+    fleet.convoy(*INIT, "--agent-setup").good()
+    path.unlink()
+    wider = f"{CHECK} && make -C web test"
+    web = {"web/Makefile": b"test:\n\ttrue\n", "expected1": b"added: Make in web/", "answer1": answer(wider)}
+    commit(path.parent, web)
+    (row,) = run_group(fleet, str(path.parent), "--agent-setup")
+    assert (fleet.job(row["job_id"]).spec.check, setups.call_count) == (wider, 2)
 
 
 def test_a_retry_replaces_settings_that_no_longer_fit_the_base(fleet, setups, tmp_path):

@@ -56,18 +56,17 @@ def request_setup(files: ProjectFiles, directory: str) -> SetupRequest:
         detected = ProjectSettings.of(detect_defaults(files, directory, lambda _: None))
     except BadInput as error:
         return SetupRequest(shortfall=str(error))
-    project = files.inside(directory)
-    gap = detection_gap(detect_layout(project), project, detected.services)
+    gap = detection_gap(detect_layout(files.inside(directory)), files, directory, detected.services)
     return SetupRequest(detected=detected, shortfall=gap)
 
 
-def detection_gap(layout: Layout, files: ProjectFiles, services: Services) -> str:
+def detection_gap(layout: Layout, files: ProjectFiles, directory: str, services: Services) -> str:
     """Return why the detected commands can't be the project's whole suite; empty if they may be."""
     if unknown := layout.left_out.get(UNKNOWN_COMMANDS):
         return f"no commands are known for {first_names(unknown, _NAMES_SHOWN)}"
     if not any(project.kind.check for project in layout.projects):
         return "no tests were found"
-    if lacks_mysql(files, services):  # tests often skip themselves silently without their database
+    if lacks_mysql(files, directory, services):  # tests often skip themselves silently without their database
         return "CI runs tests with MySQL or MariaDB, which is not set up"
     return ""
 

@@ -104,11 +104,12 @@ def detect_services(files: ProjectFiles, directory: str = "") -> tuple[dict[str,
     return services, list(notes.values())
 
 
-def lacks_mysql(files: ProjectFiles, services: Services) -> bool:
-    """Return whether CI starts MySQL or MariaDB, and none of the services does."""
+def lacks_mysql(files: ProjectFiles, directory: str, services: Services) -> bool:
+    """Return whether a CI file that names the folder starts MySQL or MariaDB, and no service does."""
     if any(_MYSQL & {name, service.preset} for name, service in services.items()):
         return False
-    documents = (_parse(files.text(path)) for path in files.paths if _CI.fullmatch(path))
+    paths = (path for path in files.paths if _CI.fullmatch(path.removeprefix(f"{directory}/")))
+    documents = (_parse(files.text(path)) for path in paths if directory in path + files.text(path))
     return any(container.image in _MYSQL for document in documents for container in _containers(document))
 
 

@@ -14,12 +14,12 @@ from codeconvoy.orchestrator.ui.cli.command_text import readable
 from codeconvoy.orchestrator.ui.cli.common import Output, print_note, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.job.life_cycle.project_setup import setup_key
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup, SetupRequest
 from codeconvoy.workers.redact import PATTERN_REDACTOR
+from codeconvoy.workers.result.identity import RepositoryIdentity
 
 
 def describe_budget(usd: float) -> str:
@@ -48,10 +48,12 @@ class AgentOffer:
 
     def run(self, detected: JobDefaults, shortfall: str) -> ProjectSetup:
         """Run the job, and exit with 1 unless it finds settings."""
+        repository = RepositoryIdentity(self.start.repository)
         request = SetupRequest(
             detected=ProjectSettings.of(detected),
             shortfall=PATTERN_REDACTOR(readable(shortfall)),
             replaced=self.replaced,
+            main_worktree=repository.name if repository.is_linked_worktree else "",
         )
         chosen = self.chosen
         without_commands = JobDefaults(agent=chosen.agents[0], model=chosen.model, budget=chosen.budget)
@@ -78,9 +80,10 @@ def _open_setup(spec: JobSpec) -> JobState | None:
     """Return the job of an earlier `convoy init` in this folder, if its user has left it running."""
     if not terminal_control().is_working:
         return None
-    key = setup_key(replace(spec, owner=current_owner()))
+    here = (current_owner(), spec.repository, spec.directory)
     for job in with_fleet(lambda fleet: fleet.jobs().recent(ended=0)):
-        is_init = job.spec and job.spec.setup and not job.spec.group and setup_key(job.spec) == key
-        if is_init and job.status is JobStatus.RUNNING and job.ends_as is None:
+        is_init = job.spec and job.spec.setup and not job.spec.group
+        is_here = job.spec and (job.spec.owner, job.spec.repository, job.spec.directory) == here
+        if is_init and is_here and job.status is JobStatus.RUNNING and job.ends_as is None:
             return job
     return None

@@ -67,6 +67,7 @@ def write_tried(path: Path, replaced: JobDefaults, proposed: JobDefaults, setup:
 def write_defaults(path: Path, chosen: JobDefaults, rows: Iterable[tuple[str, str]]) -> None:
     """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
     name = os.path.relpath(path)
+    old_commands = list(command_rows(ProjectSettings.of(read_replaced(path))))
     new = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         with new.open("x", encoding="utf-8") as file:
@@ -79,6 +80,8 @@ def write_defaults(path: Path, chosen: JobDefaults, rows: Iterable[tuple[str, st
         print_note("Warning: there is no check, so the work of agents is not tested. Set one with --check")
     stdout().print(plain(f"Wrote {name}, for {', '.join(chosen.agents)} {describe_budget(chosen.budget)}"))
     _print_rows(rows)
+    kept = list(command_rows(ProjectSettings.of(chosen)))
+    _print_rows(("replaced", ": ".join(row)) for row in old_commands if row not in kept)
     stdout().print('Next: convoy run "your first goal" "your second goal"')
 
 

@@ -10,7 +10,8 @@ from codeconvoy.schemas.tasks import PlanWork
 
 
 def setup_key(spec: JobSpec) -> str:
-    return ids.derived("setup", spec.owner, spec.repository, spec.directory)
+    main_worktree = spec.setup.main_worktree if spec.setup else ""
+    return ids.derived("setup", spec.owner, main_worktree or spec.repository, spec.directory)
 
 
 def start_setup(step: Step) -> None:

@@ -91,6 +91,11 @@ def why_unnoticed(sound: CommandOutcome, broken: CommandOutcome) -> str:
     """Return why a run with a bug proves nothing, if so. A compiler or a linter can fail without any test."""
     if broken.has_passed:
         return "the check still passes with the planted bug, so it does not test that code"
+    if broken.is_overruled:
+        return (
+            "the check exits with 0 although tests fail, so it would pass code that does not build or load. "
+            "Keep the test runner's exit status"
+        )
     if sound.junit and broken.junit and sound.junit.passed & broken.junit.failed:
         return ""
     return (

@@ -1,5 +1,6 @@
 """Finds settings that install and test a project: earlier ones, the detected ones, or else an agent's."""
 
+import asyncio
 import dataclasses
 from contextlib import suppress
 
@@ -30,6 +31,8 @@ from codeconvoy.workers.coding.wording.settings_format import (
     refusal_message,
     settings_message,
 )
+from codeconvoy.workers.ecosystems.project import ProjectFiles
+from codeconvoy.workers.ecosystems.repository import UNKNOWN_COMMANDS, detect_layout
 from codeconvoy.workers.runtime.projection.job_search import earlier_setup
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
@@ -79,32 +82,32 @@ class _SettingsSearch:
             attempts.append(
                 attempt_message("The user's file", request.replaced, "the user wants a better one")
             )
-        for origin, candidate in (await self._candidates(request, key)).items():
+        projects = await asyncio.to_thread(_projects_in, self._tree, self._task.directory)
+        if found := await self._candidate(request, key):
+            origin, candidate = found
             verdict = await try_settings(self._commands, candidate.settings, self._tree)
-            if not verdict.fault:
+            fault = verdict.fault or _why_outgrown(candidate, projects)
+            if not fault:
                 return as_measured(candidate, verdict.checked), None
             if candidate.broken_file and request.replaced is None:
                 _refuse_red_base(verdict.checked)
-            attempts.append(
-                attempt_message(origin, candidate.settings, paragraphs(verdict.fault, verdict.output))
-            )
+            attempts.append(attempt_message(origin, candidate.settings, paragraphs(fault, verdict.output)))
         async with self._runs.open(snapshot=self._tree.number) as run:
             message = settings_message(self._task, run.briefing, attempts)
-            setup: ProjectSetup = await run.complete(message, lambda _: self._judge(run))
+            setup: ProjectSetup = await run.complete(message, lambda _: self._judge(run, projects))
             return setup, run.usage
 
-    async def _candidates(self, request: SetupRequest, key: str) -> dict[str, ProjectSetup]:
-        """Return the settings that cost nothing, by their origin."""
-        candidates = {}
+    async def _candidate(self, request: SetupRequest, key: str) -> tuple[str, ProjectSetup] | None:
+        """Return settings that cost nothing, and their origin. Detection never replaces an agent's."""
         jobs = self._tools.jobs
         earlier = await earlier_setup(jobs, key, request.replaced) if jobs else None
         if earlier and earlier.settings != request.replaced:
-            candidates["An earlier agent"] = earlier
+            return "An earlier agent", earlier
         if not request.shortfall:
-            candidates[_DETECTION] = ProjectSetup(settings=request.detected)
-        return candidates
+            return _DETECTION, ProjectSetup(settings=request.detected)
+        return None
 
-    async def _judge(self, run: AgentRun) -> ProjectSetup | Objection:
+    async def _judge(self, run: AgentRun, projects: tuple[str, ...]) -> ProjectSetup | Objection:
         self._trials += 1
         self._commands.log.turn += 1
         with Directory(run.sandbox.home) as home:
@@ -130,6 +133,7 @@ class _SettingsSearch:
             broken_file=notes.bug.file,
             not_covered=tuple(map(self._tools.redact, notes.not_covered)),
             missing_programs=tuple(map(self._tools.redact, notes.missing_programs)),
+            projects=projects,
         )
         return as_measured(setup, verdict.checked)
 
@@ -145,6 +149,24 @@ class _SettingsSearch:
     async def _show(self, commands: tuple[str, ...]) -> None:
         activity = Activity(step=f"trying the settings: {', '.join(commands)}")
         await self._tools.activities.write(self._task.task_id, activity)
+
+
+def _projects_in(tree: SnapshotTree, directory: str) -> tuple[str, ...]:
+    """Return the names of a folder's projects that may have tests."""
+    files = ProjectFiles(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
+    try:
+        layout = detect_layout(files.inside(directory))
+    except BadInput:
+        return ()
+    tested = (str(project) for project in layout.projects if project.kind.check)
+    return (*tested, *layout.left_out.get(UNKNOWN_COMMANDS, ()))
+
+
+def _why_outgrown(setup: ProjectSetup, projects: tuple[str, ...]) -> str:
+    new = [name for name in projects if name not in setup.projects]
+    if setup.broken_file and new:
+        return f"they still pass, but were written before these projects were added: {', '.join(new)}"
+    return ""
 
 
 def _refuse_red_base(checked: Checked) -> None:

@@ -81,6 +81,6 @@ async def earlier_setup(jobs: Jobs, key: str, replaced: ProjectSettings | None) 
     A user's settings are `replaced` only by those of an agent that has seen them.
     """
     found = await jobs.load(await jobs.find([job_index.by_setup(key)], 1))
-    if not (found and (spec := found[0].spec) and spec.setup):
+    if not (found and (spec := found[0].spec) and spec.setup and (setup := found[0].setup)):
         return None
-    return found[0].setup if replaced in (None, spec.setup.replaced) else None
+    return setup if replaced is None or replaced in spec.setup.known_to_author(setup.settings) else None

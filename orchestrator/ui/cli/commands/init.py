@@ -151,7 +151,7 @@ def init(
         return
     setup_trial = SetupTrial(settings, tree, start.directory, defaults_for)
     detected = setup_trial.run(projects)
-    gap = detection_gap(layout, files_of(tree).inside(start.directory), common.services)
+    gap = detection_gap(layout, files_of(tree), start.directory, common.services)
     shortfall = detected.shortfall or gap
     if shortfall and offer.is_taken(shortfall):
         write_tried(path, replaced, detected.defaults, offer.run(detected.defaults, detected.fault(gap)))

@@ -113,6 +113,13 @@ def test_detection_falls_short_if_ci_tests_with_mysql(path, falls_short):
     assert bool(request_setup(files, "").shortfall) is falls_short
 
 
+@pytest.mark.parametrize(("folder", "falls_short"), [("backend", True), ("web", False)])
+def test_ci_at_the_top_counts_for_the_folders_that_it_names(folder, falls_short):
+    ci = "services: [mysql]\nscript: make -C backend test"
+    files = project({".travis.yml": ci, f"{folder}/Makefile": "test:\n\ttrue\n"})
+    assert bool(request_setup(files, folder).shortfall) is falls_short
+
+
 def test_a_server_without_a_preset_is_named():
     _, notes = detect_services(project({".github/workflows/ci.yml": GITHUB}))
     assert "not set up: rabbitmq" in notes[1]

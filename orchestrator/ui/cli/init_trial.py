@@ -54,7 +54,7 @@ class DetectedSetup(NamedTuple):
     def fault(self, gap: str) -> str:
         """Return what an agent is told. If that is nothing, its job first gives these commands more time."""
         result = self.result
-        is_only_slow = result.executed and not (result.passed or result.is_red or self.warnings)
+        is_only_slow = result.timed_out and not self.warnings
         return gap if is_only_slow else f"{self.shortfall or gap}\n{result.detail}"
 
     @property

@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import math
 from contextlib import suppress
 
 from codeconvoy.schemas.campaign_records import Finder
@@ -13,8 +14,12 @@ from codeconvoy.schemas.results import Checked, Planned
 from codeconvoy.schemas.tasks import PlanWork
 from codeconvoy.workers.agents.contract import Plan
 from codeconvoy.workers.campaigns.runner import SandboxFinders
-from codeconvoy.workers.checks.preflight.settings_trial import TRIAL_SECONDS, as_measured, try_settings
-from codeconvoy.workers.checks.runs.running import RunningCommands
+from codeconvoy.workers.checks.preflight.settings_trial import (
+    TRIAL_SECONDS,
+    TrialVerdict,
+    as_measured,
+    try_settings,
+)
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns
 from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
@@ -37,6 +42,7 @@ from codeconvoy.workers.runtime.projection.job_search import earlier_setup
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.agent_work.proposals import proposal_of
+from codeconvoy.workers.tasks.run_while import run_while
 
 _DETECTION = "Automatic detection"
 
@@ -71,7 +77,7 @@ class _SettingsSearch:
         self._tools = runs.tools
         self._task = runs.task
         self._tree = tree
-        self._commands = dataclasses.replace(runs.commands, running=RunningCommands(self._show))
+        self._log = runs.commands.log
         self._trials = 0
 
     async def find(self, request: SetupRequest, key: str) -> tuple[ProjectSetup, Usage | None]:
@@ -85,7 +91,7 @@ class _SettingsSearch:
         projects = await asyncio.to_thread(_projects_in, self._tree, self._task.directory)
         if found := await self._candidate(request, key):
             origin, candidate = found
-            verdict = await try_settings(self._commands, candidate.settings, self._tree)
+            verdict = await self._try(candidate.settings)
             fault = verdict.fault or _why_outgrown(candidate, projects)
             if not fault:
                 return as_measured(candidate, verdict.checked), None
@@ -109,7 +115,7 @@ class _SettingsSearch:
 
     async def _judge(self, run: AgentRun, projects: tuple[str, ...]) -> ProjectSetup | Objection:
         self._trials += 1
-        self._commands.log.turn += 1
+        self._log.turn += 1
         with Directory(run.sandbox.home) as home:
             content = home.read(SETTINGS_FILE, MAX_SETTINGS_BYTES + 1)
         if secret := run.checkout.secrets.why_refused(SETTINGS_FILE, content or b""):
@@ -121,12 +127,11 @@ class _SettingsSearch:
             broken = notes.bug.plant(self._tree, self._task.directory)
         except BadInput as error:
             return await self._refuse(str(error))
+        log_start = len(self._log.content())
         # No control run could tell a new command's mistake from an outage.
-        commands = dataclasses.replace(self._commands, awaits_outages=False)
-        log_start = len(commands.log.content())
-        verdict = await try_settings(commands, settings, self._tree, broken)
+        verdict = await self._try(settings, broken, awaits_outages=False)
         if verdict.fault:
-            run.write_to_home(LOG_FILE, commands.log.content()[log_start:].decode(errors="replace"))
+            run.write_to_home(LOG_FILE, self._log.content()[log_start:].decode(errors="replace"))
             return await self._refuse(verdict.fault, verdict.output)
         setup = ProjectSetup(
             settings=settings,
@@ -142,13 +147,28 @@ class _SettingsSearch:
         cause = fault.partition("\n")[0]
         if self._trials == MAX_TRIALS:
             raise AgentError(f"no settings have passed in {MAX_TRIALS} trials. The last one: {cause}")
-        reason = f"trial {self._trials} of {MAX_TRIALS} has failed: {self._tools.redact(cause)}"
+        reason = f"a trial has failed: {self._tools.redact(cause)}"
         await self._tools.writer.report_delay(self._task, reason)
         return Objection(cause, refusal_message(fault, output), is_fault=False, check_cause=cause)
 
-    async def _show(self, commands: tuple[str, ...]) -> None:
-        activity = Activity(step=f"trying the settings: {', '.join(commands)}")
-        await self._tools.activities.write(self._task.task_id, activity)
+    async def _try(
+        self, settings: ProjectSettings, broken: SnapshotTree | None = None, *, awaits_outages: bool = True
+    ) -> TrialVerdict:
+        """Run a trial, and keep showing its commands, since an activity expires."""
+        commands = dataclasses.replace(self._runs.commands, awaits_outages=awaits_outages)
+        subject = f"trial {self._trials} of {MAX_TRIALS}" if self._trials else "trying known settings"
+
+        async def show_activity() -> bool:
+            step = ": ".join(filter(None, (subject, ", ".join(commands.running.labels))))
+            await self._tools.activities.write(self._task.task_id, Activity(step=step))
+            return True
+
+        await show_activity()
+        verdict = await run_while(
+            show_activity, try_settings(commands, settings, self._tree, broken), math.inf
+        )
+        assert verdict is not None, "the trial is always wanted"
+        return verdict
 
 
 def _projects_in(tree: SnapshotTree, directory: str) -> tuple[str, ...]:

@@ -223,7 +223,7 @@ def test_init_returns_to_a_setup_that_was_left_running(fleet, setups):
         return "\n".join(line.plain for line in screen(view, [], job.updated_at, 100, 20))
 
     job_id = watched_job()
-    until(lambda: setups.called and "trying the settings" in live_screen(), "the trial is shown")
+    until(lambda: setups.called and "trial 1 of 6" in live_screen(), "the trial is shown")
     assert "convoy/" not in live_screen()
     assert f"convoy watch {job_id[:8]}" in fleet.convoy("status").out
     assert watched_job() == job_id

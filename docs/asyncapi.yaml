@@ -1877,6 +1877,10 @@ components:
           - $ref: '#/components/schemas/ProjectSettings'
           - type: 'null'
           default: null
+        main_worktree:
+          description: Set in a linked worktree, which shares the kept settings of the main one.
+          type: string
+          default: ''
       required: []
       additionalProperties: false
     Strategy:

@@ -1,6 +1,8 @@
 """An agent writes a project's settings, for `convoy init` and for a group. Its trial decides."""
 
+import asyncio
 import json
+import threading
 import tomllib
 from functools import partial
 from unittest.mock import DEFAULT, patch
@@ -160,9 +162,51 @@ def test_settings_are_free_after_detection_has_replaced_them(fleet, setups):
     path = enter(fleet, answer1=answer(more=service), Makefile=b"test:\n\ttrue\n")
     fleet.convoy(*INIT, "--force", "--agent-setup").good()
     written = path.read_text()
-    assert f"replaced  check: {CHECK}" in fleet.convoy(*INIT, "--force").good().out
+    assert f'replaced  check = "{CHECK}"' in fleet.convoy(*INIT, "--force").good().out
     fleet.convoy(*INIT, "--force", "--agent-setup").good()
     assert (path.read_text(), setups.call_count) == (written, 1)
+
+
+def test_kept_settings_come_before_a_detected_check_that_passes(fleet, setups):
+    path = enter(fleet, answer1=answer(), Makefile=b"test:\n\tsh tests/run\n")
+    fleet.convoy(*INIT, "--force", "--agent-setup").good()
+    path.unlink()
+    fleet.convoy(*INIT, "--agent-setup").good()
+    assert (tomllib.loads(path.read_text())["check"], setups.call_count) == (CHECK, 1)
+
+
+def test_a_setting_that_was_written_by_hand_is_kept_or_printed(fleet, setups):
+    path = enter(fleet, answer1=answer())
+    own = f'check = "{CHECK}"\ncheck_report = "report.xml"\nrecheck = "sh mine"\n'
+    path.write_text(f"{own}budgt = 2")
+    assert "budgt" in fleet.convoy(*INIT, "--force", "--agent-setup").err
+    assert not setups.called
+    path.write_text(f'{own}[services.mail]\nstart = "sleep 600"\nready = "true"')
+    assert 'replaced  start = "sleep 600"' in fleet.convoy(*INIT, "--force", "--agent-setup").good().out
+    assert tomllib.loads(path.read_text())["recheck"] == "sh mine"
+
+
+def test_the_settings_of_a_rejoined_setup_are_tried_on_a_new_commit(fleet, setups):
+    path = enter(fleet, answer1=answer())
+    rejoined = threading.Event()
+    try_settings = project_setup.try_settings
+
+    async def try_later(*arguments):
+        assert await asyncio.to_thread(rejoined.wait, 60)
+        return await try_settings(*arguments)
+
+    def rejoin(*_, **__):
+        rejoined.set()
+        return DEFAULT
+
+    with patch.object(project_setup, "try_settings", try_later):
+        with patch.object(run_job, "show_to_end", side_effect=typer.Exit):
+            fleet.convoy(*INIT, "--agent-setup").good()
+        until(lambda: setups.called, "the agent has started")
+        commit(path.parent, {"tests/run": b"exit 1", "tests/run2": SUITE, "answer1": answer(f"{CHECK}2")})
+        with patch.object(run_job, "show_to_end", wraps=run_job.show_to_end, side_effect=rejoin):
+            assert "already" in fleet.convoy(*INIT, "--agent-setup").good().err
+    assert tomllib.loads(path.read_text())["check"] == f"{CHECK}2"
 
 
 def test_worktrees_share_kept_settings(fleet, setups, tmp_path):

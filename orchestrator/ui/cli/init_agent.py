@@ -9,17 +9,21 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, FILE_NAME, JobDefaults
 from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, job_of_goals
 from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.command_text import readable
 from codeconvoy.orchestrator.ui.cli.common import Output, print_note, terminal_control, with_fleet
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.job.life_cycle.project_setup import setup_key
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup, SetupRequest
+from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.result.identity import RepositoryIdentity
+from codeconvoy.workers.runtime.projection.job_search import earlier_setup
 
 
 def describe_budget(usd: float) -> str:
@@ -46,8 +50,27 @@ class AgentOffer:
         question = f"Let {self.chosen.agents[0]} write the settings, {describe_budget(self.chosen.budget)}?"
         return self.is_agreed or typer.confirm(question, err=True)
 
+    def has_kept_settings(self) -> bool:
+        if not terminal_control().may_have_jobs:
+            return False
+        key = setup_key(replace(self._spec(self.chosen, ""), owner=current_owner()))
+        return with_fleet(lambda fleet: earlier_setup(fleet.jobs(), key, self.replaced)) is not None
+
     def run(self, detected: JobDefaults, shortfall: str) -> ProjectSetup:
         """Run the job, and exit with 1 unless it finds settings."""
+        spec = self._spec(detected, shortfall)
+        if (running := _open_setup(spec)) and running.spec and running.spec.setup:
+            commit = open_source(spec.repository, spec.ref, load_settings().cache).commit
+            budget = describe_budget(running.spec.budget.usd)
+            print_note(f"Job {running.job_id[:SHORT_ID]} looks for them already, {budget}")
+            setup, tried_commit = _watch(running.spec, running.job_id)
+            has_seen_file = self.replaced in (None, ProjectSettings(), running.spec.setup.replaced)
+            if tried_commit == commit and has_seen_file:
+                return setup
+            print_note("The project has changed since that job began, so it needs another trial")
+        return _watch(spec)[0]
+
+    def _spec(self, detected: JobDefaults, shortfall: str) -> JobSpec:
         repository = RepositoryIdentity(self.start.repository)
         request = SetupRequest(
             detected=ProjectSettings.of(detected),
@@ -64,16 +87,16 @@ class AgentOffer:
             workspace=f"setup-{uuid.uuid4().hex[:SHORT_ID]}",  # without any pending result
             plan=True,
         )
-        spec = replace(spec, setup=request, given=GivenSettings(names=CHECK_SETTINGS))
-        job_id = ""
-        if (running := _open_setup(spec)) and running.spec:
-            spec = running.spec
-            job_id = running.job_id
-            print_note(f"Job {job_id[:SHORT_ID]} looks for them already, {describe_budget(spec.budget.usd)}")
-        job = run_spec(spec, Output.TEXT, job_id=job_id, has_own_summary=True)
-        assert job.setup is not None, "the job has succeeded"
-        print_note(f"The settings have passed their trial. The job has cost {dollars(job.ledger.total.usd)}")
-        return job.setup
+        return replace(spec, setup=request, given=GivenSettings(names=CHECK_SETTINGS))
+
+
+def _watch(spec: JobSpec, job_id: str = "") -> tuple[ProjectSetup, str]:
+    """Return the settings that a job finds, and the commit on which it has tried them."""
+    job = run_spec(spec, Output.TEXT, job_id=job_id, has_own_summary=True)
+    assert job.setup is not None, "the job has succeeded"
+    assert job.imported is not None, "the trial follows the import"
+    print_note(f"The settings have passed their trial. The job has cost {dollars(job.ledger.total.usd)}")
+    return job.setup, job.imported.commit
 
 
 def _open_setup(spec: JobSpec) -> JobState | None:

@@ -22,7 +22,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH
 from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import AGENT_SETUP
-from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
+from codeconvoy.schemas.project_setup import ProjectSetup
 
 OTHER_WAYS = f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check"
 
@@ -49,7 +49,9 @@ def write_detected(
 
 def write_tried(path: Path, replaced: JobDefaults, proposed: JobDefaults, setup: ProjectSetup) -> None:
     """Show an agent's settings, and write them unless the user objects."""
-    recheck = proposed.recheck if ProjectSettings.of(proposed) == setup.settings else ""
+    tested = (setup.settings.check, setup.settings.check_report)
+    fitting = (known.recheck for known in (replaced, proposed) if (known.check, known.check_report) == tested)
+    recheck = next(filter(None, fitting), "")
     chosen = msgspec.structs.replace(proposed, recheck=recheck, **msgspec.structs.asdict(setup.settings))
     text = "".join(entry for _, entry in render_entries(chosen))
     stdout().print(plain(f"\n{text}"), soft_wrap=True)
@@ -67,7 +69,7 @@ def write_tried(path: Path, replaced: JobDefaults, proposed: JobDefaults, setup:
 def write_defaults(path: Path, chosen: JobDefaults, rows: Iterable[tuple[str, str]]) -> None:
     """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
     name = os.path.relpath(path)
-    old_commands = list(command_rows(ProjectSettings.of(read_replaced(path))))
+    old_entries = list(render_entries(read_replaced(path)))
     new = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         with new.open("x", encoding="utf-8") as file:
@@ -80,8 +82,9 @@ def write_defaults(path: Path, chosen: JobDefaults, rows: Iterable[tuple[str, st
         print_note("Warning: there is no check, so the work of agents is not tested. Set one with --check")
     stdout().print(plain(f"Wrote {name}, for {', '.join(chosen.agents)} {describe_budget(chosen.budget)}"))
     _print_rows(rows)
-    kept = list(command_rows(ProjectSettings.of(chosen)))
-    _print_rows(("replaced", ": ".join(row)) for row in old_commands if row not in kept)
+    kept = set(render_entries(chosen))
+    lost = "".join(text for key, text in old_entries if (key, text) not in kept)
+    _print_rows(("replaced", line) for line in lost.splitlines())
     stdout().print('Next: convoy run "your first goal" "your second goal"')
 
 

@@ -11,6 +11,7 @@ import typer
 from codeconvoy.orchestrator.actions.project.defaults import (
     FILE_NAME,
     JobDefaults,
+    read_defaults,
 )
 from codeconvoy.orchestrator.actions.project.detection import (
     DEFAULT_BUDGET,
@@ -109,7 +110,8 @@ def init(
     if os.path.lexists(path) and not force:
         raise BadInput(os.path.relpath(path), "it exists already", "Edit it, or replace it with --force")
     roles = roles_of(settings)
-    replaced = read_replaced(path)
+    # A typo in the file must not lift the budget of a paid setup.
+    replaced = read_defaults(path) if agent_setup and path.is_file() else read_replaced(path)
     kept = replaced if agent_setup else JobDefaults()  # new commands must not change who is paid how much
     agents = tuple(agent or kept.agents or [choose_agent(settings, roles, print_note)])
     budget = _choose_budget(agents, budget, kept.budget or DEFAULT_BUDGET, roles)
@@ -146,7 +148,7 @@ def init(
     if no_preflight:
         write_defaults(path, chosen, command_rows(ProjectSettings.of(chosen)))
         return
-    if agent_setup and force:
+    if agent_setup and (force or offer.has_kept_settings()):
         write_tried(path, replaced, common, offer.run(chosen, _UNTRIED))
         return
     setup_trial = SetupTrial(settings, tree, start.directory, defaults_for)

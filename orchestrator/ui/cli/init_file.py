@@ -2,13 +2,16 @@
 
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 import typer
 
 from codeconvoy.orchestrator.actions.project.defaults import (
     FILE_NAME,
+    MAX_BYTES,
     JobDefaults,
     read_defaults,
     render_defaults,
@@ -27,15 +30,26 @@ from codeconvoy.schemas.project_setup import ProjectSetup
 OTHER_WAYS = f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check"
 
 
-def read_replaced(path: Path) -> JobDefaults:
-    try:
-        return read_defaults(path)
-    except BadInput:  # there is no such file, or it is replaced because it is invalid
-        return JobDefaults()
+class ReplacedFile(NamedTuple):
+    """The user's convoy.toml as `convoy init` has found it. It may be missing or invalid."""
+
+    path: Path
+    content: bytes
+    defaults: JobDefaults
+
+
+def read_replaced(path: Path) -> ReplacedFile:
+    content = b""
+    defaults = JobDefaults()
+    if path.is_file():
+        with suppress(OSError, BadInput), path.open("rb") as file:
+            content = file.read(MAX_BYTES)
+            defaults = read_defaults(path)
+    return ReplacedFile(path, content, defaults)
 
 
 def write_detected(
-    path: Path, setup_trial: SetupTrial, detected: DetectedSetup, *, advises_agent: bool
+    old: ReplacedFile, setup_trial: SetupTrial, detected: DetectedSetup, *, advises_agent: bool
 ) -> None:
     detected.require_start(f"{OTHER_WAYS}; --no-preflight writes the file without trying them")
     setup_trial.report(detected)
@@ -44,13 +58,15 @@ def write_detected(
         rows.append(
             ("advice", f"if CI tests more, let an agent write the file: convoy init --force {AGENT_SETUP}")
         )
-    write_defaults(path, detected.defaults, rows)
+    write_defaults(old, detected.defaults, rows)
 
 
-def write_tried(path: Path, replaced: JobDefaults, proposed: JobDefaults, setup: ProjectSetup) -> None:
+def write_tried(old: ReplacedFile, proposed: JobDefaults, setup: ProjectSetup) -> None:
     """Show an agent's settings, and write them unless the user objects."""
     tested = (setup.settings.check, setup.settings.check_report)
-    fitting = (known.recheck for known in (replaced, proposed) if (known.check, known.check_report) == tested)
+    fitting = (
+        known.recheck for known in (old.defaults, proposed) if (known.check, known.check_report) == tested
+    )
     recheck = next(filter(None, fitting), "")
     chosen = msgspec.structs.replace(proposed, recheck=recheck, **msgspec.structs.asdict(setup.settings))
     text = "".join(entry for _, entry in render_entries(chosen))
@@ -60,16 +76,16 @@ def write_tried(path: Path, replaced: JobDefaults, proposed: JobDefaults, setup:
         print_note("Nothing was written. The same command offers these settings again, at no cost")
         print_note(f"For others, accept these, and edit the file or run: convoy init --force {AGENT_SETUP}")
         raise typer.Exit(1)
-    if read_replaced(path) != replaced:
-        reason = "it has changed during the setup, so it was not replaced"
-        raise BadInput(os.path.relpath(path), reason, "Copy the settings above into it")
-    write_defaults(path, chosen, ())
+    write_defaults(old, chosen, ())
 
 
-def write_defaults(path: Path, chosen: JobDefaults, rows: Iterable[tuple[str, str]]) -> None:
+def write_defaults(old: ReplacedFile, chosen: JobDefaults, rows: Iterable[tuple[str, str]]) -> None:
     """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
+    path = old.path
     name = os.path.relpath(path)
-    old_entries = list(render_entries(read_replaced(path)))
+    if read_replaced(path).content != old.content:
+        reason = "it has changed during the setup, so it was not replaced"
+        raise BadInput(name, reason, "Copy any settings above into it, or replace it with --force")
     new = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         with new.open("x", encoding="utf-8") as file:
@@ -83,7 +99,7 @@ def write_defaults(path: Path, chosen: JobDefaults, rows: Iterable[tuple[str, st
     stdout().print(plain(f"Wrote {name}, for {', '.join(chosen.agents)} {describe_budget(chosen.budget)}"))
     _print_rows(rows)
     kept = set(render_entries(chosen))
-    lost = "".join(text for key, text in old_entries if (key, text) not in kept)
+    lost = "".join(text for key, text in render_entries(old.defaults) if (key, text) not in kept)
     _print_rows(("replaced", line) for line in lost.splitlines())
     stdout().print('Next: convoy run "your first goal" "your second goal"')
 

@@ -110,8 +110,9 @@ def init(
     if os.path.lexists(path) and not force:
         raise BadInput(os.path.relpath(path), "it exists already", "Edit it, or replace it with --force")
     roles = roles_of(settings)
+    old_file = read_replaced(path)
     # A typo in the file must not lift the budget of a paid setup.
-    replaced = read_defaults(path) if agent_setup and path.is_file() else read_replaced(path)
+    replaced = read_defaults(path) if agent_setup and path.is_file() else old_file.defaults
     kept = replaced if agent_setup else JobDefaults()  # new commands must not change who is paid how much
     agents = tuple(agent or kept.agents or [choose_agent(settings, roles, print_note)])
     budget = _choose_budget(agents, budget, kept.budget or DEFAULT_BUDGET, roles)
@@ -129,7 +130,7 @@ def init(
     except BadInput as error:
         if not offer.is_taken(error.reason):
             raise
-        write_tried(path, replaced, common, offer.run(common, error.reason))
+        write_tried(old_file, common, offer.run(common, error.reason))
         return
     has_own_report = check is not None or check_report is not None
     projects = [
@@ -146,19 +147,18 @@ def init(
     chosen = defaults_for(join_commands(projects))
     check_reporting(chosen.check, chosen.check_report, recheck or chosen.recheck, start.directory)
     if no_preflight:
-        write_defaults(path, chosen, command_rows(ProjectSettings.of(chosen)))
+        write_defaults(old_file, chosen, command_rows(ProjectSettings.of(chosen)))
         return
     if agent_setup and (force or offer.has_kept_settings()):
-        write_tried(path, replaced, common, offer.run(chosen, _UNTRIED))
+        write_tried(old_file, common, offer.run(chosen, _UNTRIED))
         return
     setup_trial = SetupTrial(settings, tree, start.directory, defaults_for)
     detected = setup_trial.run(projects)
     gap = detection_gap(layout, files_of(tree), start.directory, common.services)
-    shortfall = detected.shortfall or gap
-    if shortfall and offer.is_taken(shortfall):
-        write_tried(path, replaced, detected.defaults, offer.run(detected.defaults, detected.fault(gap)))
+    if (shortfall := detected.shortfall or gap) and offer.is_taken(shortfall):
+        write_tried(old_file, detected.defaults, offer.run(detected.defaults, detected.fault(gap)))
     else:
-        write_detected(path, setup_trial, detected, advises_agent=COMMAND_FLAGS.isdisjoint(flags))
+        write_detected(old_file, setup_trial, detected, advises_agent=COMMAND_FLAGS.isdisjoint(flags))
 
 
 def _without_commands(

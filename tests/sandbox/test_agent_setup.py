@@ -13,12 +13,16 @@ import typer
 from codeconvoy.orchestrator.ui.cli import init_trial, run_job
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.views.job_view import read_job_view
+from codeconvoy.schemas.errors import Outage
+from codeconvoy.workers import failure_owner
+from codeconvoy.workers.checks import snapshot_commands
 from codeconvoy.workers.coding.rounds import project_setup
 from tests.support.models.llm_server import ModelServer
 from tests.support.models.llm_shapes import Said
 from tests.support.processes.fleets import CORE, until
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.servers.github_stub import github_stub
+from tests.support.servers.stopped_mirror import download_from, refusing_mirror
 from tests.support.worlds.hosted_fleet import HostedFleet
 
 AGENT = """
@@ -287,6 +291,59 @@ def test_nothing_is_written_without_a_passed_trial(fleet, written, message):
     done = fleet.convoy(*INIT, "--agent-setup")
     assert (done.status, path.exists()) == (1, False)
     assert message in done.out
+
+
+def test_an_unfinished_file_that_is_written_meanwhile_is_kept(fleet, setups):
+    path = enter(fleet, answer1=answer())
+
+    def edit(*_):
+        path.write_text("check = mine")
+        return DEFAULT
+
+    setups.side_effect = edit
+    assert "has changed during the setup" in fleet.convoy(*INIT, "--agent-setup").err
+    assert path.read_text() == "check = mine"
+
+
+class TestOutages:
+    @pytest.fixture
+    def mirror(self, monkeypatch):
+        monkeypatch.setattr(project_setup, "_OUTAGE_PAUSE_SECONDS", 0)
+        monkeypatch.setattr(Outage, "SHORT_PATIENCE", 0)
+        with refusing_mirror() as mirror:
+            yield mirror
+
+    @pytest.fixture
+    def environment(self, mirror):
+        return {"CONVOY_SANDBOX_MIRRORS": mirror[0], "no_proxy": "127.0.0.1"}
+
+    @pytest.fixture
+    def path(self, fleet, mirror):
+        prepare = json.dumps(f"test -e vendored || {download_from(mirror[0])}")
+        return enter(fleet, answer1=answer(more=f"prepare = {prepare}"), expected2=b"no second turn")
+
+    def test_a_trial_is_repeated_without_a_turn(self, fleet, setups, mirror, path):
+        def start_mirror(*_, **__):
+            mirror[1]()
+            return DEFAULT
+
+        judge = failure_owner.judge_download
+        with patch.object(snapshot_commands, "judge_download", wraps=judge, side_effect=start_mirror):
+            assert "can't connect" in fleet.convoy(*INIT, "--agent-setup").good().out
+        assert (path.exists(), setups.call_count) == (True, 1)
+
+    def test_the_wait_ends_without_a_turn(self, fleet, path, monkeypatch):
+        monkeypatch.setattr(failure_owner, "DOWNLOAD_PATIENCE", 0)
+        assert "once that server answers" in fleet.convoy(*INIT, "--agent-setup").out
+        assert not path.exists()
+
+    def test_no_agent_revises_kept_settings_for_a_failed_download(self, fleet, setups, path):
+        commit(path.parent, {"vendored": b"x"})
+        fleet.convoy(*INIT, "--agent-setup").good()
+        path.unlink()
+        git(path.parent, "reset", "--hard", "HEAD~")
+        assert "wait for the package index" in fleet.convoy(*INIT, "--agent-setup").out
+        assert setups.call_count == 1
 
 
 @pytest.mark.node

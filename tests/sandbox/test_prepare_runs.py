@@ -8,7 +8,6 @@ import re
 import socket
 import threading
 import time
-from contextlib import ExitStack
 from unittest.mock import AsyncMock
 
 import pytest
@@ -27,6 +26,7 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.agents.agent_roles import SED_ROLE, sed
 from tests.support.processes.agent_jobs import Place
 from tests.support.processes.fleets import CORE
+from tests.support.servers.stopped_mirror import download_from, refusing_mirror
 from tests.support.worlds.hosted_fleet import HostedFleet
 from tests.support.worlds.preparing import Project, plant
 
@@ -269,29 +269,8 @@ def test_a_reused_prepare_is_one_line_of_the_output(project):
 
 @pytest.fixture
 def stopped_mirror():
-    """Return the URL of a mirror that refuses connections, and a function that starts it."""
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self):
-            self.send_response(200)
-            self.end_headers()
-
-    with ExitStack() as stack:
-        server = stack.enter_context(
-            http.server.HTTPServer(("127.0.0.1", 0), Handler, bind_and_activate=False)
-        )
-        server.server_bind()
-
-        def start():
-            server.server_activate()
-            threading.Thread(target=server.serve_forever).start()
-            stack.callback(server.shutdown)
-
-        yield f"http://127.0.0.1:{server.server_port}/", start
-
-
-def download_from(url):
-    return f"python3 -c 'import urllib.request as r; r.urlopen(\"{url}\")'"
+    with refusing_mirror() as mirror:
+        yield mirror
 
 
 def test_a_change_waits_only_for_a_server_that_it_needs(project, stopped_mirror):

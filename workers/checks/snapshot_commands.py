@@ -96,7 +96,8 @@ class SnapshotCommands:
     report_delay: Callable[[str], Awaitable[None]] | None = None
     """Reports why a command starts late, if nobody sees `running`."""
     reuses_downloads: bool = True
-    awaits_outages: bool = True
+    is_prepare_new: bool = False
+    """An agent has just written `prepare`, so only a failed connection is a sign of an outage."""
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))
@@ -112,13 +113,17 @@ class SnapshotCommands:
         try:
             return await self._prepare(tree)
         except PrepareFailed as failed:
-            outages = self.preparations.outages if self.awaits_outages else None
+            outages = self.preparations.outages
             is_in_doubt = failed.may_be_outage and not failed.remedy
             if not (outages and is_in_doubt):
                 raise
-            sign, may_repeat = await outages.examine_install(
-                self, failed.command, tree, failed.contacts, began
-            )
+            if self.is_prepare_new:
+                sign = outages.find_down_server(failed.command, failed.contacts, began)
+                may_repeat = False
+            else:
+                sign, may_repeat = await outages.examine_install(
+                    self, failed.command, tree, failed.contacts, began
+                )
             verdict = judge_download(sign, may_repeat=may_repeat)
             if verdict is FailureVerdict.REPEAT:
                 return await self._prepare(tree)

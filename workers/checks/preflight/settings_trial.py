@@ -61,6 +61,9 @@ class TrialVerdict:
     fault: str = ""
     """The reason why the settings are refused; empty if they are accepted."""
     output: str = ""
+    may_be_outage: bool = False
+    """`prepare` has used the network, and failed."""
+    is_lasting_outage: bool = False
 
 
 def as_measured(setup: ProjectSetup, checked: Checked) -> ProjectSetup:
@@ -121,7 +124,8 @@ async def try_settings(
     checked = await explain_preflight(sound, commands, tree, TRIAL_SECONDS)
     checked = msgspec.structs.replace(checked, scratch_seconds=time.monotonic() - began)
     if shortfall := shortfall_of(settings, checked):
-        return TrialVerdict(checked, shortfall, sound.digest if sound.failed_prerequisite is None else "")
+        output = sound.digest if sound.failed_prerequisite is None else ""
+        return TrialVerdict(checked, shortfall, output, sound.may_be_outage, sound.is_lasting_outage)
     if broken is None:
         return TrialVerdict(checked)
     if stray_files.paths:

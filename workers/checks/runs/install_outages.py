@@ -88,11 +88,11 @@ class InstallOutages:
         if tree.edited or tree.committed.changes:
             install = command, await asyncio.to_thread(tree.commit)
             if install in self._controlled:
-                return DownloadEvidence(self._find_down_server(command, contacts, began))
+                return DownloadEvidence(self.find_down_server(command, contacts, began))
             base = await self._snapshots.read(workspace, 0)
             if not await installer.fails_online(base):
                 self._controlled[install] = None
-                return DownloadEvidence(self._find_down_server(command, contacts, began), may_repeat=True)
+                return DownloadEvidence(self.find_down_server(command, contacts, began), may_repeat=True)
         is_known = (
             any(server in self._reached for server in contacts.unreached)
             or await installer.has_installed(base)
@@ -105,13 +105,13 @@ class InstallOutages:
         self, task_id: str, command: str, contacts: WebContacts, began: float
     ) -> DownloadEvidence:
         """Examine a failed script that `began` at this time of the loop's clock."""
-        if sign := self._find_down_server(command, contacts, began):
+        if sign := self.find_down_server(command, contacts, began):
             return DownloadEvidence(sign)
         is_first = task_id not in self._failed_scripts
         self._failed_scripts[task_id] = None
         return DownloadEvidence(may_repeat=is_first)
 
-    def _find_down_server(self, command: str, contacts: WebContacts, began: float) -> OutageSign | None:
+    def find_down_server(self, command: str, contacts: WebContacts, began: float) -> OutageSign | None:
         down = [server for server in contacts.unreached if (command, server) not in self._unneeded]
         if not down:
             return None

@@ -6,11 +6,11 @@ import math
 from contextlib import suppress
 
 from codeconvoy.schemas.campaign_records import Finder
-from codeconvoy.schemas.errors import AgentError, BadInput, UnreadableFinder
+from codeconvoy.schemas.errors import AgentError, BadInput, Outage, UnreadableFinder
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup, SetupRequest
 from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.schemas.results import Checked, Planned
+from codeconvoy.schemas.results import Planned
 from codeconvoy.schemas.tasks import PlanWork
 from codeconvoy.workers.agents.contract import Plan
 from codeconvoy.workers.campaigns.runner import SandboxFinders
@@ -45,6 +45,7 @@ from codeconvoy.workers.tasks.agent_work.proposals import proposal_of
 from codeconvoy.workers.tasks.run_while import run_while
 
 _DETECTION = "Automatic detection"
+_OUTAGE_PAUSE_SECONDS = 15.0
 
 
 async def set_up(work: PlanWork, runs: AgentRuns) -> Proposed:
@@ -96,7 +97,7 @@ class _SettingsSearch:
             if not fault:
                 return as_measured(candidate, verdict.checked), None
             if candidate.broken_file and request.replaced is None:
-                _refuse_red_base(verdict.checked)
+                _refuse_broken_base(verdict)
             attempts.append(attempt_message(origin, candidate.settings, paragraphs(fault, verdict.output)))
         async with self._runs.open(snapshot=self._tree.number) as run:
             message = settings_message(self._task, run.briefing, attempts)
@@ -128,8 +129,9 @@ class _SettingsSearch:
         except BadInput as error:
             return await self._refuse(str(error))
         log_start = len(self._log.content())
-        # No control run could tell a new command's mistake from an outage.
-        verdict = await self._try(settings, broken, awaits_outages=False)
+        verdict = await self._try_through_outage(settings, broken)
+        if verdict.is_lasting_outage:
+            raise AgentError(f"{verdict.fault}\nRemedy: Try again once that server answers")
         if verdict.fault:
             run.write_to_home(LOG_FILE, self._log.content()[log_start:].decode(errors="replace"))
             return await self._refuse(verdict.fault, verdict.output)
@@ -151,11 +153,18 @@ class _SettingsSearch:
         await self._tools.writer.report_delay(self._task, reason)
         return Objection(cause, refusal_message(fault, output), is_fault=False, check_cause=cause)
 
-    async def _try(
-        self, settings: ProjectSettings, broken: SnapshotTree | None = None, *, awaits_outages: bool = True
-    ) -> TrialVerdict:
+    async def _try_through_outage(self, settings: ProjectSettings, broken: SnapshotTree) -> TrialVerdict:
+        """Wait here until `judge_download` ends the wait, since a paused task would lose its conversation."""
+        while True:
+            try:
+                return await self._try(settings, broken)
+            except Outage as outage:
+                await self._tools.writer.report_delay(self._task, self._tools.redact(str(outage)))
+                await asyncio.sleep(_OUTAGE_PAUSE_SECONDS)
+
+    async def _try(self, settings: ProjectSettings, broken: SnapshotTree | None = None) -> TrialVerdict:
         """Run a trial, and keep showing its commands, since an activity expires."""
-        commands = dataclasses.replace(self._runs.commands, awaits_outages=awaits_outages)
+        commands = dataclasses.replace(self._runs.commands, is_prepare_new=broken is not None)
         subject = f"trial {self._trials} of {MAX_TRIALS}" if self._trials else "trying known settings"
 
         async def show_activity() -> bool:
@@ -189,14 +198,22 @@ def _why_outgrown(setup: ProjectSetup, projects: tuple[str, ...]) -> str:
     return ""
 
 
-def _refuse_red_base(checked: Checked) -> None:
-    """Stop if proven settings still pass most tests. An agent would leave out the failing ones for good."""
-    if checked.counts and 0 < checked.counts.failed <= checked.counts.passed:
-        raise AgentError(
-            f"tests fail with the settings that have passed before: {checked.cause}\n"
-            "Remedy: Repair them, and try again. If they need other settings, run "
-            "`convoy init --force --agent-setup` in the project, and commit the file"
-        )
+def _refuse_broken_base(verdict: TrialVerdict) -> None:
+    """Stop if proven settings fail in a download or in a few tests. An agent would avoid those for good."""
+    checked = verdict.checked
+    if verdict.may_be_outage:
+        cause = verdict.fault
+        remedy = "Repair the dependencies or wait for the package index"
+    elif checked.counts and 0 < checked.counts.failed <= checked.counts.passed:
+        cause = checked.cause
+        remedy = "Repair the tests"
+    else:
+        return
+    raise AgentError(
+        f"settings that have passed before now fail: {cause}\n"
+        f"Remedy: {remedy}, and try again. For other settings, run "
+        "`convoy init --force --agent-setup` in the project, and commit the file"
+    )
 
 
 def _why_impossible(notes: TrialNotes) -> str:

@@ -25,7 +25,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH
 from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import AGENT_SETUP
-from codeconvoy.schemas.project_setup import ProjectSetup
+from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
 
 OTHER_WAYS = f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check"
 
@@ -53,7 +53,9 @@ def write_detected(
 ) -> None:
     detected.require_start(f"{OTHER_WAYS}; --no-preflight writes the file without trying them")
     setup_trial.report(detected)
-    rows = [*command_rows(detected.setup.settings), *trial_rows(detected.setup)]
+    rows = list(command_rows(detected.setup.settings))
+    if detected.defaults.check and not detected.result.timed_out:
+        rows += trial_rows(detected.setup)
     if advises_agent:
         rows.append(
             ("advice", f"if CI tests more, let an agent write the file: convoy init --force {AGENT_SETUP}")
@@ -72,7 +74,8 @@ def write_tried(old: ReplacedFile, proposed: JobDefaults, setup: ProjectSetup) -
     text = "".join(entry for _, entry in render_entries(chosen))
     stdout().print(plain(f"\n{text}"), soft_wrap=True)
     _print_rows(trial_rows(setup))
-    if is_interactive() and not typer.confirm(f"Write this {FILE_NAME}?", default=True, err=True):
+    must_ask = is_interactive() and setup.settings != ProjectSettings.of(old.defaults)
+    if must_ask and not typer.confirm(f"Write this {FILE_NAME}?", default=True, err=True):
         print_note("Nothing was written. The same command offers these settings again, at no cost")
         print_note(f"For others, accept these, and edit the file or run: convoy init --force {AGENT_SETUP}")
         raise typer.Exit(1)

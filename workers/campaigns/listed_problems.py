@@ -107,6 +107,11 @@ _TSC_STOPPED = re.compile(
 """Matches an error in the syntax or the configuration. After one, tsc skips all types without saying so."""
 _ANY_PLACE = re.compile(r"\w\.[A-Za-z]\w*(?::\d|\(\d+,\d+\))|^\s+\d+:\d+\s")
 """Matches a line with a problem, which may be in a file that the repository does not have."""
+_WORDED_PLACE = re.compile(r'\w\.[A-Za-z]\w*"?,? line \d|^ERROR:? \S+\.pyi?\b')
+"""Matches a problem of a tool such as Terraform, unittest or isort."""
+_SCRIPT_BANNER = re.compile(r"^> .*", re.MULTILINE)
+_NOT_RUN = re.compile(r"^(?:[Uu]sage: |\w*make\S*: \*\*\* .* Error 12[67]$)", re.MULTILINE)
+_DENIED_WARNINGS = re.compile(r"(?:-D ?|--deny[ =])warnings\b")
 _SYNTAX_ERROR = re.compile(
     r"(?:error )?Parsing error|invalid-syntax|E999 |E0001: "
     rf"|{_TSC_SYNTAX_ERROR}"
@@ -332,8 +337,7 @@ def _require_finished_tool(
     output = joined(split_output(tool.output, paths))
     if not find_failed_tests(output):  # their tracebacks are no crash
         _require_no_crash(output)
-    lines = output.split("\n")
-    for line in lines:
+    for line in output.split("\n"):
         if _TSC_STOPPED.search(line) or _STOPPED_EARLY.search(line):
             reason = f"`{tool.command}` has stopped early{_quote(line)}"
             raise UnreadableFinder(reason, "Correct that error first: the filter hides it")
@@ -342,11 +346,21 @@ def _require_finished_tool(
     reason = f"`{tool.command}` failed with status {tool.status}"
     if tool.status > highest:
         raise UnreadableFinder(reason + _quote(output), _OWN_PIPE)
-    # The filter may translate a format that is unknown here, so any name of a file counts.
-    words = set(re.findall(r"[\w.-]+", _FAILURE.sub("", output)))
-    if not any(map(_ANY_PLACE.search, lines)) and words.isdisjoint(map(posixpath.basename, files)):
+    if not _names_problem(output, files):
         remedy = "Correct it. If that is how it reports no match, write `(TOOL || true) | …`"
         raise UnreadableFinder(f"{reason} and named no problem{_quote(output)}", remedy)
+
+
+def _names_problem(output: str, files: Collection[str]) -> bool:
+    """Return whether a tool's output names a problem. A task runner's lines name files, too."""
+    own = _SCRIPT_BANNER.sub("", _RUNNER_LOG.sub("", output))
+    if any(_ANY_PLACE.search(line) or _WORDED_PLACE.search(line) for line in own.split("\n")):
+        return True
+    if _NOT_RUN.search(output):
+        return False
+    # The filter may translate an unknown format, so any name of a file counts, unless it explains an error.
+    words = set(re.findall(r"[\w.-]+", _FAILURE.split(own, maxsplit=1)[0]))
+    return not words.isdisjoint(map(posixpath.basename, files))
 
 
 def _require_provable_end(run: FinderRun, paths: PrintedPaths) -> None:
@@ -357,9 +371,14 @@ def _require_provable_end(run: FinderRun, paths: PrintedPaths) -> None:
         return len([line for line in lines if _ANY_PLACE.search(line) and ": note: " not in line])
 
     for tool in run.tools if _LAST_SEARCH.search(without_quotes(run.command)) else ():
-        is_refused = tool.status > _highest_status(run.command) and not _has_stopped(tool.output)
         # No agent fixes the problems that the filter drops, so the tool will keep its status.
-        if is_refused and count_places(tool.output) > count_places(run.stdout) > 0:
+        if not (tool.status and count_places(tool.output) > count_places(run.stdout) > 0):
+            continue
+        has_stopped = _has_stopped(tool.output)
+        if has_stopped and _DENIED_WARNINGS.search(tool.command):
+            reason = f"`{tool.command}` stops early at problems that the filter drops"
+            raise UnreadableFinder(reason, "Leave out `-D warnings`")
+        if not has_stopped and tool.status > _highest_status(run.command):
             raise UnreadableFinder(f"`{tool.command}` failed with status {tool.status}", _OWN_PIPE)
 
 

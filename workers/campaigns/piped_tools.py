@@ -13,7 +13,9 @@ from codeconvoy.workers.campaigns.shell import without_quotes
 _OUTPUT = ".finder-tool-{}"
 _STATUS = ".finder-tool-{}-status"
 _FILTERS = "[efzu]?grep|rg|[gm]?awk|sed|jq|sort|uniq|cut|tr|tee|cat"
-_BEFORE_FILTER = re.compile(rf"(?<!\|)\|\s*(?:{_FILTERS})(?![\w.-])")
+_BEFORE_FILTER = re.compile(
+    rf"(?<!\|)\|[\s({{]*(?:\w+=\S*\s+)*(?:/[\w/]+/)?(?:{_FILTERS}|perl|python3?|tail|while)(?![\w.-])"
+)
 _TEXT_COMMAND = re.compile(
     rf"(?:^|[\s(/])(?:{_FILTERS}|ag|ack|ast-grep)(?:\s|$)|^(?:git|echo|printf|head|tail|diff|yes)(?:\s|$)"
 )
@@ -37,7 +39,9 @@ def keeping_tools(command: str) -> str:
     for number, span in reversed([*enumerate(_tool_spans(command))]):
         output = f'"$convoy_home"/{_OUTPUT.format(number)}'
         status = f'"$convoy_home"/{_STATUS.format(number)}'
-        kept = f"( {command[span]} ) >{output}; set -- $?; echo $1 >{status}; cat {output} && exit $1"
+        # The tool still writes to a pipe: if it opened /dev/stdout, it would truncate a file.
+        run = f"( ( {command[span]} ); echo $? >{status} ) | cat >{output}"
+        kept = f'{run} && cat {output} && exit "$(cat {status})"'
         command = f"{command[: span.start]} (set +e; {kept}) {command[span.stop :]}"
     return f"convoy_home=~; {command}"  # the finder may change HOME
 

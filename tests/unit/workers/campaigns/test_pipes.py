@@ -18,11 +18,15 @@ from codeconvoy.workers.campaigns.shell import (
     shell_script,
 )
 
+KEPT = (0, 0)
+"""The statuses of the pipe that keeps a tool's output."""
 TOOLS = """
 lint() { echo 'a.py:1: E1 long'; echo 'b.py:2: E2 unused'; echo 'Found 2 errors.'; return 1; }
 tsc() { echo "${1:-a.ts(1,7): error TS2304: Cannot find name x.}"; return 2; }
 rare() { lint; return 3; }
 mypy() { echo 'a.py: error: Duplicate module'; return 2; }
+make() { echo "$1"; echo "make: *** [Makefile:2: lint] Error ${2:-1}"; return 2; }
+cargo() { lint; echo 'error: could not compile `a` (lib)'; return 101; }
 """
 
 
@@ -47,7 +51,7 @@ def run(tmp_path):
 
 
 def listed(run):
-    return read_listing(run, {"a.py", "b.py", "a.ts", "tsconfig.json"})
+    return read_listing(run, {"a.py", "b.py", "a.ts", "tsconfig.json", "Makefile"})
 
 
 @pytest.mark.parametrize(
@@ -55,14 +59,15 @@ def listed(run):
     [
         ("cd / && pwd 2>&1 | cat; pwd", [(0, 0)]),
         ("echo 'a | b' \"c | d\" e\\|f || echo no # it's | not", []),
-        ("set -e; false | cat; echo $?; (exit 3) | cat; false; echo on", [(1, 0), (3, 0)]),
+        ("set -e; false | cat; echo $?; (exit 3) | cat; false; echo on", [KEPT, (1, 0), (3, 0)]),
         ("for x in a b; do echo $x | grep a; echo $?; done", [(0, 0), (0, 1)]),
-        ("(cd / && (exit 2) | cat); f() { (exit 3) | cat; echo $?; }; f", [(2, 0), (3, 0)]),
-        ("set -eu; x=$(false | cat); (trap 'echo own' EXIT; exit 4) || echo $?", [(1, 0)]),
+        ("(cd / && (exit 2) | cat); f() { (exit 3) | cat; echo $?; }; f", [KEPT, (2, 0), (3, 0)]),
+        ("set -eu; x=$(false | cat); (trap 'echo own' EXIT; exit 4) || echo $?", [KEPT, (1, 0)]),
         (r"echo *.{js,ts} 'a\nb' | cat", [(0, 0)]),
         ("X=1 printenv X \\\n | sort; ! false | sort; { false; } | sort", [(0, 0), (1, 0)]),
-        ("if false | grep a; then :; fi", [(1, 1)]),
+        ("if false | grep a; then :; fi", [KEPT, (1, 1)]),
         ("for x in a; do echo $x; done | sort; set -- b; HOME=$HOME/.; expr $1 | sort", [(0, 0)]),
+        ("(seq 2; seq 1 >/dev/stderr) 2>&1 | sort", [(0, 0)]),
         ("case a in a|b) false | sort;; esac", [(1, 0)]),
         ("cat <<END | sort\nb | c\na\nEND", [(0, 0)]),
     ],
@@ -94,6 +99,10 @@ def test_the_shell_reports_its_pipes_and_changes_neither_output_nor_status(run, 
         "(echo 'a.py:1:1: invalid-syntax: in a fixture'; exit 1) | grep E3",
         "(rare 2>&1 || true) | grep E3",
         "true | grep E3",
+        "lint | { grep E3 || true; }",
+        "make 'Would reformat: a.py' | grep b.py",
+        "make 'ERROR: /checkout/a.py Imports are incorrectly sorted' | grep b.py",
+        "make 'Error: Unsupported argument\n  on main.tf line 3' | grep E3",
         "git grep --no-index -n x -- '*.py' | grep -v tests | sort",
         "echo 'fatal: only text' | grep E3",
         "(mypy 2>&1 || true) | grep E3",
@@ -122,6 +131,14 @@ def test_a_filter_without_a_match_proves_zero(run, command):
         ("(echo 'no such option' >&2; exit 1) 2>&1 | grep E1", "no such option"),
         ("(lint; echo 'panic: nil'; exit 1) | grep E3", "crashed"),
         ("rare | grep E1", "status 3"),
+        ("false | (grep E1 || true)", "`false` failed"),
+        ("false | { LC_ALL=C grep E1 || true; }", "`false` failed"),
+        ("make 'no such option' | grep E1", "named no problem"),
+        ("make 'absent a.py' 127 | grep E1", "named no problem"),
+        ("make 'lint a.py\nUsage: lint' | grep E1", "named no problem"),
+        ("make '> lint a.py' | grep E1", "named no problem"),
+        ("make 'error: no settings\n  in tsconfig.json' | grep E1", "named no problem"),
+        ("cargo clippy -- -D warnings | grep E1", "Leave out `-D warnings`"),
         ("(exit 2) | sort; true", "statuses 2 . 0"),
         ("absent 2>/dev/null | grep E1 || true", "statuses 127"),
         ("absent 2>/dev/null | cat; lint", "statuses 127"),

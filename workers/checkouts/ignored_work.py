@@ -64,6 +64,7 @@ class IgnoredFile(NamedTuple):
     path: str
     is_work: bool
     """Whether the file seems to belong to the change: it is a source file, or an edit refers to it."""
+    may_be_output: bool = False
 
 
 def paths_in_step(step: str, directory: str) -> Iterator[str]:
@@ -82,7 +83,7 @@ def find_ignored(work: CheckoutFiles, collected: Collected, step_paths: Collecti
         search = _Search(work, collected, directory, generated)
         found = {file.path: file for path in collected.ignored for file in search.find_at(path)}
         for path in search.find_among_output(frozenset(collected.ignored), step_paths):
-            found.setdefault(path, IgnoredFile(path, is_work=False))
+            found.setdefault(path, IgnoredFile(path, is_work=False, may_be_output=True))
         return sorted(found.values())
 
 

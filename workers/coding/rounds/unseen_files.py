@@ -64,19 +64,28 @@ class UnseenFiles:
                 return edits[path].after is not None
             return path in checkout.tree.files
 
-        ignored_files = sorted(checkout.find_ignored(collected), key=lambda file: not file.is_work)[
-            :MAX_IGNORED_FILES
-        ]
+        found = {file.path: file for file in checkout.find_ignored(collected)}
+        earlier = {file.path: file for file in self._earlier_ignored if not is_in_project(file.path)}
+        by_priority = dict.fromkeys(
+            (
+                *(path for path, file in found.items() if file.is_work),
+                *(path for path, file in found.items() if not file.may_be_output),
+                *earlier,
+                *found,
+            )
+        )
         kept = dict[str, LeftOut]()
         room = MAX_IGNORED_BYTES
-        for ignored_file in ignored_files:  # one by one, so that the agent's work gets room first
-            (file,) = left_out_patches(checkout, {ignored_file.path: IGNORED}, room)
-            kept[file.path] = file
-            room -= len(file.patch)
-        for file in self._earlier_ignored:
-            if len(kept) < MAX_IGNORED_FILES and not (file.path in kept or is_in_project(file.path)):
-                kept[file.path] = file if len(file.patch) <= room else replace(file, patch=b"")
-                room -= len(kept[file.path].patch)
+        for path in list(by_priority)[:MAX_IGNORED_FILES]:
+            if path in found:
+                (file,) = left_out_patches(checkout, {path: IGNORED}, room)
+            elif len(earlier[path].patch) <= room:
+                file = earlier[path]
+            else:
+                file = replace(earlier[path], patch=b"")
+            if file.path not in kept:  # its stored name may differ from its path
+                kept[file.path] = file
+                room -= len(file.patch)
         self.ignored = tuple(kept.values())
         new = {*self._earlier_new, *(edit.path for edit in collected.edits if edit.before is None)}
         new_files = sorted(filter(is_in_project, new))[:MAX_EDITS]

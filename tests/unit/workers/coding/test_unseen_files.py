@@ -159,6 +159,17 @@ def test_a_file_in_an_output_folder_is_kept_if_a_step_of_the_agent_names_it(roun
     assert all(rounds.kept.values())
 
 
+@pytest.mark.parametrize("is_earlier", [False, True])
+def test_possible_output_takes_no_room_from_other_ignored_files(rounds, monkeypatch, is_earlier):
+    monkeypatch.setattr(unseen_files, "MAX_IGNORED_FILES", 2)
+    script = "w prices.dat"
+    if is_earlier:
+        rounds.play(f"{script}; {EDIT}")
+        script = "rm -f prices.dat"
+    rounds.play(f"{script}; w build/api1.md build/api2.md b.txt")
+    assert list(rounds.kept) == ["prices.dat", "build/api1.md"]
+
+
 def test_other_ignored_files_are_listed_without_a_turn(rounds):
     result = rounds.play("w .env old.dat tests/sample.log; echo '\"sample.log\"' > a.py")
     assert result.ignored_files == (".env", "old.dat", "tests/sample.log")

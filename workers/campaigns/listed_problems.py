@@ -111,6 +111,8 @@ _WORDED_PLACE = re.compile(r'\w\.[A-Za-z]\w*"?,? line \d|^ERROR:? \S+\.pyi?\b')
 """Matches a problem of a tool such as Terraform, unittest or isort."""
 _SCRIPT_BANNER = re.compile(r"^> .*", re.MULTILINE)
 _NOT_RUN = re.compile(r"^(?:[Uu]sage: |\w*make\S*: \*\*\* .* Error 12[67]$)", re.MULTILINE)
+_OWN_SCRIPT = re.compile(r"(?:ba)?sh |\S+\.sh\b|(?:\./)?(?:bin|scripts?|tools)/|\./[\w.-]+(?:\s|$)")
+"""Matches a project's script. It may end with a search, which fails silently if it finds nothing."""
 _DENIED_WARNINGS = re.compile(r"(?:-D ?|--deny[ =])warnings\b")
 _SYNTAX_ERROR = re.compile(
     r"(?:error )?Parsing error|invalid-syntax|E999 |E0001: "
@@ -346,7 +348,8 @@ def _require_finished_tool(
     reason = f"`{tool.command}` failed with status {tool.status}"
     if tool.status > highest:
         raise UnreadableFinder(reason + _quote(output), _OWN_PIPE)
-    if not _names_problem(output, files):
+    is_empty_search = tool.status == 1 and not output.strip() and _OWN_SCRIPT.match(tool.command)
+    if not (is_empty_search or _names_problem(output, files)):
         remedy = "Correct it. If that is how it reports no match, write `(TOOL || true) | …`"
         raise UnreadableFinder(f"{reason} and named no problem{_quote(output)}", remedy)
 

@@ -75,10 +75,11 @@ your own shell.
 can't pass here, and list them in `not_covered`.
 * The check must exit with an error if any test runner does, also before a pipe or a converter: \
 `RUNNER > /tmp/out; status=$?; CONVERTER < /tmp/out; exit $status`.
-* The check must leave no file that git does not ignore, or other agents would commit it. `prepare` may, \
-but only if no variable can replace the file. The name {REPORT_FILE} is ignored in any folder. For other \
+* The check must leave no file that git does not ignore, or other agents would commit it. Prefer \
+variables to a file such as `.env`; if the project needs the file, create it in `prepare`. \
+The name {REPORT_FILE} is ignored in any folder. For other \
 output, use /tmp, or a new folder in which `prepare` writes `*` to a `.gitignore`.
-* Install only packages from languages' registries. There is no Docker. If the machine lacks a compiler, \
+* Install only packages from languages' registries. Docker can't run. If the machine lacks a compiler, \
 runtime, server or browser, don't download or imitate it: list it in `missing_programs`.
 * After a failed trial, ~/{LOG_FILE} has the whole output of its commands.
 * Both commands run many times in each job, so keep them quick. Run each test once, on one database, \

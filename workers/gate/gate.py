@@ -261,7 +261,9 @@ class Gate:
     def _suspect_runner(self, head: WorkspaceView, run: CheckRun) -> None:
         """Let another runner try before the head counts as red, unless that failure was to be expected."""
         settings = _settings(head)
-        has_turned_red = has_ever_passed(head) and head.gate.red is None
+        # If these very files have passed, a sick runner may have recorded the failure while it was alone.
+        is_known_red = head.gate.red is not None and head.gate.green != head.changes
+        has_turned_red = has_ever_passed(head) and not is_known_red
         lacks_report = bool(settings.check_report) and run.junit is None
         if not (has_turned_red or lacks_report or run.status is CheckOutcome.NOT_STARTED):
             return

@@ -86,3 +86,17 @@ def test_a_last_check_leaves_a_runner_without_its_tool(status, control_outcome):
     with relocatable(Relocation([failed], on_success=reported.append)):
         assert world.last_check(control, is_fresh=True).passed
     assert reported == [failed]
+
+
+def test_a_runner_that_appears_later_tries_a_head_that_has_passed_and_then_failed():
+    world = GateWorld({"a": b""})
+    world.queue("t", {"a": b"fine"})
+    world.interfere = lack_tool
+    alone_at_first = Relocation(other_workers=lambda: [] if world.state.red is None else ["other"])
+    with relocatable(alone_at_first), pytest.raises(Relocated):
+        world.drain()
+
+    world.interfere = None
+    with relocatable(Relocation([FailedTry("first", "host", alone_at_first.suspicion.step, 1)])):
+        world.drain()
+    assert (world.blamed(), world.state.green, world.state.red) == (set(), 1, None)

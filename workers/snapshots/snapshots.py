@@ -21,6 +21,7 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.git_hosts import host_part
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
+from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.git.attributes import FILE_NAME
 from codeconvoy.workers.git.contents import changed_since, open_with, read_blob
 from codeconvoy.workers.git.file_reader import FileReader
@@ -98,6 +99,10 @@ class SnapshotTree:
     @property
     def attribute_files(self) -> list[str]:
         return attribute_files(self.files.select(_may_hold_attributes))
+
+    @property
+    def project_files(self) -> ProjectFiles:
+        return ProjectFiles(self.files, lambda path: self.contents.read(self.files[path].blob))
 
     @cached_property
     def conversions(self) -> Conversions:

@@ -34,11 +34,8 @@ _NAMES_SHOWN = 20
 
 
 def files_of(tree: SnapshotTree) -> ProjectFiles:
-    return ProjectFiles(
-        tree.files,
-        lambda path: tree.contents.read(tree.files[path].blob),
-        lambda name: bool(shutil.which(name)),
-    )
+    """Return the files of a tree, for commands that may use only the programs of this machine."""
+    return replace(tree.project_files, is_installed=lambda name: bool(shutil.which(name)))
 
 
 def detect_defaults(files: ProjectFiles, directory: str, warn: Warn) -> JobDefaults:

@@ -62,7 +62,7 @@ class AgentOffer:
         if (running := _open_setup(spec)) and running.spec and running.spec.setup:
             commit = open_source(spec.repository, spec.ref, load_settings().cache).commit
             budget = describe_budget(running.spec.budget.usd)
-            print_note(f"Job {running.job_id[:SHORT_ID]} looks for them already, {budget}")
+            print_note(f"Job {running.job_id[:SHORT_ID]} is already setting this project up, {budget}")
             setup, tried_commit = _watch(running.spec, running.job_id)
             has_seen_file = self.replaced in (None, ProjectSettings(), running.spec.setup.replaced)
             if tried_commit == commit and has_seen_file:

@@ -13,7 +13,6 @@ from codeconvoy.workers.checks.hooks.managers import MANAGERS
 from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS
 from codeconvoy.workers.checks.runs.outcome import Prerequisite
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.sandbox.services.ready_made import preset_of
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
@@ -26,7 +25,7 @@ def with_services_and_hooks(
     The services and the hook command that are chosen already stay as they are.
     With `trial`, a service that can't start is left out: the tests may not need it.
     """
-    files = ProjectFiles(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
+    files = tree.project_files
     services, notes = detect_services(files, directory)
     taken = {*chosen.services, *(preset_of(name, service) for name, service in chosen.services.items())}
     services = {name: service for name, service in services.items() if name not in taken}

@@ -51,7 +51,7 @@ class DetectedSetup(NamedTuple):
     def shortfall(self) -> str:
         return shortfall_of(self.setup.settings, self.result) or "\n".join(self.warnings)
 
-    def fault(self, gap: str) -> str:
+    def note_for_agent(self, gap: str) -> str:
         """Return what an agent is told. If that is nothing, its job first gives these commands more time."""
         result = self.result
         is_only_slow = result.timed_out and not self.warnings

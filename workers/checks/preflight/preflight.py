@@ -25,7 +25,6 @@ from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.ecosystems.catalog import find_watcher
 from codeconvoy.workers.ecosystems.failures import Fault, find_symptom
-from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, describe_missing
 
@@ -94,8 +93,7 @@ async def explain_preflight(
 
 def refuse_watcher(setup: CheckSetup, tree: SnapshotTree) -> Checked | None:
     """Return the result for a check that would wait for edits; None for any other."""
-    files = ProjectFiles(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
-    project = files.inside(setup.directory)
+    project = tree.project_files.inside(setup.directory)
     for command in check_commands(setup.check).values():
         if watcher := find_watcher(command, project):
             runner, option = watcher

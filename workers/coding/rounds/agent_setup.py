@@ -37,7 +37,6 @@ from codeconvoy.workers.coding.turns.launch import agent_limits, connect_agent, 
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.transcript import Transcript
 from codeconvoy.workers.coding.wording.first_message import Briefing, Network
-from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
@@ -214,11 +213,7 @@ class AgentRuns:
         network = Network.REGISTRIES if sandbox.policy.agent_downloads else Network.NONE
         if tools.program.has_internet or not sandbox.is_isolated:
             network = Network.INTERNET
-        folder = f"{task.directory}/" if task.directory else ""
-        files = ProjectFiles(
-            {path.removeprefix(folder) for path in tree.files if path.startswith(folder)},
-            lambda path: tree.contents.read(tree.files[folder + path].blob),
-        )
+        files = tree.project_files.inside(task.directory)
         view = await tools.workspaces.view(task.workspace)
         jobs = await read_jobs(tools.jobs, tools.activities, task) if tools.jobs else []
         base = view.base if view else None

@@ -36,7 +36,6 @@ from codeconvoy.workers.coding.wording.settings_format import (
     refusal_message,
     settings_message,
 )
-from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.ecosystems.repository import UNKNOWN_COMMANDS, detect_layout
 from codeconvoy.workers.runtime.projection.job_search import earlier_setup
 from codeconvoy.workers.sandbox.directory import Directory
@@ -182,9 +181,8 @@ class _SettingsSearch:
 
 def _projects_in(tree: SnapshotTree, directory: str) -> tuple[str, ...]:
     """Return the names of a folder's projects that may have tests."""
-    files = ProjectFiles(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
     try:
-        layout = detect_layout(files.inside(directory))
+        layout = detect_layout(tree.project_files.inside(directory))
     except BadInput:
         return ()
     tested = (str(project) for project in layout.projects if project.kind.check)

@@ -156,7 +156,7 @@ def init(
     detected = setup_trial.run(projects)
     gap = detection_gap(layout, files_of(tree), start.directory, common.services)
     if (shortfall := detected.shortfall or gap) and offer.is_taken(shortfall):
-        write_tried(old_file, detected.defaults, offer.run(detected.defaults, detected.fault(gap)))
+        write_tried(old_file, detected.defaults, offer.run(detected.defaults, detected.note_for_agent(gap)))
     else:
         write_detected(old_file, setup_trial, detected, advises_agent=COMMAND_FLAGS.isdisjoint(flags))
 

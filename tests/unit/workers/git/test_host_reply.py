@@ -3,7 +3,7 @@
 import os
 import socketserver
 from contextlib import contextmanager
-from threading import Thread
+from threading import Event, Thread
 
 import pytest
 
@@ -16,6 +16,7 @@ from codeconvoy.workers.git.push import push, push_arguments
 from codeconvoy.workers.git.source import open_source, remote_refs_of
 from codeconvoy.workers.git.transfer import GitServer
 from tests.support.samples.git_repos import repository
+from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.extended
 
@@ -109,6 +110,22 @@ def test_silence_in_the_middle_of_a_transfer_is_an_outage(clone, monkeypatch):
         for arguments in transfers(url):
             with pytest.raises(NoAnswer, match="was silent"):
                 git(clone, arguments, deadline=20)
+
+
+def test_a_push_ends_if_the_server_stalls_after_asking_for_a_login(clone, monkeypatch):
+    monkeypatch.setattr(run_program, "WATCH_SECONDS", 0.05)
+    monkeypatch.setattr(silence, "SILENT_SECONDS", 0.2)
+    has_ended = Event()
+
+    def answer(request):
+        if b"Authorization" in request:
+            has_ended.wait(WAIT_SECONDS)
+        return b'HTTP/1.0 401 No\r\nWWW-Authenticate: Basic realm="git"\r\nContent-Length: 0\r\n\r\n'
+
+    with host("http", answer) as url:
+        with pytest.raises(NoAnswer, match="was silent"):
+            git(clone, transfers(url.replace("://", "://bot:expired@"))[1], deadline=20)
+        has_ended.set()
 
 
 def test_a_process_that_reads_is_not_silent(monkeypatch):

@@ -11,8 +11,7 @@ from codeconvoy.orchestrator import client
 from codeconvoy.orchestrator.actions.take_over import Opened
 from codeconvoy.orchestrator.client import AsyncClient, JobOptions
 from codeconvoy.orchestrator.views.history.history import Causes
-from tests.reference.commands import root_context
-from tests.reference.json_output import member_meanings
+from tests.reference.json_output import json_link, member_meanings
 from tests.reference.markdown import code_list, table
 from tests.support.avro_schemas import field_docs
 
@@ -30,20 +29,18 @@ def paragraphs():
             yield ast.get_docstring(node)
     yield "## `JobOptions`"
     yield inspect.getdoc(JobOptions)
-    yield "The reference of [`convoy run`](commands.md#convoy-run) has more on each option."
-    yield table(("keyword", "type", "meaning"), _option_rows())
+    yield "[`convoy run`](commands.md#convoy-run) explains each one: `task_budget` is its `--task-budget`."
+    yield _table_by_type("keywords", JobOptions)
     exported = [getattr(client, name) for name in client.__all__]
     yield "## Results"
     for cls in (*filter(dataclasses.is_dataclass, exported), Opened, Causes):
         yield f"### `{cls.__name__}`"
         yield inspect.getdoc(cls)
-        yield table(("attribute", "type", "meaning"), _attribute_rows(cls))
+        yield from _attributes(cls)
     for cls in (cls for cls in exported if isinstance(cls, enum.EnumType)):
         yield f"### `{cls.__name__}`"
         yield f"{inspect.getdoc(cls)} The members are strings."
-        meanings = member_meanings(cls)
-        rows = ((f"`{member.name}`", f"`{member.value}`", meanings[member.value]) for member in cls)
-        yield table(("member", "value", "meaning"), rows)
+        yield _members(cls)
     yield "## Errors"
     errors = sorted((cls for cls in exported if issubclass(cls, Exception)), key=lambda cls: len(cls.__mro__))
     yield table(("class", "meaning", "attributes"), map(_error_row, errors))
@@ -74,12 +71,30 @@ def _type_cell(node):
     return code_list(_annotation(node).split(" | "))
 
 
-def _option_rows():
-    options = root_context().command.commands["run"].params
-    helps = {flag[2:].replace("-", "_"): option.help for option in options for flag in option.opts}
-    for node in _definition(JobOptions).body:
-        if isinstance(node, ast.AnnAssign):
-            yield f"`{node.target.id}`", _type_cell(node.annotation), helps[node.target.id]
+def _attributes(cls):
+    if link := json_link(cls):
+        yield f"Its attributes mean the same as the keys of {link} in JSON."
+        yield _table_by_type("attributes", cls)
+    else:
+        yield table(("attribute", "type", "meaning"), _attribute_rows(cls))
+
+
+def _members(cls):
+    if link := json_link(cls):
+        assert all(member.value == member.name.lower() for member in cls)
+        names = code_list((member.name for member in cls), "and")
+        return f"They are {names}. Each value is the name in lower case, and {link} explains it."
+    meanings = member_meanings(cls)
+    rows = ((f"`{member.name}`", f"`{member.value}`", meanings[member.value]) for member in cls)
+    return table(("member", "value", "meaning"), rows)
+
+
+def _table_by_type(header, cls):
+    """Return only the names and types of a class whose meanings are on another page."""
+    by_type = {}
+    for name, type_cell, _ in _attribute_rows(cls):
+        by_type.setdefault(type_cell, []).append(name)
+    return table((header, "type"), ((", ".join(names), type_cell) for type_cell, names in by_type.items()))
 
 
 def _attribute_rows(cls):

@@ -1,7 +1,11 @@
-"""Turns the help of every command into Markdown."""
+"""Turns the help of every command into Markdown.
+
+An argument or option that is equal in several commands is explained once, and the others link to it.
+"""
 
 import inspect
 import re
+from dataclasses import dataclass, field
 from enum import Enum
 
 import typer.main
@@ -9,11 +13,36 @@ import typer.main
 from codeconvoy.orchestrator import merge_command
 from codeconvoy.orchestrator.ui.cli import make_app
 from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS, HelpSection
-from tests.reference.markdown import code_list, heading_link, table
+from tests.reference.markdown import code_list, heading_link, table, word_list
 
 ONE_TABLE = 15
 """A command with more options has a table for each group of them."""
+COMMON_TITLE = "Common arguments and options"
+COMMON = ("JOB", "TASK", "JOB|TASK", "--output", "--verbose", "--yes")
+"""These belong to no command in particular. Each has the meaning of its first use."""
 _INDENTED_CODE = re.compile(r"^    \S.*(?:\n+    \S.*)*", re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class Parameter:
+    kind: str
+    """`argument` or `option`."""
+    name: str
+    spellings: str
+    meaning: str
+    panel: str | None = field(default=None, compare=False)
+
+
+@dataclass(frozen=True)
+class Command:
+    name: str
+    argument_usages: list[str]
+    description: str
+    parameters: list[Parameter]
+
+    @property
+    def title(self):
+        return f"`{self.name}`"
 
 
 def root_context():
@@ -30,22 +59,77 @@ def leaf_commands(name, command):
         yield from leaf_commands(f"{name} {word}", subcommand)
 
 
+# The page
+
+
 def paragraphs():
     context = root_context()
     sections = {section: [] for section in HelpSection}
     for word, entry in COMMANDS.items():
-        sections[entry.section] += leaf_commands(f"convoy {word}", context.command.commands[word])
+        for name, command in leaf_commands(f"convoy {word}", context.command.commands[word]):
+            sections[entry.section].append(_merge() if word == "merge" else _command(name, command, context))
+    explained_in = _explaining_titles([command for commands in sections.values() for command in commands])
+    yield table(("subject", "commands"), (_index_row(*section) for section in sections.items()))
     yield "These options come in place of a command:"
-    yield table(("option", "meaning"), map(_option_row, context.command.params))
+    yield _table("option", map(_option, context.command.params))
+    yield f"## {COMMON_TITLE}"
+    yield "A command takes one of these only if its section links to it."
+    yield from _tables([parameter for parameter, title in explained_in.items() if title == COMMON_TITLE])
     for section, commands in sections.items():
         yield f"## {section}"
-        summaries = (
-            (heading_link(f"`{name}`"), command.help.partition("\n\n")[0]) for name, command in commands
-        )
-        yield table(("command", "purpose"), summaries)
-        for name, command in commands:
-            yield f"### `{name}`"
-            yield from _merge() if name == "convoy merge" else _command(name, command, context)
+        for command in commands:
+            yield from _section(command, explained_in)
+
+
+def _index_row(section, commands):
+    links = (heading_link(command.title, command.title.replace("convoy ", "")) for command in commands)
+    return section, ", ".join(links)
+
+
+def _explaining_titles(commands):
+    """Return the section that explains each parameter: the common one, `convoy run`, or its first command."""
+    titles = {}
+    for command in sorted(commands, key=lambda command: command.name != "convoy run"):
+        for parameter in command.parameters:
+            titles.setdefault(parameter, command.title)
+    for name in COMMON:
+        first = next(parameter for parameter in titles if parameter.name == name)
+        titles[first] = COMMON_TITLE
+    return titles
+
+
+def _section(command, explained_in):
+    yield f"### {command.title}"
+    options = ["[OPTIONS]"] if any(parameter.kind == "option" for parameter in command.parameters) else []
+    yield f"```text\n{' '.join((command.name, *options, *command.argument_usages))}\n```"
+    yield command.description
+    own = [parameter for parameter in command.parameters if explained_in[parameter] == command.title]
+    yield from _tables(own)
+    links = [
+        heading_link(explained_in[parameter], f"`{parameter.name}`")
+        for parameter in command.parameters
+        if parameter not in own
+    ]
+    if links:
+        yield f"The command {'also takes' if own else 'takes'} {word_list(links, 'and')}."
+
+
+def _tables(parameters):
+    yield _table("argument", (parameter for parameter in parameters if parameter.kind == "argument"))
+    options = [parameter for parameter in parameters if parameter.kind == "option"]
+    if len(options) <= ONE_TABLE:
+        yield _table("option", options)
+        return
+    for panel in dict.fromkeys(option.panel for option in options):
+        yield f"**{panel or 'Other options'}**"
+        yield _table("option", (option for option in options if option.panel == panel))
+
+
+def _table(kind, parameters):
+    return table((kind, "meaning"), ((parameter.spellings, parameter.meaning) for parameter in parameters))
+
+
+# Reading the parsers
 
 
 def _command(name, command, context):
@@ -53,29 +137,22 @@ def _command(name, command, context):
     arguments = [parameter for parameter in shown if parameter.param_type_name == "argument"]
     options = [parameter for parameter in shown if parameter not in arguments]
     usages = [argument.get_usage_pieces(context)[0] for argument in arguments]
-    yield _usage(name, *(["[OPTIONS]"] if options else []), *usages)
-    yield inspect.cleandoc(command.help)
-    names = (code_list(re.split(r" ?\| ?", re.sub(r"[][…]", "", usage))) for usage in usages)
-    yield table(("argument", "meaning"), zip(names, map(_meaning, arguments), strict=True))
-    if len(options) <= ONE_TABLE:
-        yield table(("option", "meaning"), map(_option_row, options))
-        return
-    for panel in dict.fromkeys(option.rich_help_panel for option in options):
-        yield f"**{panel or 'Other options'}**"
-        rows = (_option_row(option) for option in options if option.rich_help_panel == panel)
-        yield table(("option", "meaning"), rows)
+    parameters = [*map(_argument, usages, map(_meaning, arguments)), *map(_option, options)]
+    return Command(name, usages, inspect.cleandoc(command.help), parameters)
 
 
-def _usage(*words):
-    return f"```text\n{' '.join(words)}\n```"
+def _argument(usage, meaning):
+    name = re.sub(r"[][… ]", "", usage)
+    return Parameter("argument", name, code_list(name.split("|")), meaning)
 
 
-def _option_row(option):
+def _option(option):
     flags = [*sorted(option.opts, key=len), *option.secondary_opts]
     value, *alternatives = (option.metavar or "").split("|")
     *others, last = flags
     spellings = (*(f"`{flag}`" for flag in others), code_list((f"{last} {value}".strip(), *alternatives)))
-    return ", ".join(spellings), _meaning(option)
+    name = max(option.opts, key=len)
+    return Parameter("option", name, ", ".join(spellings), _meaning(option), option.rich_help_panel)
 
 
 def _meaning(parameter):
@@ -88,16 +165,20 @@ def _merge():
     """`convoy merge` has a parser of its own, which loads faster."""
     parser = merge_command.make_parser()
     actions = [action for action in parser._actions if action.dest != "help"]
-    arguments = {action.dest.upper(): action.help for action in actions if not action.option_strings}
-    options = {
-        action.option_strings[0] + ("" if action.nargs == 0 else f" {action.dest.upper()}"): action.help
-        for action in actions
-        if action.option_strings
-    }
-    yield _usage("convoy merge [OPTIONS]", *arguments)
-    yield _INDENTED_CODE.sub(_fenced, parser.description.strip())
-    for header, meanings in (("argument", arguments), ("option", options)):
-        yield table((header, "meaning"), ((f"`{name}`", meaning) for name, meaning in meanings.items()))
+    arguments = [
+        _argument(action.dest.upper(), action.help) for action in actions if not action.option_strings
+    ]
+    options = [_merge_option(action) for action in actions if action.option_strings]
+    description = _INDENTED_CODE.sub(_fenced, parser.description.strip())
+    return Command(
+        "convoy merge", [argument.name for argument in arguments], description, arguments + options
+    )
+
+
+def _merge_option(action):
+    flag = action.option_strings[0]
+    value = "" if action.nargs == 0 else f" {action.dest.upper()}"
+    return Parameter("option", flag, f"`{flag}{value}`", action.help)
 
 
 def _fenced(code):

@@ -2,6 +2,7 @@
 
 A shape with a `source` is a class that the product prints as it is. Its keys and types are read from that
 class, and so is each meaning that is not given here. The other shapes describe dicts that a command builds.
+A key that equals one of `CommonKeys` or of its shape's base is linked, and gets no row of its own.
 tests/e2e/test_json_output.py compares all of them with real output.
 """
 
@@ -45,13 +46,30 @@ SHAPES = []
 class Shape:
     """A JSON object, or an enum. Each attribute is a key: its annotation the type, its value the meaning."""
 
-    def __init_subclass__(cls, source=None):
+    def __init_subclass__(cls, source=None, values_only=False):
+        """`values_only` is for an enum whose values another page explains."""
         cls.source_class = source
+        cls.values_only = values_only
         SHAPES.append(cls)
 
 
 Encoding = Literal["utf-8", "base64"]
 Undone = Literal["undone", "partly undone"]
+
+
+class CommonKeys(Shape):
+    """Keys that many objects share. An object has only those that its section names."""
+
+    job_id: str = "The job's id."
+    task_id: str = "The task's id."
+    round: int = "The round of the task."
+    group: str = "The group's name."
+    target: str = "The path or URL of a group's target."
+    repository: str = "The path or URL of the repository."
+    workspace: str = "The name of the workspace."
+    path: str = "The file."
+    diff: str = "The changes as `git diff` prints them."
+    encoding: Encoding = "The encoding of the object's `diff` or `content`."
 
 
 # Jobs
@@ -60,14 +78,14 @@ Undone = Literal["undone", "partly undone"]
 class Job(Shape):
     """A job at one moment."""
 
-    job_id: str = "The job's id."
+    job_id: str = CommonKeys.job_id
     status: JobStatus = "Whether the job is running, or how it has ended."
     undone: UndoneWork | None = "The work that `convoy undo` has taken back, if any."
     ended: bool = "Whether the status is final."
     reason: str = "Why the job has ended with this status."
     goal: str = "The goal of the whole job; empty if only its tasks have goals."
-    repository: str = "The path or URL of the repository."
-    workspace: str = "The name of the workspace."
+    repository: str = CommonKeys.repository
+    workspace: str = CommonKeys.workspace
     directory: str = "The folder in which agents, `prepare` and the check start; empty for the root."
     preflight: CheckResult | None = "The trial of `prepare` and the check before any agent started."
     last_check: CheckResult | None = "The latest check at the job's end. The gate's runs are not included."
@@ -117,7 +135,7 @@ class Job(Shape):
 
 
 class WatchedJob(Job):
-    """A job that a command follows. A line is printed after each update, and the last one has the result."""
+    """A job that a command follows."""
 
     gate: Gate | None = "The state of the gate; null if the job has none."
 
@@ -166,7 +184,7 @@ class CheckResult(Shape, source=results.Checked):
 class PrepareRun(Shape, source=state.PrepareRun):
     number = "The number of the run within the job, from 1."
     task_id = "The task for which it ran."
-    round = "The round of that task."
+    round = CommonKeys.round
 
 
 class CheckCounts(Shape, source=project_setup.CheckCounts):
@@ -180,7 +198,7 @@ class CheckCounts(Shape, source=project_setup.CheckCounts):
 class SkippedFile(Shape):
     """A file that a job names but can't edit."""
 
-    path: str = "The file."
+    path: str = CommonKeys.path
     reason: str = "Why it can't be edited."
 
 
@@ -188,7 +206,7 @@ class IgnoredFile(Shape):
     """A file that an agent has written and git ignores. It is in the task's draft, but not on the branch."""
 
     task_id: str = "The task whose draft has the file."
-    path: str = "The file."
+    path: str = CommonKeys.path
 
 
 class TestCounts(Shape, source=KeptTests):
@@ -199,7 +217,7 @@ class TestCounts(Shape, source=KeptTests):
 class Overlap(Shape, source=results.Overlap):
     """A change that landed while an agent worked, and that the agent's version of a file lacked."""
 
-    path = "The file."
+    path = CommonKeys.path
     change = "The number of the change that was missing."
     is_undone = "True if the agent removed the work despite a notice; false if it was merged back in."
 
@@ -219,7 +237,7 @@ class Trouble(Shape, source=waiting.RoleTrouble):
 class Answer(Shape):
     """The final message of a coding agent that has answered its goal, or explains why it edited nothing."""
 
-    task_id: str = "The task."
+    task_id: str = CommonKeys.task_id
     goal: str = "The task's goal."
     answer: str = "The message."
 
@@ -243,7 +261,7 @@ class OpenQuestion(Shape):
 
 
 class Decision(Shape, source=decisions.OpenDecision):
-    job_id = "The job."
+    job_id = CommonKeys.job_id
     path = "The file, if the vote is about one file."
     goal = "The author's goal."
     ballots = "The reviewers' votes."
@@ -377,9 +395,9 @@ class Gate(Shape):
 
 
 class QueuedProposal(Shape, source=workspace_state.QueueEntry):
-    job_id = "The job."
-    task_id = "The task."
-    round = "The round of the task."
+    job_id = CommonKeys.job_id
+    task_id = CommonKeys.task_id
+    round = CommonKeys.round
     since = "The time at which it was proposed."
 
 
@@ -446,8 +464,8 @@ class Miscount(Shape, source=progress.Miscount):
 class SubmittedJob(Shape):
     """A job that has been handed to the fleet."""
 
-    job_id: str = "The job's id."
-    workspace: str = "The name of the workspace."
+    job_id: str = CommonKeys.job_id
+    workspace: str = CommonKeys.workspace
     workspace_is_final: bool = "False if the fleet may still choose another workspace."
     tasks: int = "The number of tasks; 0 if a planner or a finder is still to make them."
 
@@ -455,9 +473,9 @@ class SubmittedJob(Shape):
 class Preview(Shape):
     """The work that a job would do."""
 
-    repository: str = "The path or URL of the repository."
+    repository: str = CommonKeys.repository
     commit: str = "The commit that the job's `ref` points to."
-    workspace: str = "The name of the workspace."
+    workspace: str = CommonKeys.workspace
     files: list[str] = "The files that the job selects."
     absent: list[str] = "The named files that don't exist yet, and may be created."
     skipped: list[SkippedFile] = "The files that the job names but can't edit."
@@ -468,9 +486,9 @@ class Preview(Shape):
 class CampaignPreview(Shape):
     """The problems that a campaign would work on."""
 
-    repository: str = "The path or URL of the repository."
+    repository: str = CommonKeys.repository
     commit: str = "The commit that the job's `ref` points to."
-    workspace: str = "The name of the workspace."
+    workspace: str = CommonKeys.workspace
     problems: list[Problem] = "All problems that the finder lists."
     accepted: int = "The number of further problems that users have accepted."
     is_partial: bool = "Whether the finder has stopped early, so that there may be more problems."
@@ -511,7 +529,7 @@ class FleetStatus(Shape):
 class BranchResult(Shape):
     """The result of one of your branches."""
 
-    repository: str = "The path or URL of the repository."
+    repository: str = CommonKeys.repository
     branch: str = "Your branch."
     owner: str = "The owner of the result; empty if it has none."
     result_branch: str = "The branch that holds the result; empty until it is chosen."
@@ -550,15 +568,15 @@ class ListedJob(Job):
 class Recipient(Shape):
     """The running job that has received a message, a rule or a retry."""
 
-    job_id: str = "The job."
+    job_id: str = CommonKeys.job_id
     task_id: NotRequired[str] = "The task. The key is absent for a rule, which goes to all agents."
 
 
 class StoppedTask(Shape):
     """The outcome of cancelling one task."""
 
-    job_id: str = "The job."
-    task_id: str = "The task."
+    job_id: str = CommonKeys.job_id
+    task_id: str = CommonKeys.task_id
     status: TaskStatus = "The task's status now."
     is_stopped: bool = "True if it is stopped, or will be unless it lands first; false if it ended otherwise."
 
@@ -566,7 +584,7 @@ class StoppedTask(Shape):
 class CastVote(Shape):
     """A person's decision on a split vote, or on a campaign's pilot."""
 
-    job_id: str = "The job."
+    job_id: str = CommonKeys.job_id
     task_id: str = "The arbiter's task; empty for a pilot."
     approved: bool = "The decision."
 
@@ -577,10 +595,10 @@ class CastVote(Shape):
 class Task(Shape):
     """A task at one moment."""
 
-    task_id: str = "The task's id."
+    task_id: str = CommonKeys.task_id
     goal_id: str = "The id of the first of the tasks that it continues, or else its own."
-    job_id: str = "The job's id."
-    workspace: str = "The name of the workspace."
+    job_id: str = CommonKeys.job_id
+    workspace: str = CommonKeys.workspace
     job_status: JobStatus = "The status of the job."
     role: str = "The role that does the task."
     path: str = "The file to work on; empty if a coding agent finds the files."
@@ -640,7 +658,7 @@ class Message(Shape, source=messages.UserMessage):
 
 class ModelCall(Shape, source=prompt_store.KeptCall):
     at = "The time at which the call ended."
-    round = "The round of the task."
+    round = CommonKeys.round
     provider = "The provider."
     model = "The model."
     prompt = "The SHA-256 of the prompt as it was sent."
@@ -688,7 +706,7 @@ class TranscriptEntry(Shape):
     """One text in the conversation of a coding agent."""
 
     at: int = "The time."
-    round: int = "The round of the task."
+    round: int = CommonKeys.round
     kind: Literal[*(kind.value for kind in prompt_store.EntryKind), "status"] = (
         "A message to or from the agent, a tool call, its output, or a new status of the task."
     )
@@ -698,17 +716,17 @@ class TranscriptEntry(Shape):
 class TaskPatch(Shape):
     """The edits of one task's agent."""
 
-    task_id: str = "The task."
-    encoding: Encoding = "The encoding of `diff`."
-    diff: str = "The edits as `git diff` prints them."
+    task_id: str = CommonKeys.task_id
+    encoding: Encoding = CommonKeys.encoding
+    diff: str = CommonKeys.diff
     missing: dict[str, str] = "The edited files that the diff lacks, each with the reason."
 
 
 class CommandOutput(Shape):
     """The output of `prepare`, the check or tests in one round of a task."""
 
-    task_id: str = "The task."
-    round: int = "The round."
+    task_id: str = CommonKeys.task_id
+    round: int = CommonKeys.round
     role: str = "The task's role."
     about: str = "The task's file or goal, or `check`."
     output: str = "The output."
@@ -726,7 +744,7 @@ class Resolution(Shape):
 class Rescue(Resolution):
     """The outcome of proposing a task's draft."""
 
-    task_id: str = "The task."
+    task_id: str = CommonKeys.task_id
     check_output: str = "The end of the check's output, if the draft has failed at the gate."
     weakened: list[Finding] = "The tests, or parts of the check, that the draft weakens."
     missing: dict[str, str] = "The edited files that the proposal lacks, each with the reason."
@@ -742,8 +760,8 @@ class Diff(Shape):
     task_id: str = "A task of the goal; empty for the diff of a whole job."
     files: list[str] = "The changed files."
     is_undone: bool = "Whether `convoy undo` has taken all of the changes back."
-    encoding: Encoding = "The encoding of `diff`."
-    diff: str = "The changes as `git diff` prints them."
+    encoding: Encoding = CommonKeys.encoding
+    diff: str = CommonKeys.diff
     notes: list[str] = "Sentences on anything that the diff lacks, or includes in addition."
     apply_also_brings: list[str] = "A phrase for each piece of other work that `convoy apply` would merge."
     other_jobs: list[str] = "The ids of the jobs that this other work is from."
@@ -753,16 +771,16 @@ class Diff(Shape):
 class Draft(Shape):
     """The edits of a task that have not landed."""
 
-    task_id: str = "The task."
+    task_id: str = CommonKeys.task_id
     is_current: bool = "False if the agent may have made further edits since."
-    encoding: Encoding = "The encoding of `diff`."
-    diff: str = "The edits as `git diff` prints them."
+    encoding: Encoding = CommonKeys.encoding
+    diff: str = CommonKeys.diff
 
 
 class Applied(Shape, source=apply.Applied):
     """The outcome of merging a job's result into the current branch."""
 
-    job_id = "The job."
+    job_id = CommonKeys.job_id
     outcome = "After `conflicts`, the working tree has conflict markers, and nothing is committed."
     conflicts = "The files with conflicts."
     summary = "A sentence on the outcome."
@@ -792,7 +810,7 @@ class Publication(Shape):
 class TargetPublication(Shape):
     """The outcome of publishing one target of a group."""
 
-    target: str = "Its path or URL."
+    target: str = CommonKeys.target
     name: str = "The name of its row."
     published: str = "A sentence on where the result is, or why it is skipped or not published."
 
@@ -800,14 +818,14 @@ class TargetPublication(Shape):
 class GroupPublication(Shape):
     """The outcome of publishing a group."""
 
-    group: str = "The group's name."
+    group: str = CommonKeys.group
     targets: list[TargetPublication] = "An entry for each target."
 
 
 class TargetDiff(Shape):
     """The changes of one target of a group."""
 
-    target: str = "Its path or URL."
+    target: str = CommonKeys.target
     name: str = "The name of its row."
     changes: Diff | None = "Null if it has no job, or if there is an error."
     error: str = "Why its changes can't be read."
@@ -816,7 +834,7 @@ class TargetDiff(Shape):
 class GroupDiff(Shape):
     """The changes of a group."""
 
-    group: str = "The group's name."
+    group: str = CommonKeys.group
     targets: list[TargetDiff] = "An entry for each target."
 
 
@@ -836,10 +854,10 @@ class PullRequestFix(Shape):
 class Conflict(Shape):
     """A conflict that waits for a person."""
 
-    workspace: str = "The name of the workspace."
+    workspace: str = CommonKeys.workspace
     job_id: str = "The job; empty for a commit or a rescued draft."
-    task_id: str = "The task."
-    round: int = "The round of the task."
+    task_id: str = CommonKeys.task_id
+    round: int = CommonKeys.round
     path: str = "The task's file; empty for a commit, and if a coding agent has found the files."
     files: list[str] = "The files that a coding agent has edited."
     deadline: int = "The time at which the wait ends; 0 for never."
@@ -856,7 +874,7 @@ class ConflictDetails(Conflict):
 class ConflictingFile(Shape):
     """A file that both sides of a conflict have changed."""
 
-    path: str = "The file."
+    path: str = CommonKeys.path
     reason: str = "Why it can't be merged."
     diffs: dict[Side, list[str]] = "The lines of each side's diff: `ours` (the workspace) and `theirs`."
 
@@ -867,7 +885,7 @@ class ConflictingFile(Shape):
 class Explanation(Shape):
     """The origin of one line."""
 
-    path: str = "The file."
+    path: str = CommonKeys.path
     line: int = "The line's number, from 1."
     text: str = "The line."
     change: Change = "The change that wrote the line."
@@ -889,8 +907,8 @@ class Change(Shape):
 
     number: int = "The number of the change in its workspace, from 1."
     job_id: str = "The job; empty if the change belongs to none."
-    task_id: str = "The task."
-    round: int = "The round of the task."
+    task_id: str = CommonKeys.task_id
+    round: int = CommonKeys.round
     role: str = "The author's role."
     agent_id: str = "The worker or person that made the change."
     summary: str = "The title."
@@ -904,13 +922,13 @@ class Change(Shape):
 class FileState(Shape):
     """A file as one change left it."""
 
-    workspace: str = "The name of the workspace."
-    path: str = "The file."
+    workspace: str = CommonKeys.workspace
+    path: str = CommonKeys.path
     change: int = "The number of the last change of the file; 0 if it is as in the base commit."
     deleted: bool = "Whether the file was deleted."
     blob: str | None = "The id that git gives the content."
     mode: events.Mode | None = "The kind of file."
-    encoding: Encoding = "The encoding of `content`."
+    encoding: Encoding = CommonKeys.encoding
     content: str | None = "The content."
 
 
@@ -919,11 +937,11 @@ class Event(Shape, source=events.Event):
 
     event_id = "The event's id."
     event_type = "What has happened."
-    workspace = "The name of the workspace."
+    workspace = CommonKeys.workspace
     file_path = "The file."
     job_id = "The job; empty if the event belongs to none."
-    task_id = "The task."
-    round = "The round of the task."
+    task_id = CommonKeys.task_id
+    round = CommonKeys.round
     agent_id = "The worker or person that made the proposal."
     role = "The author's role."
     timestamp = "The time. Order events by `proposal`, because clocks differ."
@@ -967,9 +985,9 @@ class ResolutionFailed(Shape, source=events.ResolutionFailed):
     tried = "The strategies that have failed."
 
 
-class ConflictResolved(Shape, source=events.ConflictResolved):
-    before = "The file before the change; null if it did not exist."
-    after = "The file after the change; null if it was deleted."
+class ConflictResolved(FileChanged, source=events.ConflictResolved):
+    before = FileChanged.before
+    after = FileChanged.after
     strategy = "The strategy that has succeeded."
     tried = "The strategies that have failed."
 
@@ -993,6 +1011,10 @@ class TreeEntry(Shape, source=events.Entry):
     """A version of a file, as in a git tree."""
 
     mode = "The kind of file."
+
+
+class Strategy(Shape, source=events.Strategy, values_only=True):
+    """A way to [resolve a conflict](../guides/conflicts.md)."""
 
 
 class FailedStrategy(Shape, source=events.Tried):
@@ -1149,7 +1171,7 @@ class DiskUse(Shape):
 class Erasure(Shape):
     """The result of erasing a workspace."""
 
-    workspace: str = "The name of the workspace."
+    workspace: str = CommonKeys.workspace
     erased: dict[str, int] = "The number of erased things, by kind."
     left: list[str] = "A line for each place in which data remains."
 
@@ -1157,7 +1179,7 @@ class Erasure(Shape):
 class Group(Shape, source=GroupView):
     """A [group](../guides/groups.md) of jobs."""
 
-    group = "The group's name."
+    group = CommonKeys.group
     owner = "The owner of its jobs."
     spent_usd = "The cost of all its jobs."
     budget_usd = "Its budget; 0: none."
@@ -1173,8 +1195,8 @@ class Group(Shape, source=GroupView):
 class GroupTarget(Shape, source=TargetRow):
     """A repository or folder of a group."""
 
-    target = "Its path or URL."
-    name = "The part of that which differs from the other targets."
+    target = CommonKeys.target
+    name = "The part of `target` that differs from the other targets."
     state = "One of the [states of a target](../guides/groups.md#the-table)."
     reason = "What it waits for, or why it has not succeeded."
     job_id = "Its current job; empty if it has none."
@@ -1191,8 +1213,8 @@ class GroupTarget(Shape, source=TargetRow):
 class TriedTarget(Shape):
     """A target in a dry run."""
 
-    target: str = "Its path or URL."
-    name: str = "The part of that which differs from the other targets."
+    target: str = CommonKeys.target
+    name: str = "The part of `target` that differs from the other targets."
     check: str = "Its check."
     state: Literal["ready", "clean", "red", "unusable", "setup"] = (
         "Agents would work if it is `ready`. With `setup`, its settings would be looked for first."
@@ -1204,7 +1226,7 @@ class TriedTarget(Shape):
 class GroupPreview(Shape):
     """The dry run of a group."""
 
-    group: str = "The group's name."
+    group: str = CommonKeys.group
     targets: list[TriedTarget] = "A row for each target."
 
 

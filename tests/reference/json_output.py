@@ -12,8 +12,8 @@ from pathlib import Path
 from types import NoneType, UnionType
 from typing import Any, Literal, NamedTuple, NotRequired, get_args, get_origin
 
-from tests.reference.json_keys import OUTPUTS, SHAPES, Shape
-from tests.reference.markdown import code_list, heading_link, table
+from tests.reference.json_keys import OUTPUTS, SHAPES, CommonKeys, Shape
+from tests.reference.markdown import code_list, heading_link, table, word_list
 from tests.support.avro_schemas import field_docs
 
 _SCALARS = {
@@ -53,14 +53,18 @@ def _own_keys(shape):
         keys[name] = Key(
             get_args(annotation)[0] if is_optional else annotation, vars(shape)[name], is_optional
         )
-    unknown = {name for name in vars(shape) if not name.startswith("_")} - {*keys, "source_class"}
+    unknown = {name for name in vars(shape) if not name.startswith("_")} - {
+        *keys,
+        "source_class",
+        "values_only",
+    }
     assert not unknown, f"{source.__name__} has no field {unknown}: update tests/reference/json_keys.py"
     for name, key in keys.items():
         assert key.meaning, f"give {source.__name__}.{name} a docstring, or explain it in json_keys.py"
     return keys
 
 
-def _all_keys(shape):
+def all_keys(shape):
     return {name: key for base in reversed(shape.__mro__[:-2]) for name, key in _own_keys(base).items()}
 
 
@@ -102,42 +106,68 @@ def _classify(annotation):
 def paragraphs():
     yield "## What each command prints"
     rows = (
-        (", ".join(f"`convoy {command}`" for command in commands), when, _type_name(printed))
+        (", ".join(f"`convoy {command}`" for command in commands), when, type_name(printed))
         for commands, when, printed in OUTPUTS
     )
     yield table(("command", "when", "prints"), rows)
     for shape in SHAPES:
-        yield f"## {_title(shape)}"
-        base = shape.__base__
-        inherited = "" if base is Shape else f" It has all keys of {heading_link(_title(base))}, and these:"
-        yield inspect.cleandoc(shape.__doc__ or shape.source_class.__doc__) + inherited
-        if isinstance(shape.source_class, EnumType):
+        yield f"## {title(shape)}"
+        description = inspect.cleandoc(shape.__doc__ or shape.source_class.__doc__)
+        if shape.values_only:
+            yield f"{description} It is {code_list(member.value for member in shape.source_class)}."
+        elif isinstance(shape.source_class, EnumType):
+            yield description
             meanings = member_meanings(shape.source_class)
             yield table(("value", "meaning"), ((f"`{value}`", text) for value, text in meanings.items()))
         else:
-            rows = (
-                (f"`{name}`", _type_name(key.type), key.meaning) for name, key in _own_keys(shape).items()
-            )
-            yield table(("key", "type", "meaning"), rows)
+            yield from _object(shape, description)
 
 
-def _title(shape):
+def _object(shape, description):
+    base = shape.__base__
+    inherited = all_keys(base)
+    common = {} if shape is CommonKeys else all_keys(CommonKeys)
+    links = []
+    rows = []
+    for name, key in _own_keys(shape).items():
+        if key == common.get(name):
+            links.append(heading_link(title(CommonKeys), f"`{name}`"))
+        elif key != inherited.get(name):
+            rows.append((f"`{name}`", type_name(key.type), key.meaning))
+    if inherited:
+        links.append(f"all keys of {heading_link(title(base))}")
+    if not links:
+        yield description
+    elif rows:
+        yield f"{description} Besides {word_list(links, 'and')}, it has:"
+    else:
+        yield f"{description} It has {word_list(links, 'and')}."
+    yield table(("key", "type", "meaning"), rows)
+
+
+def json_link(cls):
+    """Return a link from another page to the section on a class, or nothing if no command prints it."""
+    if cls in _BY_SOURCE:
+        return heading_link(title(_BY_SOURCE[cls]), page="json.md")
+    return ""
+
+
+def title(shape):
     return re.sub(r"(?<=.)(?=[A-Z])", " ", shape.__name__).capitalize()
 
 
-def _type_name(annotation):
+def type_name(annotation):
     if (shape := _BY_SOURCE.get(annotation, annotation)) in SHAPES:
-        return heading_link(_title(shape))
+        return heading_link(title(shape))
     match _classify(annotation):
         case "union", members:
-            *others, last = map(_type_name, members)
-            return f"{', '.join(others)} or {last}"
+            return word_list(map(type_name, members), "or")
         case "array", item:
-            return f"array of {_type_name(item)}"
+            return f"array of {type_name(item)}"
         case "map", (_, value):
             if value is Any:
                 return "object"
-            return f"map of {_type_name(value)}"
+            return f"map of {type_name(value)}"
         case "choice", values:
             return code_list(values)
         case "scalar", (name, _):
@@ -173,13 +203,13 @@ def _differences(annotation, value, path):
                 yield from _differences(name_type, name, f"a key of {path}")
                 yield from _differences(item_type, item, f"{path}.{name}")
         case ("object", shape), dict():
-            yield from _object_differences(_all_keys(shape), value, path)
+            yield from _object_differences(all_keys(shape), value, path)
         case ("choice", values), _ if value in values:
             pass
         case ("scalar", (_, types)), _ if type(value) in types:
             pass
         case _:
-            yield f"{path} is {value!r}, and not {_type_name(annotation)}"
+            yield f"{path} is {value!r}, and not {type_name(annotation)}"
 
 
 def _object_differences(keys, value, path):

@@ -18,14 +18,18 @@ def _cell(text):
     return one_line(text)
 
 
-def heading_link(title):
+def heading_link(title, text="", page=""):
     anchor = re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
-    return f"[{title}](#{anchor})"
+    return f"[{text or title}]({page}#{anchor})"
 
 
-def code_list(values):
+def code_list(values, conjunction="or"):
     """Return values as in "`a`, `b` or `c`"."""
-    *others, last = (f"`{value}`" for value in values)
+    return word_list((f"`{value}`" for value in values), conjunction)
+
+
+def word_list(words, conjunction):
+    *others, last = words
     if others:
-        return f"{', '.join(others)} or {last}"
+        return f"{', '.join(others)} {conjunction} {last}"
     return last

@@ -2,6 +2,7 @@
 
 `owners_of` decides by the type of an error. A failed command has no type, so `judge_download` first decides
 by the evidence of `InstallOutages`. `judge_wait` ends a wait, which `OutageLimit` times.
+`owner_of_command` then decides by its exit status, and by the programs that other workers have.
 """
 
 from enum import Enum, auto
@@ -63,6 +64,20 @@ def owners_of(error: Exception, kind: WorkRules) -> FailureOwners:
         case AgentError() | BadInput() if kind.is_shared:
             return FailureOwners(FailureOwner.SERVICE, FailureOwner.SERVICE)
     return FailureOwners(FailureOwner.WORK, FailureOwner.WORK)
+
+
+def owner_of_command(*, is_unstarted: bool, lacks_programs: bool) -> FailureOwner:
+    """Return the first suspect for a failed check, `prepare`, hook or finder.
+
+    A control run can't clear the worker, since only the change may need a tool.
+
+    Args:
+        is_unstarted: the exit status or a stand-in shows that a program could not start.
+        lacks_programs: a worker that can still be tried has a program that this one lacks.
+    """
+    if is_unstarted or lacks_programs:
+        return FailureOwner.WORKER
+    return FailureOwner.WORK
 
 
 def lacks_model_access(error: Exception) -> bool:

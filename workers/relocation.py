@@ -5,6 +5,9 @@ to blame the work calls `suspect_worker` first. That raises `Relocated` if anoth
 otherwise returns, so that the failure counts. If the same step succeeds there, `note_success` reports that
 to the workers on which it has failed.
 
+A task may also move only because another worker has more programs. That one may lack others, so such a try
+does not count against the first worker, and the task returns to it if the second one is suspected.
+
 The pool engine sets a `Relocation` for each task. Outside a task, these functions do nothing.
 """
 
@@ -36,6 +39,8 @@ class FailedTry(msgspec.Struct, frozen=True):
     """The name of the worker's process, by default its host and process id."""
     step: str
     seconds: float
+    among: tuple[str, ...] = ()
+    """The workers with further programs, if these are the only reason to move."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +50,7 @@ class Suspicion:
     step: str
     reason: str
     self_test: SelfTest | None = None
+    among: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)
@@ -59,6 +65,8 @@ class Relocation:
     """Raises `CacheEmptied` if that explains a failure, which then needs no other worker."""
     instance: str = ""
     """The name of this worker's process."""
+    with_more_programs: Callable[[], Collection[str]] = tuple
+    """Returns those of the other workers that have a program which this one lacks."""
     suspicion: Suspicion | None = None
     has_failed: bool = False
     decided: set[str] = field(default_factory=set)
@@ -68,16 +76,32 @@ class Relocation:
 
     @property
     def is_possible(self) -> bool:
-        was_slow = any(failed.seconds > QUICK_SECONDS for failed in self.earlier)
-        if was_slow or len(self.earlier) + 1 >= MAX_WORKERS:
+        suspected = [failed for failed in self.earlier if not failed.among]
+        was_slow = any(failed.seconds > QUICK_SECONDS for failed in suspected)
+        if was_slow or len(suspected) + 1 >= MAX_WORKERS:
             return False
-        return bool(untried(self.other_workers(), self.earlier))
+        return bool(_untried(self.other_workers(), suspected))
+
+    def untried_with_more_programs(self) -> list[str]:
+        if len(self.earlier) + 1 >= MAX_WORKERS:
+            return []
+        return _untried(self.with_more_programs(), self.earlier)
 
 
 _CURRENT = ContextVar[Relocation | None]("relocation", default=None)
 
 
-def untried(workers: Collection[str], tries: Sequence[FailedTry]) -> list[str]:
+def next_workers(workers: Collection[str], tries: Sequence[FailedTry]) -> list[str]:
+    """Return those of the workers to which a failed task may be sent."""
+    if tries and tries[-1].among:
+        return sorted(set(workers).intersection(tries[-1].among))
+    suspected = [failed for failed in tries if not failed.among]
+    if unsuspected := _untried([failed.worker for failed in tries], suspected):
+        return sorted(set(workers).intersection(unsuspected))
+    return _untried(workers, tries)
+
+
+def _untried(workers: Collection[str], tries: Sequence[FailedTry]) -> list[str]:
     return sorted(set(workers).difference(failed.worker for failed in tries))
 
 
@@ -94,8 +118,12 @@ def current_relocation() -> Relocation:
     return _CURRENT.get() or Relocation()
 
 
-def suspect_worker(step: str, reason: str, self_test: SelfTest | None = None) -> None:
+def suspect_worker(
+    step: str, reason: str, self_test: SelfTest | None = None, *, among: Sequence[str] = ()
+) -> None:
     """Move the running task to another worker. Return if the failure of this step has to count instead.
+
+    `among` is a result of `untried_with_more_programs`, if nothing else points to this worker.
 
     Raises:
         Relocated: another worker gets the task.
@@ -105,8 +133,8 @@ def suspect_worker(step: str, reason: str, self_test: SelfTest | None = None) ->
     relocation.check_cache()
     relocation.has_failed = True
     relocation.decided |= {step, WHOLE_TASK}
-    if relocation.is_possible:
-        relocation.suspicion = Suspicion(step, reason, self_test)
+    if among or relocation.is_possible:
+        relocation.suspicion = Suspicion(step, reason, self_test, tuple(among))
         raise Relocated(step, reason)
 
 

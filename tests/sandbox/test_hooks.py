@@ -105,7 +105,10 @@ def test_a_refusal_goes_to_the_agent_with_the_files_that_were_formatted(tmp_path
 @pytest.mark.parametrize(
     ("hook", "cause"),
     [
-        (f"{STAGED} sh -c no-such-linter sh", "no-such-linter: "),
+        (f"{STAGED} sh -c no-such-linter sh", "the sandbox lacks 'no-such-linter'"),
+        (f"set -e; {STAGED} lint-1; {STAGED} ./.venv/bin/lint-2", "lacks '.venv/bin/lint-2', 'lint-1'"),
+        (f"{STAGED} lint 2>/dev/null || ! echo Bitte lint installieren.", "the sandbox lacks 'lint'"),
+        ("format-it <a.txt >new && mv new a.txt", "the sandbox lacks 'format-it'"),
         ("echo 3 tests fail; false", "they fail without any change: 3 tests fail"),
     ],
 )
@@ -114,6 +117,42 @@ def test_hooks_that_cannot_run_are_reported_and_blame_nobody(tmp_path, hook, cau
     assert project.turn({"a.txt": b"b\n"}) == ({"a.txt": b"b\n"}, None)
     assert cause in project.warnings[0]
     assert project.describe() == f"Warning: {project.warnings[0]}"
+
+
+@pytest.mark.parametrize(
+    ("hook", "path", "shown"),
+    [
+        pytest.param(f"echo 'sh: 1: x: not found'; {NO_DEBUG}", "a.txt", "+DEBUG", id="only words"),
+        pytest.param(f"no-such-linter && {NO_DEBUG}", "a.txt", "+DEBUG", id="behind a missing tool"),
+        pytest.param(f"no-such-linter || {NO_DEBUG}", "a.txt", "+DEBUG", id="by a fallback"),
+        pytest.param(f"no-such-linter; ! {STAGED} cat | grep DEBUG", "old.txt", "DEBUG", id="old error"),
+        pytest.param(f"no-such-linter; ! {STAGED} ls | grep pem", "key.pem", "key.pem", id="by path"),
+        pytest.param(f"{STAGED} sh", "new.sh", "not found", id="the change calls it"),
+        pytest.param(
+            f"mkdir -p ~/x; cp /bin/false ~/x/lint; PATH=$PATH:~/x; {STAGED} lint || ! echo lint fails",
+            "a.txt",
+            "lint fails",
+            id="at the end of the PATH",
+        ),
+    ],
+)
+def test_a_refusal_is_not_taken_for_a_missing_tool(tmp_path, hook, path, shown):
+    project = Hooked(tmp_path, hook)
+    _, objection = project.turn({path: b"DEBUG\n"})
+    assert project.warnings == []
+    assert shown in objection.message
+
+
+def test_an_installed_docker_counts_as_missing(tmp_path):
+    files = {"client": b"#!/bin/sh\necho Is the docker daemon running?; exit 1\n"}
+    project = Hooked(tmp_path, f"{STAGED} docker", files, "install -D client .venv/bin/docker")
+    assert project.turn({"a.txt": b"b\n"})[1] is None
+    assert "the sandbox lacks 'docker'" in project.warnings[0]
+
+
+def test_a_refused_turn_moves_to_a_worker_with_more_programs(tmp_path):
+    with relocatable(Relocation(with_more_programs=lambda: ["other"])), pytest.raises(Relocated):
+        Hooked(tmp_path, NO_DEBUG).turn({"a.txt": b"DEBUG\n"})
 
 
 @pytest.mark.parametrize("linter", ["exit 127", "no-such-linter || exit 1"])
@@ -147,7 +186,8 @@ def test_pre_commit_formats_refuses_and_reports_a_missing_tool(tmp_path):
     assert objection.reason.endswith("refuses its edits: no-debug failed")
     assert project.warnings == []
     assert project.turn({"a.js": b"1\n"})[1] is None
-    assert "Executable `no-such-linter` not found" in project.warnings[0]
+    assert "the sandbox lacks 'no-such-linter'" in project.warnings[0]
+    assert project.turn({"a.js": b"1\n", "a.txt": b"DEBUG\n"})[1].reason.endswith("no-debug failed")
 
 
 def test_hooks_that_cannot_be_installed_are_tried_once_for_all_agents(tmp_path, monkeypatch):

@@ -108,6 +108,7 @@ def test_jobs_succeed_beside_a_broken_host_which_returns(
     [
         {"script": "extra"},
         {"check": "test ! -e new.txt || extra"},
+        {"check": "test ! -e new.txt || extra 2>/dev/null || exit 3"},
         {"prepare": "test ! -e new.txt || extra", "hooks": "true"},
     ],
 )

@@ -33,6 +33,7 @@ class Diagnosis:
     """The line of the output that shows the cause."""
     remedy: str
     has_started: bool = True
+    """A guess from words. It may stop a job in its preflight, but decides no owner, round or payment."""
 
 
 def diagnose_check(

@@ -63,7 +63,10 @@ async def _run_in_directory(
 
     ended = await _side_by_side({name: run(name) for name in named})
     # The last failure stands for the whole check, and one that can't start ends a job before it costs money.
-    by_start = sorted(ended.items(), key=lambda item: cannot_start(named[item[0]], item[1]))
+    # Its exit status decides whether another worker is tried, so words only break a tie.
+    by_start = sorted(
+        ended.items(), key=lambda item: (item[1].may_lack_tool, _looks_unstarted(named[item[0]], item[1]))
+    )
     whole = _combine(dict(by_start), commands.setup.check_report)
     return replace(whole, durations=_durations(ended))
 
@@ -133,7 +136,7 @@ def _durations(ended: Mapping[str, CommandOutcome]) -> dict[str, float]:
     return {name: outcome.seconds for name, outcome in ended.items() if outcome.failed_prerequisite is None}
 
 
-def cannot_start(command: str, outcome: CommandOutcome) -> bool:
+def _looks_unstarted(command: str, outcome: CommandOutcome) -> bool:
     if outcome.status is not CheckOutcome.FAILED or outcome.tests_passed:
         return False
     return not diagnose_check(command, outcome.exit_code, outcome.output).has_started

@@ -15,8 +15,6 @@ SCRIPT_FAILED = (
 """The start of a line that only repeats that a script has failed."""
 WARNING = r"\W*npm (?:warn|notice)|\(node:\d+\) |\(Use `node "
 """The start of a line that reports no failure."""
-NOT_INSTALLED = f"{ERROR} code ENOTCACHED"
-"""The error of npx for a program that it would have to download."""
 STOPPED_EARLY = r"ERR_PNPM_RECURSIVE_\w+_FIRST_FAIL"
 """The error of a command that has skipped the remaining packages after a failure."""
 FOLDER_PREFIX = r"(\S+) \S+[:$](?: |$)"

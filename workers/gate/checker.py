@@ -12,7 +12,6 @@ from codeconvoy.schemas.errors import NotStarted
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.branch.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
-from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.junit import argument_for
@@ -21,9 +20,10 @@ from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.runs.running import Report, RunningCommands
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.checks.whole_check import cannot_start, run_check
+from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.gate.evidence import CheckRun
 from codeconvoy.workers.gate.stack import Stack
+from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
@@ -119,9 +119,8 @@ class SandboxChecker(Checker):
         junit = outcome.junit if outcome.junit and outcome.junit.tests else None
         failed = junit.failed if junit else ()
         files = _paths_from_every_folder(tree) if failed else set()
-        command_line = setup.recheck if request.arguments else shell_line(setup.check)
-        # A test's own output may look like a missing tool.
-        is_unstarted = not failed and cannot_start(command_line, outcome)
+        has_no_result = outcome.status is CheckOutcome.FAILED and junit is None
+        is_unstarted = has_no_result and outcome.exit_code in NOT_STARTED_STATUSES
         status = CheckOutcome.NOT_STARTED if is_unstarted else outcome.status
         outcome = replace(
             outcome,

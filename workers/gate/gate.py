@@ -36,6 +36,7 @@ from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.checks.blame import latest_failures
+from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.time_limits import (
@@ -56,6 +57,7 @@ from codeconvoy.workers.gate.stack import Stack
 from codeconvoy.workers.gate.stacking import stack_queue
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.relocation import (
+    SelfTest,
     current_relocation,
     has_failed_elsewhere,
     note_success,
@@ -252,8 +254,10 @@ class Gate:
         checked = await run_last_check(run, head.changes, seconds, control, is_flaky=head.gate.flaky > 0)
         if checked.passed:
             note_success(_check_step(head))
-        elif may_be_workers_fault(checked) or runs[-1].may_lack_tool:  # a control run may not need the tool
-            self._suspect_runner(head, runs[-1])
+        else:
+            if may_be_workers_fault(checked):
+                self._suspect_runner(head, runs[-1])
+            self._suspect_tools(_check_step(head), stack, 0, runs[-1])
         is_excused = work.may_excuse and checked.effect is Effect.NO_WORSE
         await self._record_head(head, runs[-1], is_excused=is_excused)
         return msgspec.structs.replace(checked, needs_pass=green is not None and not is_excused)
@@ -265,18 +269,26 @@ class Gate:
         is_known_red = head.gate.red is not None and head.gate.green != head.changes
         has_turned_red = has_ever_passed(head) and not is_known_red
         lacks_report = bool(settings.check_report) and run.junit is None
-        if not (has_turned_red or lacks_report or run.status is CheckOutcome.NOT_STARTED):
-            return
-        self._try_elsewhere(_check_step(head), Stack.on(self._workspaces, head), 0, run)
+        stack = Stack.on(self._workspaces, head)
+        if has_turned_red or lacks_report or run.status is CheckOutcome.NOT_STARTED:
+            with self._forgetting_if_repeated(head):
+                suspect_worker(_check_step(head), run.cause, self._self_test(stack, 0, run))
+        elif run.junit is None:  # nothing shows that this is the expected failure
+            self._suspect_tools(_check_step(head), stack, 0, run)
 
-    def _try_elsewhere(self, step: str, stack: Stack, prefix: int, run: CheckRun) -> None:
+    def _suspect_tools(self, step: str, stack: Stack, prefix: int, run: CheckRun) -> None:
+        with self._forgetting_if_repeated(stack.head):
+            suspect_tools(
+                step, run.cause, self._self_test(stack, prefix, run), is_unstarted=run.may_lack_tool
+            )
+
+    def _self_test(self, stack: Stack, prefix: int, run: CheckRun) -> SelfTest:
         request = CheckRequest(stack, prefix, _settings(stack.head).seconds, is_fresh=run.provenance.is_fresh)
 
         async def passes_again() -> bool:
             return (await self._checks.checker.run(request)).has_passed
 
-        with self._forgetting_if_repeated(stack.head):
-            suspect_worker(step, run.cause, passes_again)
+        return passes_again
 
     @contextmanager
     def _forgetting_if_repeated(self, head: WorkspaceView) -> Iterator[None]:
@@ -554,8 +566,7 @@ class Gate:
         entry = stack.items[0].entry
         with self._forgetting_if_repeated(head):
             current_relocation().check_cache()
-        if move.run.may_lack_tool:  # the head's pass shows nothing if only the change needs the tool
-            self._try_elsewhere(_change_step(stack), stack, 1, move.run)
+        self._suspect_tools(_change_step(stack), stack, 1, move.run)
         failed = rejection_of(move, evidence, head.changes, entry.proposal, self._checks.clean)
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)

@@ -29,6 +29,7 @@ from codeconvoy.workers.campaigns.verdicts import (
     all_fix_their_own,
     judge_change,
 )
+from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.gate.checker import task_for, with_prefix
 from codeconvoy.workers.gate.stack import Stack, Stacked
 from codeconvoy.workers.redact import Redact
@@ -102,6 +103,8 @@ class QuotaRule:
             return Screened(position, replace(item.record, payload=void))
         after = await self._count(stack, position + 1, finder, is_fresh=is_fresh)
         if isinstance(after, UnreadableFinder):
+            if is_fresh:  # only this run sends the change back
+                suspect_tools("the finder with a change", after.reason, is_unstarted=False)
             miss: Miss | None = Miss(f"the finder fails with this change: {after.reason}")
         elif (miss := await self._hidden_stop(stack, position, position + 1, finder, before, after)) is None:
             change = _change_of(item)._replace(written=await self._written(stack, position))

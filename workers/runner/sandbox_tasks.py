@@ -28,6 +28,7 @@ from codeconvoy.workers.checkouts.checkouts import file_change
 from codeconvoy.workers.checks.blame import Blame, investigate
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.hooks.runner import HookRunner, with_hook_trial
+from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
@@ -177,14 +178,16 @@ class SandboxTasks:
             checked = await run_last_check(partial(run_check, commands, tree), tree.number, seconds, control)
             if checked.passed:
                 note_success(_CHECK_STEP)
-            elif await self._is_unexplained(task, checked, commands):
-                suspect_worker(_CHECK_STEP, checked.reason, partial(passes_again, commands, tree, seconds))
+            else:
+                self_test = partial(passes_again, commands, tree, seconds)
+                is_unstarted = checked.exit_code in NOT_STARTED_STATUSES
+                if not is_unstarted and await self._is_unexplained(task, checked, commands):
+                    suspect_worker(_CHECK_STEP, checked.reason, self_test)
+                suspect_tools(_CHECK_STEP, checked.reason, self_test, is_unstarted=is_unstarted)
         return self.propose(task, tree.number, checked)
 
     async def _is_unexplained(self, task: Task, checked: Checked, commands: SnapshotCommands) -> bool:
         """Return whether no control run has passed here. One is made if that may save moving the task."""
-        if checked.exit_code in NOT_STARTED_STATUSES:  # a control run may not need the missing tool
-            return True
         if not may_be_workers_fault(checked):
             return False
         if checked.is_ref_red or not current_relocation().is_possible:
@@ -283,8 +286,10 @@ async def _compare(
 
     blame = await investigate(fails_on_tree, passes_on_baseline)
     outcome = outcomes[-1]
-    if blame is Blame.BASELINE or not outcome.has_verdict or outcome.may_lack_tool:
+    if blame is Blame.BASELINE or not outcome.has_verdict:
         suspect_worker(WHOLE_TASK, outcome.cause)
+    elif blame is Blame.CHANGE:
+        suspect_tools(WHOLE_TASK, outcome.cause, is_unstarted=outcome.may_lack_tool)
     if blame is Blame.NONE:
         verdict = "passed" if outcome.has_passed else "not_executed"
     elif blame is Blame.BASELINE and outcome.failed_prerequisite is not None:

@@ -44,6 +44,7 @@ from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.safeguards.chain import Chain
+from codeconvoy.workers.program_digest import digest_folders
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.engine.context import EngineContext
@@ -199,6 +200,7 @@ class ComponentMaker:
         from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
         from codeconvoy.workers.roles.factory import check_role
         from codeconvoy.workers.roles.handlers import Handlers
+        from codeconvoy.workers.sandbox.toolchains.toolchains import program_folders
 
         fleet = self._fleet
         agent_id = f"{role}/{self._instance}"
@@ -217,7 +219,8 @@ class ComponentMaker:
             return handlers.for_agent(declared, chain, pause)
 
         slots = declared.concurrency if declared is not None else service_slots(role, fleet.settings)
-        pool = self._pool(role, handler, slots, health, pause)
+        programs = partial(digest_folders, program_folders(os.environ, fleet.settings.sandbox.variables))
+        pool = self._pool(role, handler, slots, health, pause, programs)
         loops: list[Engine] = [pool, chain.watch, partial(announce, fleet, role)]
         if role == GIT_ROLE:
             poller = PullPoller(fleet, FleetPullWork(fleet, os.environ), self._pulls.count)
@@ -243,7 +246,13 @@ class ComponentMaker:
         )
 
     def _pool(
-        self, role: str, handler: Callable[[], Handler], slots: int, health: Health, pause: Pause
+        self,
+        role: str,
+        handler: Callable[[], Handler],
+        slots: int,
+        health: Health,
+        pause: Pause,
+        programs: Callable[[], str],
     ) -> Engine:
         fleet = self._fleet
         context = self._context(role, f"worker.{role}", health)
@@ -275,6 +284,7 @@ class ComponentMaker:
                 pause.hold,
                 loans,
                 partial(find_full_disk, fleet.settings.folders),
+                programs,
             )
 
         return partial(_restarting, role, make, health, fleet.redact)

@@ -4,8 +4,6 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from codeconvoy.workers.ecosystems import node_output
-
 
 @dataclass(frozen=True, slots=True)
 class HookManager:
@@ -41,17 +39,6 @@ CONFIGURATION = re.compile(
     r"(?:^|/)(?:\.pre-commit-config\.|\.husky/|\.githooks/|\.?lefthook|\.?lint-?staged)"
 )
 """Matches the paths of the files that define hooks."""
-MISSING_TOOL = re.compile(
-    r"^\W*\S+: (?:(?:line )?\d+: )(?:exec: )?\S+: (?:command )?not found\s*$"  # a shell
-    r"|^\W*(?:Executable `.*` not found|Cannot connect to the Docker daemon)"  # pre-commit
-    r"|^\W*(?:Task failed to spawn: |.*\[ENOENT\]$|.* \(ENOENT\)\.$)"  # lint-staged
-    rf"|^\W*{node_output.NOT_INSTALLED}"
-)
-"""Matches a line that reports a program which the sandbox lacks.
-
-Hook managers exit with 1 for that, as for a refusal, and skip the hook in a control run without files. If all
-workers lack the program, only these words keep each agent from being paid to repair it.
-"""
 FAILED_HOOK = re.compile(r"^(?:- hook id:| *[✗✖🥊]) +(?!\d+ failed)(.+?)(?::|  .*| \(.*s\))?$", re.MULTILINE)
 """Matches the name of a failed step in the output of pre-commit, lefthook and lint-staged."""
 

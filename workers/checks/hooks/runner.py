@@ -18,11 +18,12 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checks.blame import Blame, investigate
-from codeconvoy.workers.checks.hooks.managers import (
-    CONFIGURATION,
-    FAILED_HOOK,
-    MISSING_TOOL,
-    manager_of,
+from codeconvoy.workers.checks.hooks.managers import CONFIGURATION, FAILED_HOOK, manager_of
+from codeconvoy.workers.checks.hooks.stand_ins import (
+    EXTEND_PATH,
+    called_stand_ins,
+    possible_programs,
+    write_stand_ins,
 )
 from codeconvoy.workers.checks.runs.causes import shorten
 from codeconvoy.workers.checks.runs.preparation import PrepareFailed, outcome_of_prepare
@@ -38,6 +39,8 @@ from codeconvoy.workers.snapshots.update import FileChange
 HOOKS_STEP = "the trial of the hooks"
 MAX_SAMPLES = 30
 """The most files on which the hooks are tried before a job."""
+MAX_TRIALS = 5
+"""The most runs in search of missing programs. A script that stops at its first error shows one in each."""
 _EDITS = ".convoy-hook-edits"
 """A folder in the home, for git's raw diff of the hooks' edits and for their blobs."""
 _LISTED = re.compile(rb":\d+ (\d+) [0-9a-f]+ ([0-9a-f]+) \w\0([^\0]+)\0")
@@ -45,6 +48,7 @@ _MODES = {b"100644": Mode.FILE, b"100755": Mode.EXECUTABLE, b"120000": Mode.SYML
 _SCRIPT = f"""\
 hook=$1 before=$2 after=$(git rev-parse HEAD) || exit
 for folder in "$PWD" "$PWD/$3"; do PATH="$folder/node_modules/.bin:$folder/.venv/bin:$PATH"; done
+{EXTEND_PATH}
 git checkout -q -f -B convoy/hooks && git reset -q --soft "$before" || exit
 for pass in 1 2 3; do
   staged=$(git write-tree)
@@ -79,6 +83,10 @@ class HookResult:
     """The refusal in one line."""
     may_lack_tool: bool = False
     """A program of the hooks or of an install could not start, so another worker may do better."""
+    words: frozenset[str] = frozenset()
+    """The possible names of programs in a refusal, if the hooks have run to their end."""
+    missing: frozenset[str] = frozenset()
+    """The programs whose stand-ins were called."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,27 +105,58 @@ class HookRunner:
         Raises:
             Unavailable: there is no sandbox.
         """
-        may_be_broken = any(map(CONFIGURATION.search, after.files.since(before.files)))
+        changed = await self._run_first(before, after)
+        missing = changed.missing
         unchanged = HookResult()
-        changed = unchanged
+        known = [changed]
 
         async def refuses_change() -> bool:
             nonlocal changed
-            changed = await self._run(before, after)
-            # If the change edits the hooks, a missing tool may be its fault.
-            if not may_be_broken and (missing := _missing_tool(changed)):
-                changed = HookResult(problem=missing, may_lack_tool=True)
+            changed = known.pop() if known else await self._run(before, after, missing)
             return bool(changed.refusal)
 
         async def accepts_no_change() -> bool:
             nonlocal unchanged
-            unchanged = HookResult(problem=await self._problem_without_change(before))
-            return not unchanged.problem
+            problem = await self._problem_without_change(before)
+            if problem and missing:
+                problem = await self._problem_without_change(before, missing)
+            unchanged = HookResult(problem=problem, may_lack_tool=bool(missing))
+            return not problem
 
         blame = await investigate(refuses_change, accepts_no_change)
         if blame is Blame.BASELINE:
             return unchanged
         return changed
+
+    async def _run_first(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
+        """Run the hooks, with stand-ins for the missing programs that the change is not to blame for."""
+        result = await self._run(before, after)
+        paths = after.files.since(before.files)
+        helped = await self._replace_missing(before, after, result)
+        if not helped.missing:
+            return result
+        if not any(map(CONFIGURATION.search, paths)):
+            # The change itself may call the program, or the hooks may have a fallback that refuses it.
+            self.commands.log.note("[the hooks run again, on the same files without the change]")
+            written = [path for path in paths if path in after.files]
+            control = await self._run(before, _restored(before, after, written), as_new=written)
+            if control.refusal:
+                return helped
+        return replace(result, may_lack_tool=True)
+
+    async def _replace_missing(
+        self, before: SnapshotTree, after: SnapshotTree, result: HookResult
+    ) -> HookResult:
+        """Repeat a failed run with stand-ins. Return the same result if none of them is called."""
+        for _ in range(MAX_TRIALS):
+            if not result.words:
+                break
+            self.commands.log.note("[the hooks run again, to find out whether a program is missing]")
+            trial = await self._run(before, after, result.missing | result.words)
+            if trial.missing <= result.missing:
+                break
+            result = trial
+        return result
 
     async def describe(self, tree: SnapshotTree) -> str:
         """Try the hooks on one file of each type, and return a line for the user on whether they run."""
@@ -129,8 +168,8 @@ class HookRunner:
 
     async def _find_problem(self, tree: SnapshotTree) -> str:
         before = tree.changed(dict.fromkeys(_samples(tree.committed.keys() & tree.files.keys())))
-        result = await self._run(before, tree)
-        problem = result.problem or _missing_tool(result)
+        result = await self._replace_missing(before, tree, await self._run(before, tree))
+        problem = result.problem or _describe_missing(result.missing)
         return problem or (result.refusal and await self._problem_without_change(tree))
 
     async def _runs_again(self, tree: SnapshotTree) -> bool:
@@ -139,11 +178,13 @@ class HookRunner:
     def warning(self, problem: str) -> str:
         return f"the hooks can't run, so changes land without {self.hooks!r}: {problem}"
 
-    async def _problem_without_change(self, tree: SnapshotTree) -> str:
+    async def _problem_without_change(self, tree: SnapshotTree, stand_ins: Collection[str] = ()) -> str:
         self.commands.log.note("[the hooks run again, without any change]")
-        result = await self._run(tree, tree)
+        result = await self._run(tree, tree, stand_ins)
         if result.refusal:
             return f"they fail without any change: {result.cause}"
+        if result.missing:
+            return ""
         return result.problem
 
     async def _install(self, before: SnapshotTree, after: SnapshotTree) -> Prepared | None:
@@ -184,7 +225,14 @@ class HookRunner:
             return installer.setup.prepare
         return ""
 
-    async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
+    async def _run(
+        self,
+        before: SnapshotTree,
+        after: SnapshotTree,
+        stand_ins: Collection[str] = (),
+        as_new: Collection[str] = (),
+    ) -> HookResult:
+        """Run the hooks once. The paths in `as_new` are staged even if they are unchanged."""
         commands = self.commands
         manager = manager_of(self.hooks)
         setup = commands.setup
@@ -199,25 +247,41 @@ class HookRunner:
             if isinstance(error, PrepareFailed) and error.command == manager.install:
                 refusal = error.describe("their installation")
             return HookResult(refusal, cause=outcome.cause, may_lack_tool=outcome.may_lack_tool)
-        base = await asyncio.to_thread(before.commit)
+        base = await asyncio.to_thread(before.changed(dict.fromkeys(as_new)).commit)
         argv = ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, setup.directory]
         try:
             async with commands.open(after, self.seconds, prepared, tools) as project:
+                sandbox = project.sandbox
+                await sandbox.in_thread(write_stand_ins, sandbox, stand_ins)
                 outcome = await project.run(argv, label=self.hooks)
-                edits = await project.sandbox.in_thread(_read_edits, project.sandbox, before)
+                missing = await sandbox.in_thread(called_stand_ins, sandbox, stand_ins)
+                # A hook may have replaced a file with the empty output of a stand-in.
+                edits = [] if stand_ins else await sandbox.in_thread(_read_edits, sandbox, before)
         except ServiceFailed as failed:
             return HookResult(problem=failed.cause)
+        result = HookResult(
+            edits=edits, may_lack_tool=outcome.may_lack_tool or bool(missing), missing=missing
+        )
         if outcome.has_passed:
-            return HookResult(edits=edits)
+            return replace(result, problem=_describe_missing(missing))
         refusal = without_colours(max(outcome.output, outcome.excerpt, key=len)) or outcome.cause
         failed_hooks = FAILED_HOOK.findall(refusal)
         cause = shorten(f"{failed_hooks[-1]} failed") if failed_hooks else outcome.cause
-        return HookResult(refusal, edits=edits, cause=cause, may_lack_tool=outcome.may_lack_tool)
+        words = frozenset[str]() if outcome.timed_out else possible_programs(refusal)
+        return replace(result, refusal=refusal, cause=cause, words=words)
 
 
-def _missing_tool(result: HookResult) -> str:
-    """Return the line of a refusal that reports a program which the sandbox lacks."""
-    return shorten(next(filter(MISSING_TOOL.search, result.refusal.splitlines()), ""))
+def _describe_missing(programs: Collection[str]) -> str:
+    if not programs:
+        return ""
+    return shorten(f"the sandbox lacks {', '.join(map(repr, sorted(programs)))}")
+
+
+def _restored(before: SnapshotTree, after: SnapshotTree, written: Collection[str]) -> SnapshotTree:
+    """Return `after` with the former contents of the written files. New files are empty."""
+    empty = Entry(blob=blob_id(b""))
+    after.contents.add(empty.blob, b"")
+    return after.changed({path: before.files.get(path, empty) for path in written})
 
 
 async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: SnapshotTree) -> Checked:

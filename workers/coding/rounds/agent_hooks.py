@@ -11,9 +11,9 @@ from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checks.hooks.runner import HookRunner
+from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.wording import messages
-from codeconvoy.workers.relocation import suspect_worker
 from codeconvoy.workers.snapshots.path_rules import stays_inside
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
 
@@ -44,8 +44,9 @@ class AgentHooks:
             return collected, (), None
         tree = checkout.tree
         result = await self.runner.run(tree, with_edits(tree, collected.edits))
-        if result.may_lack_tool:  # the finished turn moves as a draft
-            suspect_worker("the hooks after a turn", result.problem or result.cause)
+        if result.refusal or result.problem:  # the finished turn moves as a draft
+            reason = result.problem or result.cause
+            suspect_tools("the hooks after a turn", reason, is_unstarted=result.may_lack_tool)
         if result.problem:
             self.report(self.runner.warning(result.problem))
         changed = await asyncio.to_thread(self._select, result.edits, checkout.secrets)

@@ -10,6 +10,7 @@ from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.results import Asked
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.side_work import find_side_work
+from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.commit_message import split_off_commit
@@ -27,7 +28,7 @@ from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
 )
-from codeconvoy.workers.relocation import current_relocation, suspect_worker
+from codeconvoy.workers.relocation import current_relocation
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
@@ -132,8 +133,10 @@ class TurnJudge:
         if not failure:
             return None
         current_relocation().check_cache()
-        if failure.outcome.may_lack_tool:  # the finished turn moves as a draft
-            suspect_worker("the check after a turn", failure.outcome.cause)
+        # The finished turn moves as a draft.
+        suspect_tools(
+            "the check after a turn", failure.outcome.cause, is_unstarted=failure.outcome.may_lack_tool
+        )
         objection = failed_check(failure)
         await self._state.weakening.note_failed_check(collected.edits, check.commands.setup)
         return objection

@@ -59,6 +59,8 @@ class WorkerStatus(msgspec.Struct, frozen=True):
     is_sick: bool
     room: int
     """The number of failed tasks that it can start now."""
+    programs: str = ""
+    """The digest of the programs on its sandboxes' PATH; empty if they are unknown."""
 
 
 class SharingNews(NamedTuple):

@@ -1,11 +1,12 @@
 """A worker's view of the others of its role: which may take its failed tasks, and whether it may leave."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.topics import JOB_HEADER
+from codeconvoy.workers.program_digest import has_further_program
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.relocation import FailedTry, Relocation, Suspicion
 from codeconvoy.workers.runtime.engine.lanes import Delivery
@@ -18,12 +19,15 @@ logger = logging.getLogger(__name__)
 class Peers:
     """The other workers of a role, as `Sharing` last read them, and the messages for them."""
 
-    def __init__(self, worker: str, instance: str, sickness: Sickness, redact: Redact) -> None:
+    def __init__(
+        self, worker: str, instance: str, sickness: Sickness, redact: Redact, own_programs: Callable[[], str]
+    ) -> None:
         self._worker = worker
         self._redact = redact
         self._others: Mapping[str, WorkerStatus] = {}
         self.instance = instance
         self.sickness = sickness
+        self.own_programs = own_programs
         self.own_fault = ""
         """Why this worker has last reported that it is sick; empty if it is well."""
         self.outbox: list[tuple[str, Message]] = []
@@ -50,14 +54,26 @@ class Peers:
             if failed.worker != self._worker:
                 self.outbox.append((failed.worker, StepSucceeded(*delivery.at, self.instance)))
 
-        return Relocation(delivery.failed_tries, self.candidates, report, instance=self.instance)
+        return Relocation(
+            delivery.failed_tries,
+            self.candidates,
+            report,
+            instance=self.instance,
+            with_more_programs=self._with_more_programs,
+        )
 
     def note_failure(self, delivery: Delivery, suspicion: Suspicion, seconds: float) -> None:
         reason = " ".join(self._redact(suspicion.reason).split())[:MAX_CAUSE_CHARS]
         logger.warning("trying another worker: %s fails on %s: %s", suspicion.step, self.instance, reason)
-        delivery.failed_tries += (FailedTry(self._worker, self.instance, suspicion.step, seconds),)
+        delivery.failed_tries += (
+            FailedTry(self._worker, self.instance, suspicion.step, seconds, suspicion.among),
+        )
         job = delivery.record.headers.get(JOB_HEADER, b"")
         self.sickness.note_failure(delivery.at, job, replace(suspicion, reason=reason))
+
+    def _with_more_programs(self) -> list[str]:
+        own = self.own_programs()
+        return [name for name in self.candidates() if has_further_program(self._others[name].programs, own)]
 
     def _well(self) -> list[str]:
         return [name for name, other in self._others.items() if not other.is_sick]

@@ -68,10 +68,11 @@ class PoolEngine:
         pause: Callable[[], bool] = lambda: True,
         loans: Loans | None = None,
         find_fault: Callable[[], object] = lambda: None,
+        own_programs: Callable[[], str] = str,
     ) -> None:
         """`hurry` and `pause` are those of the `GracePeriod`. Without `loans`, it shares no tasks.
 
-        `find_fault` is that of `Sickness`.
+        `find_fault` is that of `Sickness`. `own_programs` returns the digest for `WorkerStatus.programs`.
         """
         self._handler = handler
         self._context = context
@@ -86,7 +87,7 @@ class PoolEngine:
         self._stops = Stops(context.bus, context.dead_letters, context.health, context.metrics)
         self._committer = Committer(self._assigned, attempts, limits.beat_seconds, self._commit)
         self._held = HeldLeases(leases, context.instance, limits, self._committer.forget_starts)
-        self._peers = Peers(self._held.owner, context.instance, Sickness(find_fault), redact)
+        self._peers = Peers(self._held.owner, context.instance, Sickness(find_fault), redact, own_programs)
         tasks = PoolTasks(
             handler=handler,
             context=context,

@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import pause_after, sleep_unless
-from codeconvoy.workers.relocation import untried
+from codeconvoy.workers.relocation import next_workers
 from codeconvoy.workers.runtime.bus.protocol import Record
 from codeconvoy.workers.runtime.bus.record_limits import key_bytes, key_text
 from codeconvoy.workers.runtime.engine.done_offsets import Offsets
@@ -97,7 +97,7 @@ class Sharing:
         peers = self._peers
         fault = peers.sickness.reason
         spare = self._lanes.spare_slots if may_borrow() and not fault else 0
-        status = WorkerStatus(peers.instance, bool(fault), self._lanes.room_for_failed)
+        status = WorkerStatus(peers.instance, bool(fault), self._lanes.room_for_failed, peers.own_programs())
         free, messages, others = await self._loans.exchange(
             self._held.owner, spare, status if may_borrow() else None
         )
@@ -125,7 +125,7 @@ class Sharing:
         self._overdue = {lent: self._overdue.get(lent, now) for lent in moving if lent.is_lent}
         full: set[str] = set()
         for delivery in moving:
-            workers = untried(self._peers.candidates(), delivery.failed_tries)
+            workers = next_workers(self._peers.candidates(), delivery.failed_tries)
             if delivery.is_lent:
                 if now - self._overdue[delivery] > VALID_SECONDS:  # a receipt may follow the lease's end
                     delivery.failed_tries = ()

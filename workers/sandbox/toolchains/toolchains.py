@@ -113,6 +113,12 @@ class Toolchains:
 SYSTEM_ONLY = Toolchains()
 
 
+def program_folders(environment: Mapping[str, str], variables: Sequence[str]) -> list[str]:
+    """Return the worker's folders on a sandbox's PATH. The arguments are those of `find_toolchains`."""
+    path = read_shared_variables(variables, environment).get("PATH", environment.get("PATH", ""))
+    return [folder for folder in (*path.split(":"), *_LAST_ON_PATH) if os.path.isabs(folder)]
+
+
 def find_toolchains(
     environment: Mapping[str, str],
     paths: Sequence[str] = (),

@@ -5,10 +5,11 @@ import pytest
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.campaign_records import Finder, Quota
-from codeconvoy.schemas.errors import UnreadableFinder
+from codeconvoy.schemas.errors import Relocated, UnreadableFinder
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.gate.quotas import QuotaRule, written_lines
 from codeconvoy.workers.redact import PATTERN_REDACTOR
+from codeconvoy.workers.relocation import Relocation, relocatable
 from tests.support.worlds.campaign_world import census_of
 from tests.support.worlds.gate_world import GateWorld
 from tests.support.worlds.preparing import Project
@@ -98,6 +99,14 @@ def test_a_miss_counts_only_if_it_recurs_after_a_new_run_on_the_head(lasts):
     world.drain()
     assert runs[:4] == [(0, False), (1, False), (0, True), (1, True)]
     assert bool(world.blamed()) == (lasts == 2)
+
+
+def test_a_change_that_crashes_the_finder_moves_to_a_runner_with_more_programs():
+    world = Campaign(FILES)
+    world.fix("a", {"a": b"crash"})
+    with relocatable(Relocation(with_more_programs=lambda: ["other"])), pytest.raises(Relocated):
+        world.drain()
+    assert not world.blamed()
 
 
 def test_the_fixes_of_others_do_not_cover_new_problems():

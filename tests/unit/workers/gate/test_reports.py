@@ -19,6 +19,7 @@ from codeconvoy.workers.gate.checker import SandboxChecker
 from codeconvoy.workers.gate.gate import Gate
 from codeconvoy.workers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.relocation import Relocation, relocatable
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs, read_log, read_output
 from tests.support.samples.git_repos import git, repository
@@ -129,3 +130,11 @@ def test_the_output_of_a_flaky_check_keeps_its_failed_run(tmp_path, monkeypatch)
     assert (first.result, control.result, again.result) == ("failed", "passed", "passed")
     assert first.files == again.files != control.files
     assert "[gate" not in first.output
+
+
+@pytest.mark.extended
+def test_the_words_of_a_failed_check_do_not_move_it(tmp_path):
+    check = "test ! -e b || ! echo sh: 1: lint: not found"
+    with relocatable(Relocation(other_workers=lambda: ["other"])):
+        log = serve(tmp_path, {"a": b"a"}, {"bad": {"b": b"b"}}, check, "").log
+    assert "not found" in log.workspace.round("bad").answer.check_output

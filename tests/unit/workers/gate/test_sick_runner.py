@@ -100,3 +100,17 @@ def test_a_runner_that_appears_later_tries_a_head_that_has_passed_and_then_faile
     with relocatable(Relocation([FailedTry("first", "host", alone_at_first.suspicion.step, 1)])):
         world.drain()
     assert (world.blamed(), world.state.green, world.state.red) == (set(), 1, None)
+
+
+def test_a_red_change_is_blamed_only_after_a_runner_with_more_programs_has_tried_it():
+    world = GateWorld({"a": b""})
+    world.queue("t", {"a": b"broken"})
+    first = Relocation(with_more_programs=lambda: ["other"])
+    with relocatable(first), pytest.raises(Relocated):
+        world.drain()
+    assert not world.blamed()
+
+    failed = FailedTry("first", "host", first.suspicion.step, 1, first.suspicion.among)
+    with relocatable(Relocation([failed], lambda: ["first"], with_more_programs=lambda: ["first"])):
+        world.drain()
+    assert world.blamed() == {"t"}

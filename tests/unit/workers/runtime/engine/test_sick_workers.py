@@ -7,6 +7,8 @@ import pytest
 
 from codeconvoy.schemas.errors import Outage
 from codeconvoy.schemas.topics import JOB_HEADER
+from codeconvoy.workers.checks.missing_tools import suspect_tools
+from codeconvoy.workers.program_digest import digest_names
 from codeconvoy.workers.relocation import note_success, suspect_worker
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.engine.handler import PoolLimits
@@ -31,6 +33,7 @@ class Host(Work):
         self.has_self_test = True
         self.is_offline = False
         self.disk = None
+        self.programs = {"sh"}
         self.health = Health(clock)
         self.stop = asyncio.Event()
         context = context_on(place.world.another(), "group", place.letters, instance=name, health=self.health)
@@ -43,6 +46,7 @@ class Host(Work):
             PoolLimits(slots=1),
             loans=place.loans,
             find_fault=lambda: self.disk,
+            own_programs=lambda: digest_names(self.programs),
         )
         self.running_engine = asyncio.create_task(self.engine.run(self.stop))
 
@@ -61,6 +65,9 @@ class Host(Work):
         if not await works():
             suspect_worker("the tool", "not found", works if self.has_self_test else None)
             return [Outgoing(self.target, name, b"failed")]
+        if name == "lint" and name not in self.programs:
+            suspect_tools("the check", "exit status 1", is_unstarted=False)
+            return [Outgoing(self.target, name, b"blamed")]
         note_success("the tool")
         await asyncio.sleep(3_600 if name == "long" else 6)
         return [Outgoing(self.target, name, record.value)]
@@ -123,6 +130,29 @@ def test_a_bad_task_fails_soon_and_takes_no_worker_out(workers, tries):
             assert await place.landed() == ["failed"]
             assert [host.begun for host in hosts if host.begun] == [["bad"]] * tries
             assert not any(host.health.problems() for host in hosts)
+
+    virtually(run)
+
+
+@pytest.mark.parametrize(
+    ("programs", "is_broken", "result", "tries"),
+    [
+        ({"sh"}, False, "blamed", [1, 0, 0, 0]),
+        (set(), False, "blamed", [1, 0, 0, 0]),
+        ({"sh", "lint"}, False, "lint", [1, 0, 0, 1]),
+        ({"sh", "vim"}, False, "blamed", [1, 0, 0, 1]),
+        ({"vim"}, True, "blamed", [2, 0, 0, 1]),
+    ],
+)
+def test_a_failed_change_moves_only_to_a_worker_with_a_further_program(programs, is_broken, result, tries):
+    async def run():
+        async with fleet(4) as (place, *hosts):
+            hosts[-1].programs = programs
+            hosts[-1].is_broken = is_broken
+            await asyncio.sleep(10)
+            await hosts[0].get("lint")
+            assert await place.landed() == [result]
+            assert [len(host.begun) for host in hosts] == tries
 
     virtually(run)
 

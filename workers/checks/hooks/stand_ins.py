@@ -1,0 +1,68 @@
+"""Finds out by a trial which programs the hooks need and the sandbox lacks.
+
+Hook managers exit with 1 for a missing program, as for a refusal. Other files are no control either, since a
+forbidden path also fails whatever it contains. So the hooks run again with stand-ins at the end of the PATH,
+which record their call and succeed. Every word of the output gets one, whatever the sentence around it means.
+A program is missing only if its stand-in is called, and a failure that remains has another cause.
+"""
+
+import contextlib
+import posixpath
+import re
+from collections.abc import Collection
+
+from codeconvoy.schemas.events import Mode
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.sandbox import Sandbox
+
+MAX_WORDS = 1_000
+_FOLDER = ".convoy-stand-ins"
+"""A folder in the home."""
+EXTEND_PATH = f'PATH="$HOME/{_FOLDER}/first:$PATH:$HOME/{_FOLDER}/last"'
+_UNUSABLE = frozenset({"docker"})
+"""Programs that can't work even if they are installed, because no sandbox reaches their daemon."""
+_WORD = re.compile(r"[\w./+-]*[\w+]", re.ASCII)
+_PROGRAM = re.compile(r"(?:(?:\.?\w[\w.-]*/)*\.?bin/)?\w[\w.+-]{0,63}")
+"""Matches a name, or a path in the checkout such as `.venv/bin/ruff`."""
+_PREFER_REAL = """\
+IFS=:
+for folder in $PATH; do
+  real="$folder/${0##*/}"
+  if [ -f "$real" ] && [ -x "$real" ] && [ ! "$real" -ef "$0" ]; then exec "$real" "$@"; fi
+done
+"""
+"""A hook may append to the PATH, and a stand-in must not hide the programs there."""
+
+
+def possible_programs(output: str) -> frozenset[str]:
+    """Return the words that may be a program's name. Of too many, the last ones are kept."""
+    words = dict.fromkeys(posixpath.normpath(word) for word in reversed(_WORD.findall(output)))
+    return frozenset([word for word in words if _PROGRAM.fullmatch(word)][:MAX_WORDS])
+
+
+def write_stand_ins(sandbox: Sandbox, programs: Collection[str]) -> None:
+    with Directory(sandbox.home) as home, Directory(sandbox.checkout) as checkout:
+        for program in programs:
+            record = f"echo >~/{_record_of(program)}"
+            if "/" in program:
+                with contextlib.suppress(OSError):  # without this stand-in, the failure counts as a refusal
+                    if checkout.blocking_path(program) is None:
+                        _write_script(checkout, program, record)
+            elif program in _UNUSABLE:
+                _write_script(home, f"{_FOLDER}/first/{program}", record)
+            else:
+                _write_script(home, f"{_FOLDER}/last/{program}", _PREFER_REAL + record)
+        home.make_folder(f"{_FOLDER}/called")
+
+
+def called_stand_ins(sandbox: Sandbox, programs: Collection[str]) -> frozenset[str]:
+    with Directory(sandbox.home) as home:
+        return frozenset(program for program in programs if home.read(_record_of(program), 1))
+
+
+def _record_of(program: str) -> str:
+    return f"{_FOLDER}/called/{program.replace('/', ':')}"
+
+
+def _write_script(directory: Directory, path: str, script: str) -> None:
+    directory.write(path, f"#!/bin/sh\n{script}\n".encode(), mode=Mode.EXECUTABLE)

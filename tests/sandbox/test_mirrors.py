@@ -12,13 +12,15 @@ import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import trustme
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, Outage
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.preflight.preflight import run_preflight
+from codeconvoy.workers.checks.runs.install_outages import InstallOutages
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.mirrors import Mirror, WebOrigin, basic_login
 from codeconvoy.workers.sandbox.toolchains.toolchains import find_toolchains
@@ -45,7 +47,8 @@ class Repository(BaseHTTPRequestHandler):
     def do_GET(self):
         self.server.requests.append(self.headers)
         page = PAGES.get(self.path.removeprefix("http://mirror.test"), b"")
-        self.send_response(401 if self.headers["Authorization"] != LOGIN else 200 if page else 404)
+        status = 401 if self.headers["Authorization"] != LOGIN else 200 if page else 404
+        self.send_response(503 if self.server.is_down else status)
         self.send_header("Content-Type", "text/html")
         self.send_header("Content-Length", str(len(page)))
         self.end_headers()
@@ -65,6 +68,7 @@ class Repository(BaseHTTPRequestHandler):
 def serving(authority=None, host="127.0.0.1"):
     with ThreadingHTTPServer((host, 0), Repository) as server:
         server.requests, server.url = [], f"{'https' if authority else 'http'}://{host}:{server.server_port}"
+        server.is_down = False
         if authority:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             authority.issue_cert(host, "mirror.test").configure_cert(context)
@@ -275,3 +279,30 @@ def test_a_folder_of_packages_may_have_a_space_in_its_name(tmp_path, spell):
     plant(tmp_path, {f"my wheels/{WHEEL}": "", "my/notes": ""})
     plant(tmp_path, {".config/uv/uv.toml": f'find-links = ["{spell(wheels)}"]'})
     assert find_toolchains({"HOME": str(tmp_path)}).paths == (str(wheels),)
+
+
+@pytest.mark.parametrize(
+    ("host", "has_tls", "login"),
+    [
+        ("127.0.0.1", True, ""),
+        ("127.0.0.2", True, ""),
+        ("127.0.0.2", False, ""),
+        ("127.0.0.2", True, f"me:{PASSWORD}@"),
+    ],
+)
+def test_a_new_dependency_waits_for_a_server_that_answers_503(project, authority, host, has_tls, login):
+    with serving(authority if has_tls else None, host) as mirror:
+        settings = {"mirrors": [mirror.url.replace("//", f"//{login}")]}
+        project.use(settings=settings, SSL_CERT_FILE=f"{project.home}/company.pem")
+        project.preparations.outages = InstallOutages(project.snapshots, AsyncMock())
+        setup = CheckSetup(prepare=f"test ! -e new || {GET} {mirror.url}/repo/missing")
+        commands = SnapshotCommands(project.preparations, setup)
+        tree = project.tree().with_file("new", b"")
+        mirror.is_down = True
+        with pytest.raises(Outage, match="unavailable or overloaded") as raised:
+            asyncio.run(commands.prepare(tree))
+        assert bool(raised.value.__cause__.contacts.failed_requests) == bool(login)
+        assert [request["Authorization"] for request in mirror.requests] == [LOGIN if login else None, None]
+        mirror.is_down = False
+        with pytest.raises(AgentError, match="HTTP Error 40"):
+            asyncio.run(commands.prepare(tree))

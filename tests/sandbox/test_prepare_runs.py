@@ -133,14 +133,14 @@ def mirror(project):
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
-            self.send_response(statuses.pop(0))
+            self.send_response(200 if self.path == "/" else statuses.pop(0))
             self.end_headers()
 
     with http.server.HTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever).start()
         url = f"http://127.0.0.1:{server.server_port}/"
         project.use(settings={"mirrors": [url]})
-        yield statuses, f"mkdir deps && python3 -c 'import urllib.request as r; r.urlopen(\"{url}\")'"
+        yield statuses, f"mkdir deps && python3 -c 'import urllib.request as r; r.urlopen(\"{url}dep\")'"
         server.shutdown()
 
 
@@ -223,7 +223,7 @@ def test_a_script_is_repeated_after_a_failed_download(mirror, redis_server, tmp_
     statuses, command = mirror
     statuses += [200, 503, control, *[200] * 9]
     download = command.removeprefix("mkdir deps && ")
-    variables = {"CONVOY_SANDBOX_MIRRORS": re.search(r'http://[^"]+', command)[0]}
+    variables = {"CONVOY_SANDBOX_MIRRORS": re.search(r"http://[^/]+/", command)[0]}
     folder = tmp_path_factory.mktemp("script")
     with HostedFleet(redis_server, folder, roles=SED_ROLE, environment=variables) as fleet:
         fleet.share(*CORE, "sed")

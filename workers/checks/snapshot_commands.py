@@ -97,7 +97,7 @@ class SnapshotCommands:
     """Reports why a command starts late, if nobody sees `running`."""
     reuses_downloads: bool = True
     is_prepare_new: bool = False
-    """An agent has just written `prepare`, so only a failed connection is a sign of an outage."""
+    """An agent has just written `prepare`, so only a failing server is a sign of an outage."""
 
     def with_setup(self, **changes: Any) -> Self:
         return replace(self, setup=replace(self.setup, **changes))

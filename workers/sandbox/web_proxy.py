@@ -7,9 +7,10 @@ import asyncio
 import contextlib
 import json
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import AsyncIterator, Collection, Iterator
+from functools import partial
 from http import HTTPStatus
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 import h11
 
@@ -23,6 +24,7 @@ from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
 from codeconvoy.workers.sandbox.web_contacts import WebContacts
 
 CONNECT_SECONDS = 20.0
+PROBE_SECONDS = 5.0
 _MAX_FAILURES = 5
 _MAX_REASON_CHARS = 500
 _MAX_BODY_BYTES = 1024**2
@@ -35,6 +37,7 @@ _QUERY_HEADERS = (b"authorization", b"content-type", b"content-length", b"conten
 _JSON_ERROR_HEADERS = gather(lambda ecosystem: ecosystem.json_error_headers)
 _LOCATION = re.compile(rb"(?is)\A\S+ 3\d\d\b.*?\r\nlocation:[ \t]*(\S+)")
 _CONNECTION = re.compile(rb"(?i)\r\n(?:connection|keep-alive):[^\r]*")
+_STATUS = re.compile(rb"\S+ (\d{3})\b")
 _INTERIM = re.compile(rb"\S+ 1\d\d\b")
 
 
@@ -105,6 +108,7 @@ class WebProxy:
             server = None if self.reads_requests(origin) else await self._tunnel(origin)
             client[1].write(b"HTTP/1.1 200 Connected\r\n\r\n")
             if server is not None:
+                self._add_probe(plain if is_plain else origin)
                 await join(client, server)
                 return
             if origin.scheme == "https":
@@ -118,7 +122,9 @@ class WebProxy:
                 request = await _read_request(client)
                 await self._forward(client, request, origin, request.target.decode())
             else:
-                await join(client, await self._tunnel(origin))
+                server = await self._tunnel(origin)
+                self._add_probe(origin)
+                await join(client, server)
 
     async def _forward(self, client: Streams, request: h11.Request, origin: WebOrigin, target: str) -> None:
         if not target.startswith("/") or request.method == b"TRACE":  # its response would echo a login
@@ -133,28 +139,59 @@ class WebProxy:
         if login := self._web.authorization_for(request.method.decode(), origin, target):
             headers = [(name, value) for name, value in headers if name.startswith(_DOWNLOAD_HEADERS)]
             headers.append((b"Authorization", login.encode()))
-        headers += [(b"Host", origin.authority.encode()), (b"Connection", b"close")]
-        proxy = self._web.proxy_for(origin) if origin.scheme == "http" else ""
-        # Most proxies allow CONNECT for port 443 only.
-        request_target = f"{origin}{target}" if proxy else target
-        head = _encode(request.method, request_target, headers + _proxy_login(proxy))
-        server = await self._connect(origin) if proxy else await self._tunnel(origin)
-        with contextlib.closing(server[1]):
-            if origin.scheme == "https":
-                with self._reaching(origin):
-                    await server[1].start_tls(self._certificates.as_client, server_hostname=origin.host)
-            server[1].write(head)
+        async with self._sending(request.method, origin, target, headers) as server:
+            self._add_probe(origin)
             # No further request may follow on a connection that has the worker's rights, or was judged once.
-            if login or proxy or rules is not None:
+            if login or self._plain_proxy(origin) or rules is not None:
                 server[1].write(await _read_body(client, dict(headers)))
                 with self._reaching(origin):
                     response = await _read_response_head(server)
+                self.contacts.note_status(origin.address, _status_of(response))
                 if rules is not None and (location := _LOCATION.match(response)):
                     rules.allow_redirect(origin, target, location[1].decode("latin-1"))
                 client[1].write(response)
                 await copy_stream(server[0], client[1])
             else:
                 await join(client, server)
+
+    def _plain_proxy(self, origin: WebOrigin) -> str:
+        """Return the proxy that takes requests without a tunnel. Most allow CONNECT for port 443 only."""
+        return self._web.proxy_for(origin) if origin.scheme == "http" else ""
+
+    @contextlib.asynccontextmanager
+    async def _sending(
+        self, method: bytes, origin: WebOrigin, target: str, headers: list[tuple[bytes, bytes]]
+    ) -> AsyncIterator[Streams]:
+        """Send the head of a request, and yield its connection."""
+        proxy = self._plain_proxy(origin)
+        own = [(b"Host", origin.authority.encode()), (b"Connection", b"close"), *_proxy_login(proxy)]
+        head = _encode(method, f"{origin}{target}" if proxy else target, headers + own)
+        server = await self._connect(origin) if proxy else await self._tunnel(origin)
+        with contextlib.closing(server[1]):
+            if origin.scheme == "https":
+                with self._reaching(origin):
+                    await server[1].start_tls(self._certificates.as_client, server_hostname=origin.host)
+            server[1].write(head)
+            yield server
+
+    def _add_probe(self, origin: WebOrigin) -> None:
+        """Offer a request for the root of a server or of its mirror, if the sandbox itself may send that."""
+        root = next((quote(mirror.path) for mirror in self._web.mirrors if mirror.origin == origin), "/")
+        is_refused = self._downloads is not None and self._downloads.judge_request("GET", origin, root)
+        if not is_refused and origin not in self._vendors:
+            self.contacts.add_probe(origin.address, partial(self._probe, origin, root))
+
+    async def _probe(self, origin: WebOrigin, target: str) -> int:
+        """Return the status of a request without a login; 0 if there is none. No redirect is followed."""
+        apart = WebProxy(self._web, self._certificates, self._refused, [])  # its contacts don't count
+        try:
+            async with (
+                asyncio.timeout(PROBE_SECONDS),
+                apart._sending(b"GET", origin, target, [(b"User-Agent", b"codeconvoy")]) as server,
+            ):
+                return _status_of(await _read_response_head(server))
+        except (_RefusalError, OSError, EOFError, asyncio.LimitOverrunError, h11.ProtocolError):
+            return 0
 
     async def _connect(self, origin: WebOrigin) -> Streams:
         """Connect to a server that the sandbox may reach, or to the worker's proxy if that leads there."""
@@ -257,6 +294,11 @@ async def _read_response_head(server: Streams) -> bytes:
     while _INTERIM.match(head := await server[0].readuntil(_END_OF_HEAD)):
         pass
     return _CONNECTION.sub(b"", head.removesuffix(_END_OF_HEAD)) + b"\r\nConnection: close" + _END_OF_HEAD
+
+
+def _status_of(head: bytes) -> int:
+    match = _STATUS.match(head)
+    return int(match[1]) if match else 0
 
 
 def _encode(method: bytes, target: str, headers: list[tuple[bytes, bytes]]) -> bytes:

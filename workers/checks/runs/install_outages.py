@@ -2,13 +2,16 @@
 
 1. If changed files fail, the base commit is installed without earlier downloads, which would hide an outage.
    Its failure is a sign of one.
-2. The base commit may not use the server that is down. So a failed connection is a sign too, unless the
-   command has lately passed without that server.
-3. Each sign is timed, and notes whether its command or server has ever worked.
+2. The base commit may not use the server that is down. So a failed connection or a status such as 503 is a
+   sign too, unless the command has lately passed in spite of it.
+3. TLS hides most statuses, so the servers of a failed command are probed. Some healthy servers fail every
+   probe. To distinguish them, a server is also probed when a command first passes with it.
+4. Each sign is timed, and notes whether its command, connection or probe has ever worked.
 """
 
 import asyncio
 from collections.abc import Hashable
+from enum import IntEnum, auto
 from typing import NamedTuple, Protocol
 
 from cachetools import LRUCache, TTLCache
@@ -16,7 +19,7 @@ from cachetools import LRUCache, TTLCache
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.workers.failure_owner import OutageSign
 from codeconvoy.workers.runtime.projection.protocol import Jobs
-from codeconvoy.workers.sandbox.web_contacts import WebContacts
+from codeconvoy.workers.sandbox.web_contacts import OUTAGE_STATUSES, WebContacts
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 
 GAP_SECONDS = 300.0
@@ -50,6 +53,33 @@ class _Failing(NamedTuple):
     latest: float
 
 
+class _Step(IntEnum):
+    """A way to contact a server. The failure of an earlier one is the clearer sign."""
+
+    CONNECTION = auto()
+    REQUEST = auto()
+    """It never counts as having worked, since a server may fail only for a package that does not exist."""
+    PROBE = auto()
+
+
+class _Contact(NamedTuple):
+    step: _Step
+    server: str
+
+    def describe_failure(self) -> str:
+        if self.step is _Step.CONNECTION:
+            return f"can't connect to {self.server!r}"
+        return f"uses {self.server!r}, which is unavailable or overloaded"
+
+
+def _failures_in(contacts: WebContacts) -> list[_Contact]:
+    return [
+        *(_Contact(_Step.CONNECTION, server) for server in contacts.unreached),
+        *(_Contact(_Step.REQUEST, server) for server in contacts.failed_requests),
+        *(_Contact(_Step.PROBE, server) for server in contacts.failed_probes),
+    ]
+
+
 class InstallOutages:
     """The failing installs of one worker."""
 
@@ -57,25 +87,45 @@ class InstallOutages:
         self._snapshots = snapshots
         self._jobs = jobs
         self._failing = LRUCache[Hashable, _Failing](_MAX_KEPT)
-        """The failures of each server, and of each workspace's command on its base commit."""
+        """The failures of each contact, and of each workspace's command on its base commit."""
         self._controlled: TTLCache[tuple[str, str], None] = TTLCache(_MAX_KEPT, GAP_SECONDS)
         """The commands and commits that have failed while the base commit could be installed."""
-        self._reached = LRUCache[str, None](_MAX_KEPT)
-        self._unneeded: TTLCache[tuple[str, str], None] = TTLCache(_MAX_KEPT, 2 * GAP_SECONDS)
-        """The commands that have passed although a server was down, each with that server."""
+        self._worked = LRUCache[_Contact, None](_MAX_KEPT)
+        self._probed = LRUCache[str, int](_MAX_KEPT)
+        """The status of each server's latest probe."""
+        self._unneeded: TTLCache[tuple[str, _Contact], None] = TTLCache(_MAX_KEPT, 2 * GAP_SECONDS)
+        """The commands that have passed although a contact failed, each with that contact."""
         self._failed_scripts = LRUCache[str, None](_MAX_KEPT)
         """The tasks whose script has failed without a sign of an outage."""
 
     def note_pass(self, command: str, tree: SnapshotTree) -> None:
         self._failing.pop((tree.repositories.workspace, command), None)
 
-    def note_contacts(self, command: str, contacts: WebContacts, *, has_passed: bool) -> None:
+    async def note_contacts(self, command: str, contacts: WebContacts, *, has_passed: bool) -> None:
+        """Record the contacts of a command that has just ended, and fill in their `failed_probes`."""
+        servers = [server for server in contacts.probes if not has_passed or self._is_in_doubt(server)]
+        await asyncio.gather(*(self._probe(server, contacts) for server in servers))
         for server in contacts.reached:
-            self._reached[server] = None
-            self._failing.pop(server, None)
+            self._note_success(_Contact(_Step.CONNECTION, server))
         if has_passed:
-            for server in contacts.unreached:
-                self._unneeded[command, server] = None
+            for contact in _failures_in(contacts):
+                self._unneeded[command, contact] = None
+
+    def _is_in_doubt(self, server: str) -> bool:
+        return server not in self._probed or self._probed[server] in OUTAGE_STATUSES
+
+    async def _probe(self, server: str, contacts: WebContacts) -> None:
+        probe = contacts.probes.get(server)  # a program in the background may still change them
+        status = await probe() if probe else 0
+        self._probed[server] = status
+        if status in OUTAGE_STATUSES:
+            contacts.failed_probes.add(server)
+        elif status:
+            self._note_success(_Contact(_Step.PROBE, server))
+
+    def _note_success(self, contact: _Contact) -> None:
+        self._worked[contact] = None
+        self._failing.pop(contact, None)
 
     async def examine_install(
         self, installer: Installer, command: str, tree: SnapshotTree, contacts: WebContacts, began: float
@@ -94,7 +144,7 @@ class InstallOutages:
                 self._controlled[install] = None
                 return DownloadEvidence(self.find_down_server(command, contacts, began), may_repeat=True)
         is_known = (
-            any(server in self._reached for server in contacts.unreached)
+            any(contact in self._worked for contact in _failures_in(contacts))
             or await installer.has_installed(base)
             or await self._has_passed_preflight(workspace, command)
         )
@@ -112,12 +162,12 @@ class InstallOutages:
         return DownloadEvidence(may_repeat=is_first)
 
     def find_down_server(self, command: str, contacts: WebContacts, began: float) -> OutageSign | None:
-        down = [server for server in contacts.unreached if (command, server) not in self._unneeded]
+        down = [contact for contact in _failures_in(contacts) if (command, contact) not in self._unneeded]
         if not down:
             return None
-        known = [server for server in down if server in self._reached or server in contacts.mirrors]
-        server = min(known or down)
-        return OutageSign(f"can't connect to {server!r}", self._time_failure(server, began), bool(known))
+        known = [contact for contact in down if contact in self._worked or contact.server in contacts.mirrors]
+        contact = min(known or down)
+        return OutageSign(contact.describe_failure(), self._time_failure(contact, began), bool(known))
 
     def _time_failure(self, key: Hashable, began: float) -> float:
         """Record a failure, and return the seconds since the first one of its series."""

@@ -306,7 +306,7 @@ class Preparations:
             await forwarding.close()
         contacts = forwarding.contacts or WebContacts()
         if self.outages is not None:
-            self.outages.note_contacts(run.command, contacts, has_passed=outcome.has_passed)
+            await self.outages.note_contacts(run.command, contacts, has_passed=outcome.has_passed)
         if outcome.has_passed:
             return outcome.seconds
         notes = [f"codeconvoy: {note}" for note in (*self.policy.toolchains.problems, *forwarding.failures)]

@@ -102,7 +102,7 @@ async def _check_downloads(
     contacts = run.web_contacts()
     if contacts is None or (outages := commands.preparations.outages) is None:
         return
-    outages.note_contacts(command, contacts, has_passed=not has_failed)
+    await outages.note_contacts(command, contacts, has_passed=not has_failed)
     if not has_failed:
         return
     has_time = asyncio.get_running_loop().time() - began < run.task.deadline_seconds / _REPEAT_SHARE

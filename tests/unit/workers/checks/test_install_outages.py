@@ -16,6 +16,11 @@ UP = WebContacts(reached={"index:443"})
 MIRROR_DOWN = WebContacts(unreached={"index:443"}, mirrors={"index:443"})
 
 
+def root(status, **fields):
+    """Return the contacts with a server whose root has this status."""
+    return WebContacts(reached={"index:443"}, probes={"index:443": AsyncMock(return_value=status)}, **fields)
+
+
 def a_tree(changes=(), edited=(), workspace="w"):
     return SimpleNamespace(
         edited=edited,
@@ -42,6 +47,7 @@ async def waits(
     seconds = []
 
     async def judge():
+        await outages.note_contacts("install", contacts or WebContacts(), has_passed=False)
         sign, may_repeat = await outages.examine_install(
             installer, "install", tree, contacts or WebContacts(), clock()
         )
@@ -49,7 +55,7 @@ async def waits(
 
     for _ in range(2):
         waited = 0
-        outages.note_contacts("install", earlier or WebContacts(), has_passed=True)
+        await outages.note_contacts("install", earlier or WebContacts(), has_passed=True)
         while await judge() is FailureVerdict.WAIT:
             await asyncio.sleep(70)
             waited += 70
@@ -74,6 +80,14 @@ async def waits(
         (a_tree(["a"]), {"base_fails": False, "contacts": MIRROR_DOWN, "earlier": MIRROR_DOWN}, 0),
         (a_tree(), {"contacts": DOWN, "earlier": UP}, 1820),
         (a_tree(), {"contacts": MIRROR_DOWN}, 70),
+        (a_tree(["a"]), {"base_fails": False, "contacts": root(503), "earlier": root(404)}, 1820),
+        (a_tree(["a"]), {"base_fails": False, "contacts": root(429)}, 70),  # it may always answer so
+        (a_tree(["a"]), {"base_fails": False, "contacts": root(503), "earlier": root(0)}, 70),
+        (a_tree(["a"]), {"base_fails": False, "contacts": root(503), "earlier": root(503)}, 0),
+        (a_tree(["a"]), {"base_fails": False, "contacts": DOWN, "earlier": root(503)}, 1820),
+        (a_tree(["a"]), {"base_fails": False, "contacts": root(0), "earlier": root(200)}, 0),
+        (a_tree(["a"]), {"base_fails": False, "contacts": root(200, failed_requests={"index:443"})}, 70),
+        (a_tree(), {"contacts": root(503), "earlier": root(200)}, 1820),
         (a_tree(workspace=""), {"has_installed": True}, 0),
     ],
 )

@@ -134,8 +134,7 @@ def status_failure(
         failure = Failure.QUOTA
     elif exceeds_whole_rate(body):
         failure = Failure.REJECTED
-    details = str(body)
-    if status == 400 and "API_KEY_INVALID" in details:  # Gemini's 401
+    if status == 400 and "API_KEY_INVALID" in _codes_in(body):  # Gemini's 401
         failure = Failure.KEY
     at_once = requests_at_once(message) if failure not in FINAL or status in _CONFLICTS else None
     if at_once is not None:
@@ -144,7 +143,7 @@ def status_failure(
     if status == 404:
         cause = f"{cause.rstrip('.')}. Check the role's model and base_url"
     pause = retry_after(headers, time.time())
-    pause_seconds = _pause_in(details) if pause is None else pause
+    pause_seconds = _pause_in(str(body)) if pause is None else pause
     failed = CallFailed(
         failure,
         cause,
@@ -181,18 +180,23 @@ def _with_usage_limit(failed: CallFailed, headers: Mapping[str, str], message: s
 
 def _is_quota(body: object) -> bool:
     """Return whether an error means that the account is empty. Vendors send that as 429 and as 400, too."""
+    has_code = any(map(_QUOTA_CODE.fullmatch, _codes_in(body)))
+    return has_code or bool(_QUOTA_MESSAGE.search(_code_and_message(body)[1]))
+
+
+def _codes_in(body: object) -> list[str]:
+    """Return the codes in the fields of an error. Its message may quote the request, so it is not read."""
+    if isinstance(body, list) and body:  # Gemini's streams
+        body = body[0]
     error = body.get("error", body) if isinstance(body, dict) else body
-    codes = []
-    if isinstance(error, dict):
-        details = error.get("details")
-        codes = [
-            error.get("code"),
-            error.get("type"),
-            isinstance(details, dict) and details.get("error_code"),
-        ]
-    return any(_QUOTA_CODE.fullmatch(str(code)) for code in codes) or bool(
-        _QUOTA_MESSAGE.search(_code_and_message(body)[1])
-    )
+    if not isinstance(error, dict):
+        return []
+    codes = [error.get("code"), error.get("type")]
+    details = error.get("details")
+    for detail in details if isinstance(details, list) else [details]:
+        if isinstance(detail, dict):
+            codes += [detail.get("error_code"), detail.get("reason")]
+    return [str(code) for code in codes if code]
 
 
 def _pause_in(error: str) -> float | None:

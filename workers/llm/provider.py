@@ -315,8 +315,8 @@ class CallFailed(AgentError):
 
     @property
     def is_unreachable(self) -> bool:
-        """Whether this worker could not connect to the server, or had no credentials for it."""
-        return self.failure in (Failure.CONNECTION, Failure.TIMEOUT) and not self.is_sent
+        """Whether this worker could not make or keep a connection, or had no credentials for the server."""
+        return self.failure is Failure.CONNECTION or (self.failure is Failure.TIMEOUT and not self.is_sent)
 
     def append(self, text: str) -> None:
         self.cause += text

@@ -16,7 +16,7 @@ WAIT_SECONDS = 240.0
 SILENT_SECONDS = 30.0
 """Time after which a silent server is reported as the cause of a wait."""
 RECONNECT_SECONDS = 10.0
-"""Time for which an agent that has had a reply tries to connect again, before its task moves."""
+"""Time for which an agent that has had a connection tries to connect again, before its task moves."""
 _PAUSES = (0.2, 5.0)
 
 Report = Callable[[str], Awaitable[None]]
@@ -84,7 +84,8 @@ class Waits:
         now = asyncio.get_running_loop().time()
         if self._unreachable_since is None:
             self._unreachable_since = now
-        may_reconnect = self._has_reply and now - self._unreachable_since < RECONNECT_SECONDS
+        has_connected = self._has_reply or error.is_sent
+        may_reconnect = has_connected and now - self._unreachable_since < RECONNECT_SECONDS
         if self._relocation.is_possible and not (may_reconnect or self._is_receiving):
             raise Outage("model server", error.reason, "Check this worker's network") from error
 

@@ -1,4 +1,4 @@
-"""An agent that has had a reply moves only if its connection stays lost. Time is virtual."""
+"""An agent that has had a connection moves only if its connection stays lost. Time is virtual."""
 
 from contextlib import nullcontext
 from types import SimpleNamespace
@@ -16,13 +16,14 @@ from tests.support.models.scripted_provider import clock, request, virtually
 @pytest.mark.parametrize(
     ("seconds", "others", "moves"), [(8, ["other"], False), (60, ["other"], True), (60, [], False)]
 )
-def test_an_agent_moves_if_its_connection_stays_lost_and_there_is_another_worker(seconds, others, moves):
+@pytest.mark.parametrize("is_cut", [False, True])
+def test_an_agent_moves_if_its_connection_stays_lost_and_another_worker_runs(seconds, others, moves, is_cut):
     async def ask(waits, outage):
         ends = clock() + outage
 
         async def call(_):
             if clock() < ends:
-                raise CallFailed(Failure.CONNECTION, "no route", is_sent=False)
+                raise CallFailed(Failure.CONNECTION, "no route", is_sent=is_cut)
             return "reply"
 
         receiver = Mock(has_begun=False, is_gone=lambda: False)
@@ -31,7 +32,8 @@ def test_an_agent_moves_if_its_connection_stays_lost_and_there_is_another_worker
     async def go():
         with relocatable(Relocation(other_workers=lambda: others)):
             waits = Waits("vendor", WAIT_SECONDS)
-        await ask(waits, 0)
+        if not is_cut:
+            await ask(waits, 0)
         with pytest.raises(Outage) if moves else nullcontext():
             for _ in range(3):  # short losses don't add up
                 await ask(waits, seconds)

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
+    AsyncExitStack,
     ExitStack,
     asynccontextmanager,
     contextmanager,
@@ -23,6 +24,7 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
 from codeconvoy.orchestrator.actions.update import read_earlier_authors
+from codeconvoy.orchestrator.client.git_outage import GitHostWait
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.client.threads import in_thread
 from codeconvoy.orchestrator.fleet.client_records import current_owner
@@ -82,6 +84,8 @@ class JobControl:
     """A local fleet stays for the next command."""
     is_watched: bool | None = None
     """Whether a person is there to answer the questions of new jobs. None keeps each job's own setting."""
+    waits_for_git: bool = True
+    """A git host that is down is waited for. A front end that has to answer a request can't do that."""
 
     @property
     def starts_workers(self) -> bool:
@@ -107,7 +111,10 @@ class JobControl:
         return await read_through_outage(read, self.settings)
 
     def steering(self, fleet: Fleet) -> Steering:
-        return Steering(fleet, self.settings, self.on_note)
+        return Steering(fleet, self.settings, self.on_note, self.waits_for_git)
+
+    def git_wait(self) -> GitHostWait:
+        return GitHostWait(self.settings.cache, self.on_note, is_enabled=self.waits_for_git)
 
     def preview(self, spec: JobSpec, *, is_dry_run: bool = False) -> Preview:
         """Check a job against its repository and, if it would run there, against this machine."""
@@ -218,7 +225,12 @@ class JobControl:
         A thread can't be cancelled. So `attend` and `detach` run in separate ones, and Ctrl-C during the
         first prevents the second.
         """
-        async with in_thread(self.attend(spec, job_id, key)) as job:
+        async with AsyncExitStack() as stack:
+
+            async def enter() -> AttendedJob:
+                return await stack.enter_async_context(in_thread(self.attend(spec, job_id, key)))
+
+            job = await self.git_wait().repeat_async(enter, spec)
             return (await asyncio.to_thread(self.detach, job))[0]
 
     async def steer(self, steer: Steer) -> Continuation:

@@ -40,7 +40,7 @@ from codeconvoy.orchestrator.client.target_identity import identify, identities_
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, find_root
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unreachable
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job.campaign_finder import repairs_check
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, PullRequestSpec
@@ -53,6 +53,8 @@ from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
 _READ_AT_ONCE = 4
+_Planned = Preview | Unreachable | str
+"""A target's job, or why it has none."""
 
 
 class _TargetSettings(NamedTuple):
@@ -81,24 +83,41 @@ class TargetPlanner:
         jobs = {}
         problems = {}
         first_at: dict[str, str] = {}
-        with ThreadPoolExecutor(_READ_AT_ONCE) as pool:
-            for target, planned in zip(targets, pool.map(self._try_as_known, targets), strict=True):
-                if isinstance(planned, str):
-                    reason = ". ".join(filter(None, (self.readings.get(target), planned)))
-                    problems[target_of(JobSpec(repository=target))] = reason
-                elif (first := first_at.setdefault(planned.spec.target, target)) != target:
-                    self.control.on_note(f"Note: skipping {target}, which is the same target as {first}")
-                else:
-                    jobs[target_of(planned.spec)] = planned
+        for target, planned in self._try_all(targets).items():
+            if isinstance(planned, str | Unreachable):
+                reason = ". ".join(filter(None, (self.readings.get(target), str(planned))))
+                problems[target_of(JobSpec(repository=target))] = reason
+            elif (first := first_at.setdefault(planned.spec.target, target)) != target:
+                self.control.on_note(f"Note: skipping {target}, which is the same target as {first}")
+            else:
+                jobs[target_of(planned.spec)] = planned
         return jobs, problems
 
-    def _try_as_known(self, target: str) -> Preview | str:
+    def _try_all(self, targets: Collection[str]) -> dict[str, _Planned]:
+        """Plan each target. The calling thread waits for git hosts, since Ctrl-C can't end the others."""
+        git_wait = self.control.git_wait()
+        plans: dict[str, _Planned] = {}
+        while True:
+            with ThreadPoolExecutor(_READ_AT_ONCE) as pool:
+                plans.update(zip(targets, pool.map(self._try_as_known, targets), strict=True))
+            if self.is_dry_run:
+                return plans
+            targets = [
+                target
+                for target, planned in plans.items()
+                if isinstance(planned, Unreachable) and git_wait.should_retry(_split(target)[0], planned)
+            ]
+            if not targets:
+                return plans
+            git_wait.pause()
+
+    def _try_as_known(self, target: str) -> _Planned:
         planned = self._try(target)
-        if isinstance(planned, str) or target in map(_spelling_of, self.known):
+        if isinstance(planned, str | Unreachable) or target in map(_spelling_of, self.known):
             return planned
         if (first := self._known_spellings.get(planned.spec.target)) is None:
             return planned
-        if isinstance(planned := self._try(first), str):
+        if isinstance(planned := self._try(first), str | Unreachable):
             return f"the group has it already, as {first}. {planned}"
         self.control.on_note(f"Note: the group has {target} already, as {first}")
         return planned
@@ -113,7 +132,7 @@ class TargetPlanner:
             for identity in identities_of(spec, wanted, cache)
         }
 
-    def _try(self, target: str) -> Preview | str:
+    def _try(self, target: str) -> _Planned:
         def warn(note: str) -> None:
             self.control.on_note(f"{target}: {note}")
 
@@ -124,6 +143,8 @@ class TargetPlanner:
                 job = self._plan_on_forge(target, wanted, warn)
             if self.is_dry_run:  # otherwise the git worker does it, as the job's first step
                 asyncio.run(self._check_rights(job))
+        except Unreachable as outage:
+            return outage
         except (ConvoyError, OSError) as error:
             return str(error)
         return job

@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.actions.tell import add_rule, add_rules, tell
 from codeconvoy.orchestrator.actions.undo import Undone, undo
 from codeconvoy.orchestrator.actions.update import update
+from codeconvoy.orchestrator.client.git_outage import GitHostWait
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -69,6 +70,7 @@ class Steering:
     fleet: Fleet
     settings: Settings
     on_note: OnNote
+    waits_for_git: bool = True
 
     async def retry(
         self, wanted: str | None, budget: float | None = None, rules: Sequence[str] = ()
@@ -106,6 +108,8 @@ class Steering:
             job = inbox.job_to_update
         else:
             job = await find_job(self.fleet.jobs(), None)
+        if job.spec is not None:  # only the host shows whether a successor is needed
+            await self._git_wait().await_host(job.spec.repository)
         return await self._after_end(partial(update, self.fleet, job, budget))
 
     async def open(self, wanted: str | None, here: Path) -> "Opened":
@@ -260,6 +264,15 @@ class Steering:
         return await wait_for(ended_job, seconds)
 
     async def _after_end(self, action: Callable[[], Awaitable[Continuation]]) -> Continuation:
-        while (continuation := await action()).is_ending:
-            await self.wait_for_end(continuation.job.job_id)
-        return continuation
+        """Run an action. Repeat it if its job was ending, or its successor was planned during an outage."""
+        git_wait = self._git_wait()
+        while True:
+            continuation = await action()
+            successor = continuation.successor
+            if continuation.is_ending:
+                await self.wait_for_end(continuation.job.job_id)
+            elif successor is None or not await git_wait.await_host(successor.repository):
+                return continuation
+
+    def _git_wait(self) -> GitHostWait:
+        return GitHostWait(self.fleet.cache, self.on_note, is_enabled=self.waits_for_git)

@@ -59,6 +59,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.ui.board.markdown": ("orchestrator.ui.board.rendering",),
     "orchestrator.ui.board.pages.lanes": ("orchestrator.ui.board.pages.job_lanes",),
     "orchestrator.ui.board.text": ("orchestrator.ui.board.display_text",),
+    "orchestrator.ui.cli.git_outage": ("orchestrator.client.git_outage",),
     "orchestrator.ui.cli.running": ("orchestrator.ui.cli.run_job",),
     "orchestrator.ui.cli.terminal.events": ("orchestrator.ui.cli.terminal.job_events",),
     "orchestrator.ui.cli.terminal.requests": ("orchestrator.ui.cli.terminal.open_requests",),

@@ -54,7 +54,7 @@ class Visit:
 
     @property
     def control(self) -> JobControl:
-        return JobControl(self.options.settings, self.options.on_note, is_watched=True)
+        return JobControl(self.options.settings, self.options.on_note, is_watched=True, waits_for_git=False)
 
     def number(self, name: str, default: int = 0) -> int:
         """Return a whole number from the URL.

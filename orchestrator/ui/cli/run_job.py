@@ -24,7 +24,6 @@ from codeconvoy.orchestrator.ui.cli.common import (
     terminal_control,
     with_fleet,
 )
-from codeconvoy.orchestrator.ui.cli.git_outage import through_git_outage
 from codeconvoy.orchestrator.ui.cli.interrupts import attend
 from codeconvoy.orchestrator.ui.cli.own_fleet import FATES, Interrupted
 from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
@@ -146,7 +145,7 @@ def _attending(control: JobControl, spec: JobSpec, job_id: str = "") -> Iterator
         def enter() -> AttendedJob:
             return stack.enter_context(control.attend(spec, job_id))
 
-        yield through_git_outage(enter, spec, control.settings.cache, control.on_note)
+        yield control.git_wait().repeat(enter, spec)
 
 
 async def _carries(fleet: Fleet, job_id: str) -> bool:

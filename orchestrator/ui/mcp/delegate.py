@@ -50,6 +50,7 @@ class Delegate(AsyncClient):
 
     def __init__(self, defaults: PinnedDefaults) -> None:
         super().__init__(defaults.directory)
+        self._control = JobControl(self._settings, self._control.on_note, waits_for_git=False)
         self._defaults = defaults
         self._launches = Launches(self._settings.data)
         self._continuing = asyncio.Lock()

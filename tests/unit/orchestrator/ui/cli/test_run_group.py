@@ -8,13 +8,15 @@ from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from codeconvoy.orchestrator.client.control import JobControl
+from codeconvoy.orchestrator.client.git_outage import GitHostWait
 from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTrial, try_target
 from codeconvoy.orchestrator.client.target_lists import list_targets
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.cli import make_app
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unreachable
 from codeconvoy.schemas.job_spec import GroupSpec
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.servers.forge_stub import Failure
 from tests.support.servers.github_stub import LOGIN, GitHubStub, Reply, github_stub
 
 
@@ -217,3 +219,27 @@ def test_the_error_of_a_mistyped_folder_has_the_url_that_it_was_read_as(hosted, 
     targets = list_targets([f"@{tmp_path}/list"], print)
     (reason,) = plan(*targets, readings=targets)[1].values()
     assert f"'services/crat' is no folder in {tmp_path}, so it was read as http://127.0.0.1" in reason
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("recovers", [True, False])
+def test_a_target_waits_for_its_git_host(tmp_path, monkeypatch, recovers):
+    with github_stub(tmp_path) as stub:
+        for name, value in {**stub.environment, "no_proxy": "127.0.0.1"}.items():
+            monkeypatch.setenv(name, value)
+        server = repository(stub.root / "acme" / "shop", {"convoy.toml": b'check = "true"\n'}, bare=True)
+        git(tmp_path, "clone", "--quiet", str(server), "shop")
+        git(tmp_path / "shop", "remote", "set-url", "origin", f"{stub.url}/acme/shop.git")
+        stub.failures.append(Failure("GET .*/info/refs", Reply(503, b""), 100))
+
+        def pause(_):
+            monkeypatch.setattr(Unreachable, "SHORT_PATIENCE", 0)
+            if recovers:
+                stub.failures.clear()
+
+        monkeypatch.setattr(GitHostWait, "pause", pause)
+        monkeypatch.setattr(JobControl, "starts_workers", False)
+        control = JobControl(load_settings(), print)
+        planner = TargetPlanner(control, GroupSpec(name="types"), "Add", {"agent": "script", "pr": True})
+        jobs, problems = planner.plan([str(tmp_path / "shop")])
+    assert (bool(jobs), "503" in str(problems)) == (recovers, not recovers)

@@ -14,7 +14,7 @@ from textwrap import dedent
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
 from codeconvoy.schemas.problems import MAX_NOTES_CHARS, MAX_PROBLEM_CHARS, Problem
-from codeconvoy.workers.campaigns.piped_tools import PipedTool
+from codeconvoy.workers.campaigns.piped_tools import PipedTool, has_text_command, is_compound
 from codeconvoy.workers.campaigns.printed_paths import PrintedPaths, Resolve
 from codeconvoy.workers.campaigns.pytest_output import pytest_span
 from codeconvoy.workers.campaigns.report_formats import read_report
@@ -33,7 +33,7 @@ _FORMATS = "Make it print 'path:line: text', paths, SARIF or JUnit, and nothing 
 _NO_MATCH = (1, 123)
 """The status of a search without a match, and that of xargs after one."""
 _SEARCH = re.compile(r"(?:^|[\s|;&(/])(?:[efzu]?grep|rg|ag|ack|ast-grep)\s[^;&]*$")
-_LAST_SEARCH = re.compile(r"^[^!]*(?<!\|)\|\s*(?:[ef]?grep|rg)(\s[^|;&)\n]*)$")
+_LAST_SEARCH = re.compile(r"^[^!]*(?<!\|)\|&?\s*(?:[ef]?grep|rg)(\s[^|;&)\n]*)$")
 _INVERTED = re.compile(r"\s(?:-[a-zA-Z]*v|--invert-match)")
 _TASK_RUNNER = re.compile(
     rf"(?:cd \S+ && )?(?:make|{node_output.SCRIPT_RUNNERS}|just|task|tox|nox|mvn|\S*gradlew?)\b[^|;]*"
@@ -60,8 +60,8 @@ _HARMLESS_LOG = re.compile(
 _OWN_PIPE = (
     "If that is how its tool reports the problems that the filter drops, write `(TOOL 2>&1 || true) | …`"
 )
-_CUT_OFF = re.compile(r"\|\s*(?:head|tail)\b")
-_FILTER_AFTER_CUT = re.compile(r"\|\s*(?:head|tail)\b(?!\s*-n\s*\+)[^|;&]*\|\s*(?:[ef]?grep|rg|awk|sed)\b")
+_CUT_OFF = re.compile(r"\|&?\s*(?:head|tail)\b")
+_FILTER_AFTER_CUT = re.compile(r"\|&?\s*(?:head|tail)\b(?!\s*-n\s*\+)[^|;&]*\|\s*(?:[ef]?grep|rg|awk|sed)\b")
 _PLACE = re.compile(
     r"""(?<![^\s"'=(\[,:])([^\s"'=(\[,:]+)(?::\d+\b(?!.*\b(?:note|information): )|\(\d+,\d+\)|",)"""
 )
@@ -111,8 +111,10 @@ _WORDED_PLACE = re.compile(r'\w\.[A-Za-z]\w*"?,? line \d|^ERROR:? \S+\.pyi?\b')
 """Matches a problem of a tool such as Terraform, unittest or isort."""
 _SCRIPT_BANNER = re.compile(r"^> .*", re.MULTILINE)
 _NOT_RUN = re.compile(r"^(?:[Uu]sage: |\w*make\S*: \*\*\* .* Error 12[67]$)", re.MULTILINE)
-_OWN_SCRIPT = re.compile(r"(?:ba)?sh |\S+\.sh\b|(?:\./)?(?:bin|scripts?|tools)/|\./[\w.-]+(?:\s|$)")
-"""Matches a project's script. It may end with a search, which fails silently if it finds nothing."""
+_OWN_SCRIPT = re.compile(
+    r"(?:sh|bash|for|while|until) |\S+\.sh\b|(?:\./)?(?:bin|scripts?|tools)/|\./[\w.-]+(?:\s|$)"
+)
+"""Matches a project's script or a loop. It may end with a search, which fails silently if it finds nothing."""
 _DENIED_WARNINGS = re.compile(r"(?:-D ?|--deny[ =])warnings\b")
 _SYNTAX_ERROR = re.compile(
     r"(?:error )?Parsing error|invalid-syntax|E999 |E0001: "
@@ -310,6 +312,8 @@ def _require_whole_pipe(run: FinderRun, stderr: str, has_stopped: bool) -> None:
     has_complained = bool(_HARMLESS_LOG.sub("", _RUNNER_LOG.sub("", stderr)).strip())
     for statuses in run.pipes:
         *tools, last = statuses
+        if last == _BROKEN_PIPE:  # it writes into an enclosing pipe, whose statuses show why
+            continue
         is_broken = _BROKEN_PIPE in tools and last <= 1 and "yes" not in command.split()
         failures = [status for status in tools if status not in (0, _BROKEN_PIPE)]
         # A faulty filter also breaks the pipe, since it ends before it has read anything.
@@ -334,7 +338,7 @@ def _require_finished_tool(
     tool: PipedTool, highest: int, files: Collection[str], paths: PrintedPaths
 ) -> None:
     """Refuse an empty list if a tool has failed, and the dropped problems do not explain that."""
-    if not tool.status and "||" not in without_quotes(tool.command):
+    if not (tool.status or is_compound(tool.command)):
         return
     output = joined(split_output(tool.output, paths))
     if not find_failed_tests(output):  # their tracebacks are no crash
@@ -343,7 +347,7 @@ def _require_finished_tool(
         if _TSC_STOPPED.search(line) or _STOPPED_EARLY.search(line):
             reason = f"`{tool.command}` has stopped early{_quote(line)}"
             raise UnreadableFinder(reason, "Correct that error first: the filter hides it")
-    if not tool.status:
+    if tool.status in (0, _BROKEN_PIPE) or has_text_command(tool.command):
         return
     reason = f"`{tool.command}` failed with status {tool.status}"
     if tool.status > highest:
@@ -375,7 +379,8 @@ def _require_provable_end(run: FinderRun, paths: PrintedPaths) -> None:
 
     for tool in run.tools if _LAST_SEARCH.search(without_quotes(run.command)) else ():
         # No agent fixes the problems that the filter drops, so the tool will keep its status.
-        if not (tool.status and count_places(tool.output) > count_places(run.stdout) > 0):
+        has_failed = tool.status not in (0, _BROKEN_PIPE)
+        if not (has_failed and count_places(tool.output) > count_places(run.stdout) > 0):
             continue
         has_stopped = _has_stopped(tool.output)
         if has_stopped and _DENIED_WARNINGS.search(tool.command):

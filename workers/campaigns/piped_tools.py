@@ -1,7 +1,7 @@
 """Keeps the output and the exit status of each tool in a finder's pipes, before a filter drops them.
 
 In `tsc | grep TS7006`, tsc has the same status whether it has found other problems or has checked nothing.
-Only its own output shows which.
+Only its own output shows which. Each run of a tool records itself, also in a loop or in the background.
 """
 
 import re
@@ -10,24 +10,28 @@ from typing import NamedTuple
 
 from codeconvoy.workers.campaigns.shell import without_quotes
 
+_RUNS = ".finder-tools"
+"""The file in the home with a line for each run: the tool's number, the run's id, and the exit status."""
+_RUN = re.compile(r"^([0-9]+) ([0-9]{1,10}) ([0-9]{1,3})$", re.MULTILINE)
 _OUTPUT = ".finder-tool-{}"
-_STATUS = ".finder-tool-{}-status"
-_FILTERS = "[efzu]?grep|rg|[gm]?awk|sed|jq|sort|uniq|cut|tr|tee|cat"
-_BEFORE_FILTER = re.compile(
-    rf"(?<!\|)\|[\s({{]*(?:\w+=\S*\s+)*(?:/[\w/]+/)?(?:{_FILTERS}|perl|python3?|tail|while)(?![\w.-])"
-)
 _TEXT_COMMAND = re.compile(
-    rf"(?:^|[\s(/])(?:{_FILTERS}|ag|ack|ast-grep)(?:\s|$)|^(?:git|echo|printf|head|tail|diff|yes)(?:\s|$)"
+    r"(?:^|[\s(/;&|])(?:[efzu]?grep|rg|ag|ack|ast-grep|[gm]?awk|sed|jq|sort|uniq|cut|tr|tee|cat)(?:\s|$)"
+    r"|(?:^|&&|\|\|)\s*(?:git|echo|printf|head|tail|diff|yes)(?:\s|$)"
 )
 """Matches searches and other commands that pass on any text, so their output shows no failure."""
-_UNSAFE_SYNTAX = re.compile(r"<<|\[\[|\besac\b|(?<!&)&(?!&)")
-"""Matches the syntax in which `|` may not be a pipe, or a tool may run twice at once."""
-_LEADING_KEYWORDS = re.compile(r"\s*(?:(?:[!{]|if|elif|then|else|while|until|do|time)\s+)*")
-_NOT_ONE_COMMAND = re.compile(r"^(?:$|[<>}]|(?:done|fi|for|function)\b)|\(\s*\)|(?<!\|)\|(?!\|)")
+_UNSAFE_SYNTAX = re.compile(r"(?<!<)<<(?!<)|\besac\b")
+"""Matches the syntax in which `|` may not be a pipe."""
+_TOKEN = re.compile(
+    r"\[\[\s.*?\s\]\]|function +[\w-]+|\|[|&]?|[$<]?\(|[;&\n)]|(?:(?![$<]\()[^\s|;&()])+", re.DOTALL
+)
+_SUBSTITUTION = re.compile(r"[$<]\((?:[^()]|\([^()]*\))*\)")
+_OPENING_WORDS = ("{", "if", "for", "while", "until")
+_CLOSING_WORDS = ("}", "fi", "done")
+_LEADING_WORDS = ("!", "then", "elif", "else", "do", "time")
 
 
 class PipedTool(NamedTuple):
-    """A command whose output has gone into a filter."""
+    """One run of a command whose output has gone into a pipe."""
 
     command: str
     status: int
@@ -36,43 +40,77 @@ class PipedTool(NamedTuple):
 
 def keeping_tools(command: str) -> str:
     """Return a command with the same output and statuses, whose tools also write both to the home."""
-    for number, span in reversed([*enumerate(_tool_spans(command))]):
-        output = f'"$convoy_home"/{_OUTPUT.format(number)}'
-        status = f'"$convoy_home"/{_STATUS.format(number)}'
-        # The tool still writes to a pipe: if it opened /dev/stdout, it would truncate a file.
-        run = f"( ( {command[span]} ); echo $? >{status} ) | cat >{output}"
-        kept = f'{run} && cat {output} && exit "$(cat {status})"'
-        command = f"{command[: span.start]} (set +e; {kept}) {command[span.stop :]}"
+    output = f'"$convoy_home"/{_OUTPUT.format("$convoy_run")}'
+    insertions = list[tuple[int, str]]()
+    for number, span in enumerate(_tool_spans(command)):
+        stderr = "2>&1" if command.startswith("|&", span.stop) else ""
+        record = (
+            f'set -- $?; echo "$1" >{output}-status; echo "{number} $convoy_run $1" >>"$convoy_home"/{_RUNS}'
+        )
+        insertions += (
+            (span.start, " (set +e; convoy_run=$(/bin/sh -c 'echo $$'); ( ( "),
+            (span.stop, f' ) {stderr}; {record} ) | tee {output} && exit "$(cat {output}-status)") '),
+        )
+    for at, text in sorted(insertions, reverse=True):
+        command = command[:at] + text + command[at:]
     return f"convoy_home=~; {command}"  # the finder may change HOME
 
 
 def read_tools(command: str, read: Callable[[str], str]) -> list[PipedTool]:
-    """Return the tools that have run. `read` returns a file of the home, or nothing if it is absent."""
+    """Return the runs of the tools. `read` returns a file of the home, or nothing if it is absent."""
+    tools = {str(number): command[span].strip() for number, span in enumerate(_tool_spans(command))}
     return [
-        PipedTool(command[span].strip(), int(status), read(_OUTPUT.format(number)))
-        for number, span in enumerate(_tool_spans(command))
-        if re.fullmatch(r"[0-9]{1,3}\n", status := read(_STATUS.format(number)))
+        PipedTool(tools[number], int(status), read(_OUTPUT.format(run_id)))
+        for number, run_id, status in _RUN.findall(read(_RUNS))
+        if number in tools
     ]
 
 
-def _tool_spans(command: str) -> Iterator[slice]:
-    """Yield the simple commands and subshells before filters. Other syntax is left as it is."""
-    masked = without_quotes(command.replace("\\\n", "  "))
+def is_compound(tool: str) -> bool:
+    """Return whether a tool consists of several commands, so that its status is only that of the last."""
+    return re.search(r"[;&|\n]", _own_words(tool)) is not None
+
+
+def has_text_command(tool: str) -> bool:
+    """Return whether a tool's status may be that of a search, which fails if it finds nothing."""
+    return _TEXT_COMMAND.search(_own_words(tool)) is not None
+
+
+def _own_words(tool: str) -> str:
+    return _SUBSTITUTION.sub("x", _masked(tool))
+
+
+def _masked(command: str) -> str:
+    return without_quotes(command.replace("\\\n", "  ")).replace("&>", "x>")
+
+
+def _tool_spans(command: str) -> list[slice]:
+    masked = _masked(command)
     if _UNSAFE_SYNTAX.search(masked):
-        return
-    for pipe in _BEFORE_FILTER.finditer(masked):
-        tool = _LEADING_KEYWORDS.sub("", _last_command(masked[: pipe.start()]), count=1)
-        if not (_NOT_ONE_COMMAND.search(tool) or _TEXT_COMMAND.search(tool)):
-            yield slice(pipe.start() - len(tool), pipe.start())
+        return []
+    spans = _commands_before_pipes(masked)
+    return [span for span in spans if is_compound(command[span]) or not has_text_command(command[span])]
 
 
-def _last_command(masked: str) -> str:
-    depth = 0
-    for at, character in reversed([*enumerate(masked)]):
-        if not depth and character in "(;&|\n":
-            return masked[at + 1 :]
-        if character == ")":
-            depth += 1
-        elif character == "(":
-            depth -= 1
-    return masked
+def _commands_before_pipes(masked: str) -> Iterator[slice]:
+    """Yield the whole command before each pipe. It may be a group or a loop, and contain further pipes."""
+    start: int | None = None
+    enclosing = list[tuple[int, bool]]()
+    may_be_keyword = True
+    for token in _TOKEN.finditer(masked):
+        word = token[0]
+        keyword = word if may_be_keyword else ""
+        if start is None:
+            start = token.start()
+        elif word in ("|", "|&"):
+            yield slice(start, token.start())
+        may_be_keyword = True
+        if word in ("(", "$(", "<(") or keyword in _OPENING_WORDS:
+            enclosing.append((start, word not in ("$(", "<(")))
+            start = None
+        elif enclosing and (word == ")" or keyword in _CLOSING_WORDS):
+            start, may_be_keyword = enclosing.pop()  # only arguments follow a substitution
+        elif word[0] in "|;&\n" or keyword in _LEADING_WORDS:
+            start = None
+        else:
+            may_be_keyword = keyword.startswith(("function ", "[["))

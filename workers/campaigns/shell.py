@@ -32,7 +32,13 @@ _LIKE_SH = r"""
 [ "$(echo {a,b})" = 'a b' ] || set -- "$@" +B
 [ "$(echo '\t')" = '\t' ] || set -- "$@" -O xpg_echo""".strip()
 """The options with which bash treats braces and backslashes as this /bin/sh does."""
-_QUOTED = re.compile(r"""'[^']*'|"(?:[^"\\]|\\.)*"|`[^`]*`|\\.|\$\{[^}]*\}|\$\(\(.*?\)\)|[<>][&|]""", re.S)
+_IN_DOUBLE_QUOTES = r"""\$\((?:'[^']*'|"(?:[^"\\]|\\.)*"|\\.|\([^()]*\)|[^()'"\\])*+\)|[^"\\]|\\."""
+"""Matches a character, or a substitution, which can have quotes of its own."""
+_QUOTED = re.compile(
+    rf"""\$'(?:[^'\\]|\\.)*'|'[^']*'|"(?:{_IN_DOUBLE_QUOTES})*+"|`[^`]*`"""
+    r"|\\.|\$\{[^}]*\}|\(\([^()]*\)\)|\$\(\(.*?\)\)|[<>][&|]",
+    re.S,
+)
 _COMMENT_OR_QUOTED = re.compile(rf"(?P<comment>(?<!\S)#[^\n]*)|{_QUOTED.pattern}", re.S)
 _PIPE = re.compile(r"(?<!\|)\|(?!\|)")
 _PIPE_STATUSES = re.compile(r"^(\d{1,3}(?: \d{1,3})+) before ", re.MULTILINE)

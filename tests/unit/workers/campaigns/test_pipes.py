@@ -32,7 +32,13 @@ cargo() { lint; echo 'error: could not compile `a` (lib)'; return 101; }
 
 @pytest.fixture
 def run(tmp_path):
+    def read(name):
+        path = tmp_path / name
+        return path.read_text() if path.exists() else ""
+
     def run(command):
+        for path in tmp_path.glob(".finder-*"):
+            path.unlink()
         for name in (STATUSES, STDOUT, STDERR):
             (tmp_path / name).write_text("")
         argv = ["sh", "-c", shell_script(TOOLS + keeping_tools(command))]
@@ -43,7 +49,7 @@ def run(tmp_path):
             stdout=(tmp_path / STDOUT).read_text(),
             stderr=(tmp_path / STDERR).read_text(),
             pipes=read_statuses((tmp_path / STATUSES).read_text()),
-            tools=read_tools(command, lambda name: (tmp_path / name).read_text()),
+            tools=read_tools(command, read),
             lacks_program=ignores_missing_program((tmp_path / STATUSES).read_text()),
         )
 
@@ -99,6 +105,7 @@ def test_the_shell_reports_its_pipes_and_changes_neither_output_nor_status(run, 
         "(echo 'a.py:1:1: invalid-syntax: in a fixture'; exit 1) | grep E3",
         "(rare 2>&1 || true) | grep E3",
         "true | grep E3",
+        "for x in a b; do test -e $x && basename $x; done | sort",
         "sh -c 'grep x /dev/null' | sort",
         "lint | { grep E3 || true; }",
         "make 'Would reformat: a.py' | grep b.py",
@@ -167,12 +174,58 @@ def test_a_part_of_a_pipe_that_fails_proves_nothing(run, command, cause):
         listed(run(command))
 
 
+@pytest.mark.parametrize(
+    "form",
+    [
+        "TOOL |& grep TS7006",
+        "{ TOOL >&2; } |& grep TS7006",
+        "{ TOOL; } 2>&1 | grep TS7006",
+        "{ TOOL; echo done; } | grep TS7006",
+        "{ TOOL; grep x /dev/null; } | grep TS7006",
+        "{ TOOL | grep TS7006; lint | grep E3; } | sort",
+        "TOOL $(ls | grep ts) | grep TS7006",
+        'TOOL "$(ls | grep -E "ts|js")" | grep TS7006',
+        "for x in a b; do TOOL; done | grep TS7006",
+        "for x in a b; do if [ $x = a ]; then TOOL; else tsc; fi | grep TS7006 || true; done",
+        "TOOL | grep TS7006 & lint | grep E3 & wait",
+        "[[ a =~ a|b ]] && TOOL | grep TS7006",
+        "own() { grep TS7006 || true; }; TOOL | own",
+        "f() { TOOL | grep TS7006 || true; }; f",
+    ],
+)
+def test_an_early_stop_is_seen_in_any_form_of_pipe(run, form):
+    assert listed(run(form.replace("TOOL", "tsc ''"))).problems == []
+    with pytest.raises(UnreadableFinder, match="stopped early"):
+        listed(run(form.replace("TOOL", "tsc 'a.ts(1,7): error TS1110: Type expected.'")))
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "function f { seq 2 | tac; }; f | tac",
+        "basename -a $(seq 2|tac) done { if | tac",
+        "if (true) then seq 2 | tac; fi | tac",
+        "{ { seq 2; } } |\n  # a | b\n  tac | tac",
+        "seq 3 | while read x; do expr $x + 1 | tac; done | tac",
+        "paste <(seq 2 | tac) - <<<a | tac",
+        "a=(1 2); ((x = 1 | 2)); for ((i=0; i<2; i++)); do expr $x; done | tac",
+        r"""basename -a "$(echo "a|b")" $'c\'|d' | tac""",
+        "(yes || true) | head -1; seq 2 &>/dev/null | tac",
+        "set -o pipefail; { seq 2; exit 3; } | tac",
+    ],
+)
+def test_a_command_with_the_syntax_of_bash_keeps_its_meaning(run, command):
+    plain = subprocess.run(["bash", "-c", command], capture_output=True, text=True)
+    ours = run(command)
+    assert (ours.status, ours.stdout, ours.stderr) == (plain.returncode, plain.stdout, "")
+
+
 def test_an_unknown_tool_may_have_any_status_if_the_filter_drops_no_problem(run):
     assert len(listed(run("rare | grep ': E'")).problems) == 2
 
 
 def test_without_bash_a_pipe_still_runs(run, tmp_path, monkeypatch):
-    for program in ("sh", "grep", "cat"):
+    for program in ("sh", "grep", "cat", "tee"):
         (tmp_path / program).symlink_to(shutil.which(program))
     monkeypatch.setenv("PATH", str(tmp_path))
     assert listed(run("lint | grep E3")).problems == []

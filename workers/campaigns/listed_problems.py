@@ -114,7 +114,7 @@ _NOT_RUN = re.compile(r"^(?:[Uu]sage: |\w*make\S*: \*\*\* .* Error 12[67]$)", re
 _OWN_SCRIPT = re.compile(
     r"(?:sh|bash|for|while|until) |\S+\.sh\b|(?:\./)?(?:bin|scripts?|tools)/|\./[\w.-]+(?:\s|$)"
 )
-"""Matches a project's script or a loop. It may end with a search, which fails silently if it finds nothing."""
+"""Matches a script or a loop. It may end with a search, which fails silently if it finds nothing."""
 _DENIED_WARNINGS = re.compile(r"(?:-D ?|--deny[ =])warnings\b")
 _SYNTAX_ERROR = re.compile(
     r"(?:error )?Parsing error|invalid-syntax|E999 |E0001: "

@@ -16,7 +16,7 @@ _RUN = re.compile(r"^([0-9]+) ([0-9]{1,10}) ([0-9]{1,3})$", re.MULTILINE)
 _OUTPUT = ".finder-tool-{}"
 _TEXT_COMMAND = re.compile(
     r"(?:^|[\s(/;&|])(?:[efzu]?grep|rg|ag|ack|ast-grep|[gm]?awk|sed|jq|sort|uniq|cut|tr|tee|cat)(?:\s|$)"
-    r"|(?:^|&&|\|\|)\s*(?:git|echo|printf|head|tail|diff|yes)(?:\s|$)"
+    r"|^(?:git|echo|printf|head|tail|diff|yes)(?:\s|$)"
 )
 """Matches searches and other commands that pass on any text, so their output shows no failure."""
 _UNSAFE_SYNTAX = re.compile(r"(?<!<)<<(?!<)|\besac\b")
@@ -67,8 +67,8 @@ def read_tools(command: str, read: Callable[[str], str]) -> list[PipedTool]:
 
 
 def is_compound(tool: str) -> bool:
-    """Return whether a tool consists of several commands, so that its status is only that of the last."""
-    return re.search(r"[;&|\n]", _own_words(tool)) is not None
+    """Return whether a tool has several commands, and may go on after one of them has failed."""
+    return re.search(r"[;&|\n]", _own_words(tool).replace("&&", " ")) is not None
 
 
 def has_text_command(tool: str) -> bool:

@@ -138,6 +138,7 @@ def test_a_filter_without_a_match_proves_zero(run, command):
         ("echo a.py | xargs false | grep E1", "`xargs false` failed with status 123"),
         ("(echo 'no such option' >&2; exit 1) 2>&1 | grep E1", "no such option"),
         ("(lint; echo 'panic: nil'; exit 1) | grep E3", "crashed"),
+        ("{ false && echo ok; } | grep E1", "failed with status 1"),
         ("rare | grep E1", "status 3"),
         ("false | (grep E1 || true)", "`false` failed"),
         ("false | { LC_ALL=C grep E1 || true; }", "`false` failed"),

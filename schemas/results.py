@@ -59,6 +59,8 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The files that a coding agent has written and git ignores. Only its draft holds them."""
     reverted_tasks: tuple[str, ...] = ()
     """The tasks whose changes were reverted; empty: all of the job that `reverts` names."""
+    dropped_output: tuple[str, ...] = ()
+    """The ignored paths with new files that were taken for output, and not kept. A folder ends with `/`."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):

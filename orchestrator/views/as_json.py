@@ -45,6 +45,7 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "conflicts": view.conflicts,
         "changed": {role: len(paths) for role, paths in view.files_changed.items()},
         "new_files": view.new_files,
+        "dropped_output": view.dropped_output,
         "ignored_files": [
             {"task_id": task_id, "path": path}
             for task_id, paths in view.ignored_files.items()

@@ -85,6 +85,21 @@ class CampaignView:
         return count_silenced(silenced.finding for silenced in self.silenced)
 
 
+def finder_warnings(job: JobState) -> list[str]:
+    """Return the warnings about a campaign's settings and its first count."""
+    spec = job.spec
+    if spec is None:
+        return []
+    warnings = campaign_warnings(spec)
+    campaign = job.campaign
+    # `git grep x -- PATH` ends alike if the path is misspelt, and if its files are clean or were removed.
+    if campaign.curve and not (campaign.start or campaign.left or campaign.accepted or campaign.ended):
+        warnings.append(
+            "the finder listed no problem from the start. If you expected some, check its paths and patterns"
+        )
+    return warnings
+
+
 def campaign_of(job: JobState) -> CampaignView | None:
     spec = job.spec
     campaign = job.campaign
@@ -110,7 +125,7 @@ def campaign_of(job: JobState) -> CampaignView | None:
         start=campaign.start,
         left=campaign.left,
         revealed=campaign.trend.risen,
-        warnings=campaign_warnings(spec),
+        warnings=finder_warnings(job),
         usd_per_problem=price,
         forecast=forecast,
         resisting=campaign.resisting,

@@ -174,6 +174,8 @@ def _warnings(view: JobView) -> Iterator[str]:
         yield f"preflight: {preflight.reason}"
     for task_id, paths in view.ignored_files.items():
         yield f"git ignores {first_names(paths, 10)}: only the draft of task {task_id} has these files"
+    if dropped := view.dropped_output:
+        yield f"ignored by git, and dropped as build output: {first_names(dropped, 10)}"
     yield from view.warnings
     if view.job.status is not JobStatus.SUCCEEDED:
         yield from map(str, view.troubles)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
-from codeconvoy.orchestrator.views.campaign import CampaignView, campaign_of
+from codeconvoy.orchestrator.views.campaign import CampaignView, campaign_of, finder_warnings
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
 from codeconvoy.orchestrator.views.gate import read_workspace, with_usual_time
 from codeconvoy.orchestrator.views.left_work import job_commands
@@ -28,7 +28,6 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.job.branch.reverts import files_taken_back
-from codeconvoy.schemas.job.campaign_finder import campaign_warnings
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.reviews.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
@@ -179,6 +178,12 @@ class JobView:
         return sorted(created & set().union(*self.files_changed.values()))
 
     @property
+    def dropped_output(self) -> list[str]:
+        """The ignored folders and files that were taken for output, so that no draft holds them."""
+        results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
+        return list(dict.fromkeys(path for result in results for path in result.dropped_output))
+
+    @property
     def ignored_files(self) -> dict[str, tuple[str, ...]]:
         """The files that coding agents have written and git ignores, by the task whose draft holds them."""
         return {
@@ -236,10 +241,10 @@ class JobView:
 
     @property
     def warnings(self) -> list[str]:
-        """A campaign's lack of a check, and the requests that finished agents' sandboxes have refused."""
+        """A campaign's warnings, and the requests that finished agents' sandboxes have refused."""
         results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
         refused = dict.fromkeys(warning for result in results for warning in result.warnings)
-        return [*(campaign_warnings(self.job.spec) if self.job.spec else ()), *refused]
+        return [*finder_warnings(self.job), *refused]
 
     @property
     def pull_request(self) -> PullRequestLink | None:

@@ -145,6 +145,15 @@ def test_the_retry_of_a_campaign_does_not_repeat_the_script(place, runs, script)
     assert runs.count("script") == 1
 
 
+@pytest.mark.parametrize("until", ["git grep -n 'a - b' -- calc.py", "git grep -n absent"])
+def test_a_check_that_stays_red_is_no_success_though_no_problem_is_left(place, until):
+    fields = {**CAMPAIGN, "until": until, "check": "ls mended"}
+    job_id = place.fleet.submit(place.job(script=FIX, **fields))
+    ended = place.fleet.convoy("watch", job_id, "-o", "json").json()
+    assert ended["status"] == "failed"
+    assert "the check failed" in ended["reason"]
+
+
 def test_a_finder_whose_tool_fails_behind_a_filter_starts_nothing(place, runs):
     job_id = place.fleet.submit(place.job(script=FIX, **{**CAMPAIGN, "until": "false | grep old"}))
     ended = place.fleet.convoy("watch", job_id, "-o", "json").json()

@@ -11,7 +11,7 @@ from pathlib import Path
 from codeconvoy.schemas.errors import CacheEmptied
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.checkouts.collecting import Collected, collect
-from codeconvoy.workers.checkouts.ignored_work import IgnoredFile, find_ignored, paths_in_step
+from codeconvoy.workers.checkouts.ignored_work import IgnoredFile, find_dropped, find_ignored, paths_in_step
 from codeconvoy.workers.checkouts.moving import Moved, Mover, Newer
 from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.sandboxed_git import GitRunner
@@ -104,6 +104,10 @@ class Checkout:
     def find_ignored(self, collected: Collected) -> list[IgnoredFile]:
         """Return the program's files that git ignores, without caches and build output. Reads files."""
         return find_ignored(self._work, collected, self._step_paths.copy())
+
+    def find_dropped(self, collected: Collected, kept: Collection[str]) -> set[str]:
+        """Return the ignored paths with new files besides the kept ones. Reads folders."""
+        return find_dropped(self._work, collected, kept)
 
     async def move_to(self, number: int, *, with_markers: bool = False, all_rules: bool = False) -> Moved:
         """Bring the checkout to a newer snapshot, with the program's edits on top.

@@ -8,6 +8,8 @@ folder is very large, or if it has a source file or a header that marks it as ge
 
 Folders of output are not searched. A file in one is still found if a step of the program names it, or if it
 is at the folder's top and of a kind that builds rarely write. It may be output, so it never costs a turn.
+
+These guesses can be wrong, so the places of all other new files are named too, except those of caches.
 """
 
 import contextlib
@@ -35,6 +37,9 @@ _TOOL_FOLDER = re.compile(
     r"\.(?!(?:github|gitlab|vscode|devcontainer|config|cargo)$).*|_build|_site|htmlcov|.*[-_]cache_*"
 )
 _TOOL_MARKS = frozenset((".git", "CACHEDIR.TAG", "CMakeCache.txt", "pyvenv.cfg"))
+_CACHE_NAME = re.compile(
+    r"(?:\..*|.*[-_])cache_*|\.(?:git|coverage.*|hypothesis|gradle|nox|turbo|yarn)|.*\.(?:py[co]|tsbuildinfo)"
+)
 _BUILD_FOLDER = re.compile(r"(?:build|dist)(?:[-_].*)?|target|out|obj|site|coverage|vendor|deps|cache|te?mp")
 """Matches build folders. Source packages have such names too, so they count only at a project's root."""
 _PROJECT_FILES = gather(lambda ecosystem: ecosystem.manifests)
@@ -87,6 +92,22 @@ def find_ignored(work: CheckoutFiles, collected: Collected, step_paths: Collecti
         return sorted(found.values())
 
 
+def find_dropped(work: CheckoutFiles, collected: Collected, kept: Collection[str]) -> set[str]:
+    """Return the ignored paths with new files that are neither kept nor caches. A folder ends with `/`."""
+    with (
+        Directory(work.path) as directory,
+        contextlib.closing(IgnoreRules(work.tree.files)) as generated,
+        _cache_rules() as caches,
+    ):
+        search = _Search(work, collected, directory, generated)
+        return {place for root in collected.ignored if (place := search.find_dropped_at(root, kept, caches))}
+
+
+def _cache_rules() -> contextlib.closing[IgnoreRules]:
+    # Without a project, the rules cover only caches and installed packages.
+    return contextlib.closing(IgnoreRules(FileTable(BaseFiles({}))))
+
+
 class _Search:
     """The state of a search through the ignored paths of a checkout."""
 
@@ -113,12 +134,30 @@ class _Search:
 
     def find_among_output(self, roots: frozenset[str], step_paths: Collection[str]) -> Iterator[str]:
         """Yield the files that seem hand-written, even if their folders hold output."""
-        # Without a project, the rules cover only caches and installed packages.
-        with contextlib.closing(IgnoreRules(FileTable(BaseFiles({})))) as caches:
+        with _cache_rules() as caches:
             named = (path for path in step_paths if not roots.isdisjoint((path, *parents_of(path))))
             for path in {*named, *(path for root in roots for path in self._sources_at_top(root))}:
                 if self._may_be_hand_written(path) and not caches.is_ignored(path):
                     yield path
+
+    def find_dropped_at(self, root: str, kept: Collection[str], caches: IgnoreRules) -> str:
+        """Return the name under which an ignored path is reported; empty if it has no dropped file."""
+        waiting = [root]
+        while waiting:
+            parent, _, name = (path := waiting.pop()).rpartition("/")
+            if path in kept or path in self._edits or any(map(_CACHE_NAME.fullmatch, path.split("/"))):
+                continue
+            with contextlib.suppress(OSError):  # a running program has just removed it
+                with self._directory.folder(parent) as folder:
+                    status = os.stat(name, dir_fd=folder, follow_symlinks=False)
+                if stat.S_ISDIR(status.st_mode):
+                    if not caches.is_ignored(path, is_folder=True):
+                        waiting += (f"{path}/{name}" for name in self._names_in(path))
+                elif not (self._is_known(path, status) or caches.is_ignored(path)):
+                    # A rule such as `build/*` ignores the files one by one.
+                    place = min((root, *filter(self._is_output_folder, parents_of(root))), key=len)
+                    return path if place == path else f"{place}/"
+        return ""
 
     def _sources_at_top(self, root: str) -> list[str]:
         try:

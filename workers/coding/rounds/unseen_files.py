@@ -14,6 +14,7 @@ from codeconvoy.workers.coding.wording import messages
 MAX_IGNORED_FILES = 200
 MAX_IGNORED_BYTES = 4_000_000
 """The most that a draft holds of ignored files. Those that don't fit are only named."""
+MAX_DROPPED_PATHS = 20
 
 
 class UnseenFiles:
@@ -27,6 +28,7 @@ class UnseenFiles:
         """The ignored files for the draft, including those of earlier rounds, whose checkouts are gone."""
         self._earlier_new: Sequence[str] = ()
         self._earlier_ignored: Sequence[LeftOut] = ()
+        self._earlier_dropped: Sequence[str] = ()
         self._has_notice = False
 
     def continue_draft(self, stored: StoredResult) -> None:
@@ -35,6 +37,7 @@ class UnseenFiles:
         self._earlier_ignored = [file for file in stored.left_out if file.reason == IGNORED]
         if isinstance(draft, Proposed) and isinstance(draft.result, Worked):
             self._earlier_new = draft.result.new_files
+            self._earlier_dropped = draft.result.dropped_output
 
     def take_notice(self, collected: Collected) -> str:
         """Return a message about the files that may be dropped or added by mistake; empty if there are none.
@@ -76,7 +79,8 @@ class UnseenFiles:
         )
         kept = dict[str, LeftOut]()
         room = MAX_IGNORED_BYTES
-        for path in list(by_priority)[:MAX_IGNORED_FILES]:
+        listed = list(by_priority)[:MAX_IGNORED_FILES]
+        for path in listed:
             if path in found:
                 (file,) = left_out_patches(checkout, {path: IGNORED}, room)
             elif len(earlier[path].patch) <= room:
@@ -89,4 +93,12 @@ class UnseenFiles:
         self.ignored = tuple(kept.values())
         new = {*self._earlier_new, *(edit.path for edit in collected.edits if edit.before is None)}
         new_files = sorted(filter(is_in_project, new))[:MAX_EDITS]
-        return replace(result, new_files=tuple(new_files), ignored_files=tuple(kept))
+        dropped = {stored_name(checkout, path) for path in checkout.find_dropped(collected, set(listed))}
+        dropped.update(path for path in self._earlier_dropped if not (path in kept or is_in_project(path)))
+        folders_first = sorted(dropped, key=lambda path: (not path.endswith("/"), path))
+        return replace(
+            result,
+            new_files=tuple(new_files),
+            ignored_files=tuple(kept),
+            dropped_output=tuple(folders_first[:MAX_DROPPED_PATHS]),
+        )

@@ -165,6 +165,8 @@ def _edited_tests(view: JobView) -> Iterator[tuple[str, str]]:
 def _files(view: JobView) -> Iterator[tuple[str, str]]:
     if new := view.new_files:
         yield "new", plain(first_names(new, FILES_SHOWN))
+    if dropped := view.dropped_output:
+        yield "not kept", plain(f"ignored build output: {first_names(dropped, FILES_SHOWN)}")
     ignored = list(view.ignored_files.items())
     for task_id, paths in ignored[:TROUBLES_SHOWN]:
         yield "ignored", plain(first_names(paths, FILES_SHOWN))

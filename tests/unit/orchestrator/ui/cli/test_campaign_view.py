@@ -36,6 +36,14 @@ def test_the_screen_and_a_pipe_show_the_count_its_cost_and_the_forecast():
     )
 
 
+@pytest.mark.parametrize("count", [0, 1])
+def test_the_summary_warns_if_the_finder_has_never_listed_a_problem(count):
+    world = CampaignWorld(problems_in(count, 1))
+    world.play(world.fixes)
+    text = " ".join(value for _, value in summary(JobView(world.state), world.now))
+    assert ("no problem from the start" in text) == (count == 0)
+
+
 def test_the_summary_names_what_has_resisted_and_keeps_a_finders_text_inert():
     world = CampaignWorld([Problem("a.py", line, "\x1b[2Jodd") for line in range(1, 13)])
     world.play(lambda task: world.void(task, "too hard"))

@@ -125,11 +125,15 @@ def test_new_files_and_ignored_ones_are_listed() -> None:
     world = JobWorld(spec(files=(), tasks=(TaskSpec(role="codex"),), pipeline=EDITS_ONLY))
     world.imports()
     task, _ = world.one(EditWork)
-    result = Worked(new_files=("new.py", "of_an_earlier_job.py"), ignored_files=("lib/a.js",))
+    result = Worked(
+        new_files=("new.py", "of_an_earlier_job.py"), ignored_files=("lib/a.js",), dropped_output=("dist/",)
+    )
     world.answer(task, result=result, changed=["new.py", "old.py"])
     rows = list(summary(JobView(world.state), 0))
     values = job_json(JobView(world.state), 0)
     at = rows.index(("new", "new.py"))
+    assert rows.pop(at + 1) == ("not kept", "ignored build output: dist/")
+    assert values["dropped_output"] == ["dist/"]
     assert rows[at + 1] == ("ignored", "lib/a.js")
     assert f"`convoy task show {task.task_id[:8]} --diff`" in rows[at + 2][1]
     assert values["new_files"] == ["new.py"]

@@ -151,6 +151,10 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """The ids of the upkeeps that were not lasting and have ended, each with its `stopped`."""
     unapproved: str = ""
     """The job that has weakened tests, once the pull request was seen without an approval after it."""
+    ready_after: str = ""
+    """The latest job with unfinished work when the pull request was last seen as ready."""
+    is_persons_draft: bool = False
+    """It has become a draft again without such a job, so only a person ends that."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):

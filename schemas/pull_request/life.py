@@ -156,6 +156,17 @@ def remember_weakening(memory: PullMemory, record: PullRecord, seen: PullObserva
     return memory
 
 
+def remember_draft(memory: PullMemory, record: PullRecord, seen: PullObservation) -> PullMemory:
+    """Note who has made the pull request a draft again. Only a person or an unfinished job does that."""
+    if record.running or seen.state is not PullRequestState.OPEN:  # `is_draft` is not read then
+        return memory
+    if not seen.is_draft:
+        return msgspec.structs.replace(memory, ready_after=record.last_unfinished_id, is_persons_draft=False)
+    if memory.made_ready and memory.ready_after == record.last_unfinished_id:
+        return msgspec.structs.replace(memory, is_persons_draft=True)
+    return memory
+
+
 def _is_unpublished(situation: PullSituation) -> PullStep | None:
     if job := situation.record.unpublished:
         return _stop(f"work is not pushed: {job.reason}", f"Then run: convoy update {_short(job)}")
@@ -295,10 +306,8 @@ def _is_draft(situation: PullSituation) -> PullStep | None:
         return PullStep(PullStage.PERSON, f"its work is unfinished: convoy retry {_short(record.to_retry)}")
     is_held = record.link.problem or record.weakening_fix or record.unfinished_merge or record.unpublished
     may_end = record.ci and record.upkeep and not is_held
-    made_ready = situation.memory.made_ready
-    # Only a person or an unfinished job makes it a draft again, and a person's choice outlasts a push.
-    may_be_own = not made_ready or any(job.link and job.link.is_draft for job in record.jobs)
-    if may_end and may_be_own and situation.verdict.is_green and made_ready != seen.head:
+    is_own = not situation.memory.is_persons_draft and situation.memory.made_ready != seen.head
+    if may_end and is_own and situation.verdict.is_green:
         return PullStep(PullStage.REVIEW, action=EndDraft(seen.head))
     return PullStep(PullStage.REVIEW, "it is a draft")
 

@@ -174,6 +174,11 @@ class PullRecord:
         return self.link.is_draft and (before.is_draft or before.commit != self.link.commit)
 
     @property
+    def last_unfinished_id(self) -> str:
+        """The latest job that has pushed unfinished work, which makes the pull request a draft."""
+        return next((job.job_id for job in reversed(self.jobs) if job.link and job.link.is_draft), "")
+
+    @property
     def _has_failed_comment(self) -> bool:
         """Whether the last work that a person has asked for is a comment's fix that has not succeeded."""
         asked = (job for job in reversed(self.jobs) if not (job.is_update or job.fixes_only_checks))

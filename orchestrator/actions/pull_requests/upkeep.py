@@ -34,6 +34,7 @@ from codeconvoy.schemas.pull_request.life import (
     StartFix,
     StartUpdate,
     next_step,
+    remember_draft,
     remember_weakening,
 )
 from codeconvoy.schemas.pull_request.record import PullRecord
@@ -79,6 +80,7 @@ class PullVisit:
         self.memory = remember(self.memory, record.last_report.seen, seen, self._now(), observed.inherited)
         self.memory = remember_weakening(self.memory, record, seen)
         while True:
+            self.memory = remember_draft(self.memory, record, seen)
             situation = PullSituation(record, seen, self.memory, self._now(), frozenset(self._unsent))
             step = next_step(situation)
             match action := step.action:

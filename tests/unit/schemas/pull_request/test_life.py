@@ -60,15 +60,34 @@ def test_red_is_fixed_and_answered_once_and_green_ends_the_draft(world, pull):
     assert (pull.outcome, pull.is_draft) == (PullOutcome.GREEN, True)
 
 
-def test_the_draft_that_a_failed_job_has_made_ends_after_a_later_success(pull):
-    after_ci(pull, tests="succeeded")
+def fail_and_succeed(pull):
     for status in (JobStatus.FAILED, JobStatus.SUCCEEDED):
         pull.comment("ann")
         after_ci(pull)
         pull.end_job(status=status)
         pull.is_draft = True
     after_ci(pull, tests="succeeded")
+
+
+def test_the_draft_of_a_failed_job_ends_after_a_success_and_a_persons_later_one_stays(pull):
+    after_ci(pull, tests="succeeded")
+    fail_and_succeed(pull)
     assert not pull.is_draft
+
+    pull.is_draft = True
+    pull.push()
+    after_ci(pull, tests="succeeded")
+    assert (pull.outcome, pull.is_draft) == (PullOutcome.GREEN, True)
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_a_persons_draft_outlasts_a_failed_job_unless_they_have_ended_it(world, pull, is_kept):
+    after_ci(pull, tests="succeeded")
+    for is_draft in (True, is_kept):
+        pull.is_draft = is_draft
+        world.wait(HOUR)
+    fail_and_succeed(pull)
+    assert pull.is_draft == is_kept
 
 
 @pytest.mark.parametrize("outcome", ["missing", "skipped", "cancelled", "unapproved", "running"])

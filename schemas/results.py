@@ -207,6 +207,8 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """Sentences for the user on earlier goals that the job starts without, each with its remedy."""
     shared_check: DirectoryCheck | None = None
     """The check of a result that the job shares, with its settings. None in old logs."""
+    other_checks: tuple[DirectoryCheck, ...] = ()
+    """The checks of the other directories in which the result has goals, unless its gate has them."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

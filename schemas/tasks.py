@@ -235,6 +235,8 @@ class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """A snapshot that fails only as `control` does may be published, even after a green one."""
     shared: DirectoryCheck | None = None
     """The check of a shared result. It runs with its own settings, which differ from the job's."""
+    other_checks: tuple[DirectoryCheck, ...] = ()
+    """The checks of the other directories of a result that has no gate."""
 
 
 class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RevertWork"):

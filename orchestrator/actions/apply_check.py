@@ -90,7 +90,6 @@ class ApplyCheck:
         notes = list(self._judge_by(spec, changes, target, tree, what)) if spec else []
         if (last := spec or changes.latest.spec) is None:
             return ()
-        has_gate = changes.workspace is not None and changes.workspace.base.gate is not None
         others = other_directories(target.repo, target.head, changes.origins, last.directory)
         for job, earlier in others.values():
             other = with_settings_at(target.root, target.repo, target.head, job, earlier)
@@ -101,10 +100,7 @@ class ApplyCheck:
                 verdict = self._judge_by(other, JobChanges(changes.origins), target, tree, what)
             except MergeRefused as refused:
                 reason = f"{place}, {refused.reason}"
-                if has_gate or not (last.branch or last.pull_request):  # or the work can move to a gate
-                    raise MergeRefused(changes.latest.job_id, reason, _SKIP) from refused
-                advice = 'Name the failure to the goal that has worked there: convoy tell GOAL "…"'
-                raise BadInput("check", reason, f"Nothing was changed. {advice}. {_SKIP}") from refused
+                raise MergeRefused(changes.latest.job_id, reason, _SKIP) from refused
             notes += (f"{place}: {note}" for note in verdict)
         return tuple(notes)
 

@@ -95,9 +95,10 @@ async def update(
 
 def _has_passed_elsewhere(view: WorkspaceView, latest: JobState, spec: JobSpec) -> bool:
     """Return whether a result's latest job has passed the present checks of its other directories."""
-    if view.base.gate is None or latest.status is not JobStatus.SUCCEEDED:
+    if latest.imported is None or latest.status is not JobStatus.SUCCEEDED:
         return not spec.retry.other_checks
-    return all(check in view.base.gate.other_checks for check in spec.retry.other_checks)
+    passed = (view.base.gate or latest.imported).other_checks
+    return all(check in passed for check in spec.retry.other_checks)
 
 
 def _is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:

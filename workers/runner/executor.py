@@ -85,7 +85,9 @@ class RunnerTasks(Executor):
             proposed = await self.sandboxed.check(task, work, head)
             is_prepared_alike = work.shared is None
         if _has_passed(proposed) and work.prepare and not is_prepared_alike:
-            own = await self.sandboxed.check(task, msgspec.structs.replace(work, shared=None))
+            own = await self.sandboxed.check(
+                task, msgspec.structs.replace(work, shared=None, other_checks=())
+            )
             if not _has_passed(own):
                 return own
         return proposed

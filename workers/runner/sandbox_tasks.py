@@ -242,7 +242,9 @@ class SandboxTasks:
         )
 
     def _check_commands(self, task: Task, work: CheckWork, log: CommandLog) -> SnapshotCommands:
-        commands = self._commands(task, log).with_setup(check=work.command, check_report=work.check_report)
+        commands = self._commands(task, log).with_setup(
+            check=work.command, check_report=work.check_report, other_checks=work.other_checks
+        )
         if work.shared is not None:
             commands = commands.with_setup(**msgspec.structs.asdict(work.shared))
         return replace(commands, is_fresh=work.is_fresh)

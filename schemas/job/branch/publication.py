@@ -21,15 +21,15 @@ def start_check(step: Step) -> bool:
     checks = _tasks(step, "check")
     publications = _tasks(step, "publish")
     shared = job.imported.shared_check if job.imported and not spec.check else None
+    other_checks = job.imported.other_checks if job.imported else ()
     has_changes = bool(step.tally.changes)
     if publications:
         result = publications[-1].result
         may_repeat = len(publications) == len(checks) < MAX_CHECKS and not job.is_cancel_requested
         is_due = may_repeat and isinstance(result, Published) and result.needs_check
     else:  # a gate's branch gets no change without a check
-        has_check = (
-            spec.check or (shared and not spec.changes_nothing) or (job.has_gate and spec.retry.other_checks)
-        )
+        inherits_check = (shared or other_checks) and not spec.changes_nothing
+        has_check = spec.check or inherits_check or (job.has_gate and spec.retry.other_checks)
         has_command = has_check or (spec.prepare and job.switches.has_fresh_check and not spec.plan_only)
         # A person's commit, which accepts or fixes the last problems, may be all that a retry has to publish.
         may_publish = has_changes or (job.switches.guides_campaign and bool(spec.retry.job))
@@ -44,6 +44,7 @@ def start_check(step: Step) -> bool:
             control=control_of(job) if spec.retry.is_update else "",
             may_excuse=may_excuse(step),
             shared=shared,
+            other_checks=other_checks,
         )
         step.send_to_service(_task_id(step, "check", len(checks)), work)
     return is_due

@@ -216,6 +216,7 @@ def _on_imported_again(step: Step, result: Imported) -> None:
         has_gate=result.has_gate,
         left_out=left_out,
         shared_check=result.shared_check,
+        other_checks=result.other_checks,
     )
     if result.choice is not None:
         imported = msgspec.structs.replace(

@@ -124,6 +124,7 @@ def _start_check(step: Step) -> None:
         is_fresh=is_last and job.switches.has_fresh_check,  # its pass then stands for the job's last check
         control=control_of(job),
         has_changes=not (spec.retry.is_update and control_of(job)),  # an older pass may have other settings
+        other_checks=job.imported.other_checks if job.imported else (),
     )
     step.change(following=job.following.updated(needs_check=False))
     step.send_to_service(merge_check_id(step), work)

@@ -45,6 +45,7 @@ from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_p
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
 from codeconvoy.workers.tasks.git_work.left_out_goals import describe_left_out
 from codeconvoy.workers.tasks.git_work.merged_early import is_merged_early
+from codeconvoy.workers.tasks.git_work.other_checks import add_other_checks
 from codeconvoy.workers.tasks.git_work.ownership import add_shared_check
 from codeconvoy.workers.tasks.git_work.pull_request_remote import link_of, open_remote
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, files_after
@@ -142,6 +143,7 @@ async def import_files(
     if work.follows_ref and not _is_for_plan(task):
         source = replace(source, commit=result.commit)
         result = await add_carry_plan(access, task, work, source, view, result)
+        result = await add_other_checks(access, task, work, source, view, result)
         left_out = await describe_left_out(access, task, source, view, before)
         result = msgspec.structs.replace(result, left_out=left_out)
         if work.pull_request is None:  # else `start` compares the ref with the remote itself

@@ -70,6 +70,13 @@ def test_a_directory_whose_goals_were_applied_is_not_checked(jobs):
     assert result_of(jobs, run(jobs, "server", "web/page bad"))["web/page"] == "bad"
 
 
+def test_an_update_of_a_named_branch_without_a_gate_runs_the_present_checks(jobs):
+    run(jobs, "web", "web/a new", given=GivenSettings(), gate=False, branch="work")
+    job = run(jobs, "server", "server/a new", gate=False, branch="work")
+    (jobs.repo / "web/convoy.toml").write_text('check = "! grep -sH new ../web/a"')
+    assert result_of(jobs, jobs.update(job))["web/a"] == "mended"
+
+
 @pytest.mark.parametrize("fields", [{}, {"gate": False}, {"check": ""}], ids=str)
 def test_an_update_runs_the_check_that_another_directory_has_now(jobs, fields):
     run(jobs, "web", "web/a new", given=GivenSettings())
@@ -87,3 +94,15 @@ def test_the_check_of_another_directory_follows_its_rename(jobs):
     git(jobs.repo, "mv", "web", "site")
     git(jobs.repo, "commit", "-m", "Rename")
     assert result_of(jobs, run(jobs, "server", "site/page bad"))["site/page"] == "mended"
+
+
+@pytest.mark.parametrize(
+    ("both", "second"), [({}, {}), ({}, {"check": ""}), ({"branch": "work"}, {})], ids=str
+)
+def test_without_a_gate_the_last_check_covers_each_directory_and_an_update_repairs_it(jobs, both, second):
+    run(jobs, "web", "web/a new", gate=False, **both)
+    job = run(jobs, "server", "web/page bad", gate=False, **both, **second)
+    assert job.status is JobStatus.FAILED
+    updated = jobs.update(job)
+    assert result_of(jobs, updated)["web/page"] == "mended"
+    assert jobs.update(updated) is None

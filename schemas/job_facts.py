@@ -444,6 +444,13 @@ class RefMoved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     commit: str
 
 
+class RoleUnavailable(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RoleUnavailable"):
+    """A fleet on demand can't start the role of an earlier goal, so the job must not wait for that author."""
+
+    role: str
+    reason: str
+
+
 class CostsForgotten(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CostsForgotten"):
     """Jobs that share this job's ceiling are erased. Their costs still count against it."""
 
@@ -504,6 +511,7 @@ FactPayload = (
     | CostsForgotten
     | PullFact
     | TargetChanged
+    | RoleUnavailable
 )
 
 

@@ -184,5 +184,6 @@ async def read_earlier_authors(fleet: Fleet, job_id: str) -> set[str]:
         return set()
     carried = filter(None, (*job.following.pending, *(state.task.carried for state in job.tasks.values())))
     changes = await fleet.workspaces().changes(job.spec.workspace)
-    roles = {*(change.author.role for change in carried), *(change.role for change in changes)}
-    return {name for name, role in fleet.roles.items() if name in roles and role.kind is RoleKind.EDIT}
+    editors = {name for name, role in fleet.roles.items() if role.kind is RoleKind.EDIT}
+    authors = {change.author.role for change in carried if change.author.role}  # also if it was removed since
+    return authors | editors.intersection(change.role for change in changes)

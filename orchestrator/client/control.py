@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.actions.update import read_earlier_authors
 from codeconvoy.orchestrator.client.git_outage import GitHostWait
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.client.threads import in_thread
-from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.fleet.client_records import current_owner, write_fact
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
@@ -47,6 +47,7 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
+from codeconvoy.schemas.job_facts import RoleUnavailable
 from codeconvoy.schemas.job_spec import JobSpec
 
 T = TypeVar("T")
@@ -156,7 +157,8 @@ class JobControl:
                 begun = await submit_job(fleet, preview, self.on_note, is_starting=is_starting, key=key)
             if kind is not FleetKind.STANDING:
                 authors = await read_earlier_authors(fleet, begun)
-                await asyncio.to_thread(self._provide, stack, sorted(authors - set(roles)))
+                for fact in await asyncio.to_thread(self._provide, stack, sorted(authors - set(roles))):
+                    await write_fact(fleet, begun, fact, fact.role)
             return begun
 
         roles = roles_asked(spec)
@@ -172,15 +174,23 @@ class JobControl:
         agents = max((max(spec.parallel, spec.group.max_targets) for spec in specs if spec.group), default=0)
         return fleet_for_job(self.settings, roles, agents, self.on_note, lingers=self.lingers)
 
-    def _provide(self, stack: ExitStack, roles: Sequence[str]) -> None:
-        """Add the workers of a result's authors, which get their goals back if those no longer fit."""
+    def _provide(self, stack: ExitStack, roles: Sequence[str]) -> list[RoleUnavailable]:
+        """Add the workers of a result's authors, which get their goals back if those no longer fit.
+
+        Return the roles that can't run on this machine.
+        """
+        unavailable = []
         for role in roles:
             try:
                 stack.enter_context(
                     fleet_for_job(self.settings, [role], 0, self.on_note, lingers=self.lingers)
                 )
-            except (BadInput, Unavailable) as error:
+            except BadInput as error:
+                self.on_note(f"Note: role {role} can't run, so it can't adapt its earlier goals: {error}")
+                unavailable.append(RoleUnavailable(role=role, reason=f"{error.reason}. {error.remedy}"))
+            except Unavailable as error:  # its workers may be running for another job
                 self.on_note(f"Note: role {role} can't run, so a conflict of its goals has to wait: {error}")
+        return unavailable
 
     @contextmanager
     def steer_attended(self, steer: Steer) -> Iterator[tuple[Continuation, bool]]:

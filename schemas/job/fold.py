@@ -33,8 +33,10 @@ from codeconvoy.schemas.job.steering.conversations import deliver_messages, give
 from codeconvoy.schemas.job.steering.stopping import (
     count_call,
     on_dropped,
+    on_role_unavailable,
     stop_costly_rounds,
     stop_if_over_limit,
+    stop_unavailable_authors,
 )
 from codeconvoy.schemas.job.steering.task_commands import on_command
 from codeconvoy.schemas.job.step import Command, Step
@@ -69,6 +71,7 @@ from codeconvoy.schemas.job_facts import (
     PullReported,
     Queued,
     RefMoved,
+    RoleUnavailable,
     RoundAnswered,
     TargetChanged,
     TaskDelayed,
@@ -89,12 +92,20 @@ PASSES: tuple[Callable[[Step], None], ...] = (
     follow_ref,  # after all passes that end units, since it waits until none is open
     run_campaign,  # after all passes that end units, since it replaces them
     limit_agents,  # after all passes that dispatch to agents, since it holds their dispatches back
+    stop_unavailable_authors,  # after the last dispatch to an agent. Only a void's answer ends a unit
     publish_landed,  # after all passes that end units: if none is open, the job's end publishes
     end_if_over,  # last: it needs the final number of open tasks and units
 )
 """The passes that follow each fact about a running job, with the reasons for their order."""
 _WithoutPasses = (
-    TaskDropped | GroupChanged | TargetChanged | JobAdmitted | RefMoved | CostsForgotten | PullFact
+    TaskDropped
+    | GroupChanged
+    | TargetChanged
+    | JobAdmitted
+    | RefMoved
+    | CostsForgotten
+    | PullFact
+    | RoleUnavailable
 )
 
 
@@ -143,6 +154,8 @@ def _on_fact_without_passes(step: Step, payload: _WithoutPasses) -> None:
             on_target_changed(step, payload)
         case RefMoved():
             on_ref_moved(step, payload)
+        case RoleUnavailable():
+            on_role_unavailable(step, payload)
         case JobAdmitted():
             on_admitted(step, payload)
         case CostsForgotten():

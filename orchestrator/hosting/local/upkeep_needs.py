@@ -71,5 +71,5 @@ async def _roles_of_open(fleet: Fleet, job_ids: set[str]) -> dict[str, set[str]]
     for job in await fleet.jobs().load(job_ids):
         if job.spec is not None and not (job.ended or job.waits_for_group):
             authors = await read_earlier_authors(fleet, job.job_id) if job.imported else ()
-            roles[job.job_id] = {*roles_asked(job.spec), *authors}
+            roles[job.job_id] = {*roles_asked(job.spec), *(fleet.roles.keys() & authors)}
     return roles

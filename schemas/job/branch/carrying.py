@@ -224,7 +224,12 @@ def describe_lacking(step: Step) -> str:
         names.append(f"{unlisted:,} further changes")
     if not names:
         return ""
-    failures = (state for state in carried_tasks(step) if state.status is TaskStatus.FAILED)
+    unavailable = step.job.following.unavailable_roles
+    failures = (
+        state
+        for state in carried_tasks(step)
+        if state.status is TaskStatus.FAILED or (state.is_stopped and state.task.role in unavailable)
+    )
     reason = next((state.reason.partition("\n")[0] for state in failures), "")
     lacking = f"not carried onto {step.spec.ref}: {first_names(names, _NAMED_GOALS)}"
     return ". ".join(filter(None, (lacking, reason.rstrip("."), "Try again: convoy update")))

@@ -120,6 +120,8 @@ class Following(Part, frozen=True, kw_only=True):
     """The number of times that the ref was read again."""
     seen_changes: int = 0
     """The number of the job's changes when the ref was last read; -1 if it must be read again."""
+    unavailable_roles: dict[str, str] = {}
+    """The roles of earlier goals that get no worker, each with the reason."""
 
 
 class InboxState(Part, frozen=True, kw_only=True):

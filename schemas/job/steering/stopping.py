@@ -15,7 +15,7 @@ from codeconvoy.schemas.job.scheduling.parallel import starts_agent
 from codeconvoy.schemas.job.state import JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_facts import JobStatus, StopRequested, TaskDropped
+from codeconvoy.schemas.job_facts import JobStatus, RoleUnavailable, StopRequested, TaskDropped
 
 _NOT_DISPATCHED = (TaskStatus.WAITING, TaskStatus.HELD, TaskStatus.ASKING)
 """The statuses in which no worker or person has the task's open round, so it need not be voided."""
@@ -85,6 +85,26 @@ def on_dropped(step: Step, fact: TaskDropped) -> None:
     state = step.tasks.get(fact.task_id)
     if state is not None and state.status.is_unfinished and state.task.round == fact.round:
         step.put_task(replace(state, control=state.control.updated(dropped_round=fact.round)))
+
+
+def on_role_unavailable(step: Step, fact: RoleUnavailable) -> None:
+    if step.job.ended:
+        return
+    following = step.job.following
+    reason = f"role {fact.role} can't run: {fact.reason}"[:MAX_REASON_CHARS]
+    roles = {**following.unavailable_roles, fact.role: reason}
+    step.change(following=following.updated(unavailable_roles=roles))
+    stop_unavailable_authors(step)
+
+
+def stop_unavailable_authors(step: Step) -> None:
+    """Void the rounds of earlier goals' authors that no worker will take."""
+    following = step.job.following
+    for task_id in following.wave if following.unavailable_roles else ():
+        state = step.tasks[task_id]
+        reason = following.unavailable_roles.get(state.task.role)
+        if reason and state.status is TaskStatus.DISPATCHED:
+            _stop(step, state, reason)
 
 
 # The limit of cost --------------------------------------------------------------------------------

@@ -12,7 +12,14 @@ from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.life_cycle.following import can_take_commit
-from codeconvoy.schemas.job_facts import CommandSubmitted, GoalAdded, JobStatus, RefMoved, Submission
+from codeconvoy.schemas.job_facts import (
+    CommandSubmitted,
+    GoalAdded,
+    JobStatus,
+    RefMoved,
+    RoleUnavailable,
+    Submission,
+)
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.results import Checked, Imported, Worked, WorkspaceChoice
 from codeconvoy.schemas.tasks import CarryWork, CheckWork, EditWork, FollowWork, ImportWork, PublishWork
@@ -64,6 +71,20 @@ def test_the_later_changes_of_a_failed_goal_are_left_out_and_the_goal_is_named(w
     world.answer(waiting(world)["own"], result=Worked())
     world.ends(JobStatus.PARTIAL, "not carried onto HEAD: first")
     assert reason_of(world.state, count="1 ready").startswith("1 ready; not carried onto HEAD: first")
+
+
+@pytest.mark.parametrize("is_known_first", [True, False])
+def test_a_job_goes_on_without_an_author_whose_role_cannot_run(world, is_known_first):
+    unavailable = RoleUnavailable(role="former", reason="it has no key")
+    answer_import(world, replace(change("first", 1, "a"), author=TaskSpec(role="former", goal="first")))
+    if is_known_first:
+        world.say(unavailable)
+    world.answer(waiting(world)["first"], AnswerKind.VOID, reason="it conflicts in a")
+    if not is_known_first:
+        world.say(unavailable)
+    world.answer_voids()
+    world.answer(waiting(world)["own"], result=Worked())
+    world.ends(JobStatus.PARTIAL, "role former can't run: it has no key")
 
 
 def test_the_goals_of_later_waves_are_counted_once(world):

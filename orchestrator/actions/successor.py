@@ -27,7 +27,7 @@ async def plan_successor(
     """
     spec = await redirect_successor(fleet.workspaces(), job, spec)
     spec = await _with_settings(fleet, job, spec, follows_user=follows_user)
-    other_checks = await _other_checks(fleet, job, spec, follows_user=follows_user)
+    other_checks = await read_other_checks(fleet, job, spec, follows_user=follows_user)
     spec = replace(spec, retry=replace(spec.retry, other_checks=other_checks))
     if usd is None:
         return spec
@@ -40,7 +40,7 @@ async def _with_settings(fleet: Fleet, job: JobState, spec: JobSpec, *, follows_
     return await with_merged_settings(fleet.workspaces(), job, spec, fleet.cache, follows_user=follows_user)
 
 
-async def _other_checks(
+async def read_other_checks(
     fleet: Fleet, job: JobState, spec: JobSpec, *, follows_user: bool
 ) -> tuple[DirectoryCheck, ...]:
     """Return the present checks of the other directories in which jobs of the same workspace began."""

@@ -12,6 +12,7 @@ from functools import partial
 
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.actions.other_checks import with_present_checks
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.fleet.connection import (
     check_partitions,
@@ -187,7 +188,8 @@ async def submit_job(
         on_note(line)
     if not is_starting:  # a fleet on demand has compared its fingerprint
         await report_outdated_shares(fleet, job_preview.spec, on_note)
-    return await submit(fleet, job_preview.submitted, is_starting=is_starting, key=key)
+    spec = await with_present_checks(fleet, job_preview.submitted)
+    return await submit(fleet, spec, is_starting=is_starting, key=key)
 
 
 async def report_outdated_shares(fleet: Fleet, spec: JobSpec, on_note: OnNote) -> None:

@@ -64,7 +64,9 @@ def _is_same(again: JobSpec, first: JobSpec) -> bool:
         again = msgspec.structs.replace(again, owner=first.owner, has_default_owner=first.has_default_owner)
     if first.given is None:  # it may be from before that was recorded
         again = msgspec.structs.replace(again, given=None)
-    return again == first
+    # The client reads these from the result, which the first submission has changed.
+    retry = msgspec.structs.replace(again.retry, other_checks=first.retry.other_checks)
+    return msgspec.structs.replace(again, retry=retry) == first
 
 
 def _as_submitted(job: JobState, spec: JobSpec) -> JobSpec:

@@ -2,7 +2,9 @@
 
 import pytest
 
+from codeconvoy.orchestrator.actions.submit import preview
 from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.hosting.local.job_fleet import submit_job
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings
 from tests.support.fakes.host_sandbox import run_checks_on_host
@@ -106,3 +108,22 @@ def test_without_a_gate_the_last_check_covers_each_directory_and_an_update_repai
     updated = jobs.update(job)
     assert result_of(jobs, updated)["web/page"] == "mended"
     assert jobs.update(updated) is None
+
+
+@pytest.mark.parametrize("gate", [True, False])
+def test_a_new_job_runs_the_check_that_another_directory_has_now(jobs, gate):
+    run(jobs, "web", "web/a new", given=GivenSettings(), gate=gate)
+    (jobs.repo / "web/convoy.toml").write_text('check = "! grep worse page"')
+    spec = jobs.spec("web/page worse", directory="server", owner=current_owner(), gate=gate)
+    planned = preview(spec, jobs.memory.roles, jobs.fleet.cache)
+
+    def submit():
+        return jobs.wait(submit_job(jobs.fleet, planned, print, is_starting=True, key="once"))
+
+    job = jobs.wait(jobs.memory.end_of(submit()))
+    if gate:
+        assert result_of(jobs, job)["web/page"] == "mended"
+    else:
+        assert job.status is JobStatus.FAILED
+    (jobs.repo / "web/convoy.toml").write_text('check = "true"')
+    assert submit() == job.job_id

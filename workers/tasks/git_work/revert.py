@@ -19,6 +19,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import MAX_EDITS, Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork, Task
+from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
@@ -109,6 +110,8 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     now = await access.workspaces.snapshot(task.workspace, paths, max(task.after, view.changes))
     edits: list[Edit] = []
     stayed: list[str] = []
+    obstacles: set[int] = set()
+    numbers = {change.number for change in own}
     undone = undone_by_path(changes)
     for path in paths:
         # The file may have changed between the reading of its history and the snapshot.
@@ -116,22 +119,25 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
         versions = [*histories[path], *(one for one in latest if one.change > histories[path][-1].change)]
         known = await read_contents(access.workspaces, task.workspace, versions, view.base, access.cache)
         file = now.files[path]
-        steps = own_steps(known, {change.number for change in own}, undone.get(path, ()))
+        steps = own_steps(known, numbers, undone.get(path, ()))
         current = next(version for version in reversed(known) if version.entry == file.entry)
         without = await asyncio.to_thread(reverted, Version(file.entry, current.content), steps)
         if without is None:
             stayed.append(path)
+            if not task.job_id and len(stayed) <= _NAMED:
+                obstacles.add(await asyncio.to_thread(_find_obstacle, known, numbers, undone.get(path, ())))
         elif without.entry != file.entry:
             edits.append(_edit(file, without))
+    later = _describe_later([change for change in changes if change.number in obstacles - numbers])
     if stayed and work.tasks and not work.paths and not task.job_id:  # half a goal is of no use
-        reason = f"others have built on {first_names(stayed, _NAMED)}"
+        reason = f"others have built on {first_names(stayed, _NAMED)}{later}"
         raise BadInput("TASK", reason, "Undo the later work first, or single files: --file PATH")
     whole = Proposed(
         snapshot=now.number,
         terms=task.terms,
         result=Worked(reverts=work.job_id, reverted_tasks=tasks, stayed=tuple(stayed)),
         role=GIT_ROLE,
-        summary=_summary(work, len(edits), stayed, titles="" if task.job_id else task.goal),
+        summary=_summary(work, len(edits), stayed, titles="" if task.job_id else task.goal) + later,
     )
     if own and not task.job_id:
         message = _message(own, whole.summary, is_whole=not (stayed or work.paths))
@@ -140,6 +146,29 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     for part in parts:
         await _land(access, task, msgspec.structs.replace(whole, edits=tuple(part)))
     return msgspec.structs.replace(whole, edits=tuple(last))
+
+
+def _find_obstacle(versions: Sequence[SeenFile], own: set[int], undone: Collection[int]) -> int:
+    """Return the change since which the `own` changes of a file can't be taken back."""
+    for index in reversed(range(1, len(versions))):
+        before = versions[index - 1]
+        steps = own_steps(versions[:index], own, undone)
+        if reverted(Version(before.entry, before.content), steps) is not None:
+            return versions[index].change
+    return versions[0].change
+
+
+def _describe_later(changes: Sequence[Change]) -> str:
+    """Return a clause that names the work in the way of an undo, the latest first; empty for none."""
+    names = dict.fromkeys(_name_of(change) for change in reversed(changes))
+    return f"; the later work is {', '.join(names)}" if names else ""
+
+
+def _name_of(change: Change) -> str:
+    if change.commit:
+        return f"in the commits up to {change.commit[:12]}"
+    title = f"“{title_of(change.message or change.summary) or change.role}”"
+    return f"{change.task_id[:8]} {title}" if change.job_id else title
 
 
 def _later_moves(changes: Sequence[Change], own: Sequence[Change]) -> dict[int, Mapping[str, str]]:

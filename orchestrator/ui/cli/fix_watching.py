@@ -114,7 +114,9 @@ class FixWatch:
         progress = self._open[record.workspace]
         for note in _notes_on(record.report):
             self._note_once(note)
-        show = partial(show_to_end, fleet, output=self._output, is_new=True, is_verbose=self._is_verbose)
+        show = partial(
+            show_to_end, fleet, output=self._output, is_new=True, is_joined=True, is_verbose=self._is_verbose
+        )
         await progress.show_jobs(fleet, record, show)
         if record.running:
             return False  # that job has ended by now

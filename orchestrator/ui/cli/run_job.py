@@ -70,7 +70,13 @@ def run_spec(
             fleet,
             show_link(begin(fleet)),
             lambda begun: show_to_end(
-                fleet, begun, output, is_new=True, is_verbose=is_verbose, has_own_summary=has_own_summary
+                fleet,
+                begun,
+                output,
+                is_new=True,
+                is_joined=bool(job_id),
+                is_verbose=is_verbose,
+                has_own_summary=has_own_summary,
             ),
             FATES[job.fleet_kind],
         )

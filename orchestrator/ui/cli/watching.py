@@ -80,7 +80,7 @@ async def show_ci(fleet: Fleet, job: JobState, output: Output, *, is_verbose: bo
 
     async def show(job_id: str) -> None:
         if output is Output.TEXT:
-            await show_to_end(fleet, job_id, output, is_new=True, is_verbose=is_verbose)
+            await show_to_end(fleet, job_id, output, is_new=True, is_joined=True, is_verbose=is_verbose)
         else:
             await follow(fleet, job_id, lambda _before, _view: None)
 
@@ -89,7 +89,7 @@ async def show_ci(fleet: Fleet, job: JobState, output: Output, *, is_verbose: bo
     state = await wait_for_ci(fleet, job.job_id, first, show)
     if output is Output.JSON:
         print_note(ending_line(state))
-        await follow(fleet, job.job_id, lambda _, view: _print_json(view))
+        await follow(fleet, job.job_id, lambda _, view: print_watched_job(view))
     else:
         stdout().print(plain(ending_line(state)), soft_wrap=True)
     return state
@@ -101,11 +101,13 @@ async def show_to_end(
     output: Output,
     *,
     is_new: bool = False,
+    is_joined: bool = False,
     is_verbose: bool = False,
     has_own_summary: bool = False,
 ) -> JobState:
     """Show a job until it has ended, and return it. The end of an `is_new` job is always notified of.
 
+    A new job `is_joined` if this command has not submitted it, so that its first events may be old.
     A caller that `has_own_summary` gets one only if the job does not succeed.
 
     Raises:
@@ -118,13 +120,17 @@ async def show_to_end(
         def show(before: JobView | None, view: JobView) -> None:
             notifier.update(view.job, is_new=is_new)
             if output is Output.JSON:
-                _print_json(view)
+                print_watched_job(view)
                 return
             if live is not None:
                 live.show(view)
             if before is None or _has_changed(before, view):
                 lines = _event_lines(
-                    before, view, has_screen=live is not None, is_verbose=is_verbose, is_new=is_new
+                    before,
+                    view,
+                    has_screen=live is not None,
+                    is_verbose=is_verbose,
+                    is_new=is_new and not is_joined,
                 )
                 for line in lines:
                     console.print(wrapped(line, console) if live else line, soft_wrap=True)
@@ -198,7 +204,7 @@ async def _show_pilot(fleet: Fleet, job: JobState, live: "LiveView | None") -> N
         live.open_text("The pilot's diff", diff)
 
 
-def _print_json(view: JobView) -> None:
+def print_watched_job(view: JobView) -> None:
     print_json(job_json(view, now_ms()) | {"gate": gate_json(view.observed.gate)})
 
 

@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.as_json import goal_json, job_json
 from codeconvoy.orchestrator.views.cost import cents
 from codeconvoy.orchestrator.views.goals import GoalView, progress
-from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
+from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -174,7 +174,7 @@ def cancel_job(
     convoy cancel 8680e1d2
     ```
     """
-    from codeconvoy.orchestrator.ui.cli.watching import show_to_end
+    from codeconvoy.orchestrator.ui.cli.watching import print_watched_job, show_to_end
 
     with named_group(job, output, may_be_task=True) as group:
         if group is not None:
@@ -184,7 +184,11 @@ def cancel_job(
     async def work(fleet: Fleet) -> "tuple[JobState | Stopped, bool]":
         steering = terminal_control().steering(fleet)
         cancelled, had_upkeep = await steering.cancel_with_upkeep(job, reason, waits=not no_wait)
-        if not isinstance(cancelled, JobState) or cancelled.ended or no_wait:
+        if not isinstance(cancelled, JobState):
+            return cancelled, had_upkeep
+        if cancelled.ended or no_wait:
+            if output is Output.JSON:
+                print_watched_job(await read_job_view(fleet, cancelled))
             return cancelled, had_upkeep
         return await show_to_end(fleet, cancelled.job_id, output, is_verbose=is_verbose), had_upkeep
 

@@ -39,10 +39,9 @@ async def _record_in_groups(fleet: Fleet, inbox: BranchInbox) -> None:
             and job.spec.group
             and job.ended
             and not (job.spec.pull_request or job.membership.is_applied)
+            and job.spec.workspace in inbox.applied_workspaces
         ):
-            ledger = inbox.workspaces.get(job.spec.workspace)
-            if ledger is not None and ledger.applied_paths and not ledger.pending:
-                await write_fact(fleet, job.job_id, TargetChanged(is_applied=True), "applied")
+            await write_fact(fleet, job.job_id, TargetChanged(is_applied=True), "applied")
 
 
 def _outgoing(fleet: Fleet, ledger: ResultLedger) -> Outgoing:

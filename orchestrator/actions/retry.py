@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.actions.update import is_deleted
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.left_work import finishing_job
 from codeconvoy.orchestrator.views.lookup import (
     continuing_jobs,
     find_job,
@@ -56,7 +57,8 @@ async def retry(fleet: Fleet, job_id: str, usd: float | None = None) -> Continua
             its tasks is still running.
     """
     job = await find_job(fleet.jobs(), job_id)
-    job = latest_retry(job, await family_of(fleet.jobs(), job))
+    family = await family_of(fleet.jobs(), job)
+    job = latest_retry(job, family)
     if job.spec is None:
         raise BadInput("job", f"{job.job_id} was never accepted", "Submit it again")
     if not job.ended and job.ends_as is None and usd not in (None, job.spec.budget.usd):
@@ -65,7 +67,15 @@ async def retry(fleet: Fleet, job_id: str, usd: float | None = None) -> Continua
     await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one
     if not job.ended or job.status is JobStatus.SUCCEEDED:
         return Continuation(job, is_ending=not job.ended and job.ends_as is not None)
-    return Continuation(job, successor=await plan_retry(fleet, job, usd))
+    successor = await plan_retry(fleet, job, usd)
+    # A group counts a target as finished only after a retry of its whole job.
+    if _only_checks(successor) and not successor.group and (finisher := finishing_job(job, family)):
+        return Continuation(finisher)
+    return Continuation(job, successor=successor)
+
+
+def _only_checks(spec: JobSpec) -> bool:
+    return len([task for task in spec.retry.tasks if task.is_done]) == len(spec.tasks)
 
 
 async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Continuation:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry_target
+from codeconvoy.orchestrator.actions.project.job_of_goals import choose_ref
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps, record_of, running_fixes
 from codeconvoy.orchestrator.actions.retry import retry, retry_task
@@ -40,6 +41,7 @@ from codeconvoy.schemas.commands import GoalCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.stopping import author_of
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -76,6 +78,17 @@ class Steering:
         self, wanted: str | None, budget: float | None = None, rules: Sequence[str] = ()
     ) -> Continuation:
         """Continue a job or a task, from the edits that the user has made in the worktrees of `open`."""
+        continuation = await self._retry(wanted, budget, rules)
+        if continuation.successor is not None and continuation.successor.pull_request is None:
+            await asyncio.to_thread(self._warn_of_uncommitted, continuation.successor)
+        return continuation
+
+    def _warn_of_uncommitted(self, spec: JobSpec) -> None:
+        remedy = "Commit them if the agents need them"
+        cache = self.fleet.cache
+        choose_ref(spec.repository, spec.ref, cache, self.on_note, include_uncommitted=False, remedy=remedy)
+
+    async def _retry(self, wanted: str | None, budget: float | None, rules: Sequence[str]) -> Continuation:
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if state is not None:
             if rules:

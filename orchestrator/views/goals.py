@@ -152,8 +152,8 @@ class GoalView:
 
     @property
     def is_unfinished(self) -> bool:
-        """Whether the goal waits for the user to continue it, or to drop it."""
-        return self.result is ResultState.STOPPED and not self.state.is_done
+        """Whether the goal waits for the user to continue it, or to drop it. That takes a task."""
+        return bool(self.authors) and self.result is ResultState.STOPPED and not self.state.is_done
 
     @property
     def is_carried(self) -> bool:
@@ -229,16 +229,27 @@ def goals_of(view: JobView, *, with_uncarried: bool = True) -> list[GoalView]:
             continue  # a person's commit on the result branch
         key = goal.goal_id or unit_id
         goals[key] = _joined(goals[key], goal) if key in goals else goal
-    if with_uncarried and job.ends_as is None:
-        for change in job.following.pending:
-            if change.continues:  # any other change is a person's commit
-                author = change.author
-                waiting = _Standing(GoalState.WAITING, "waits to be carried onto your branch")
-                title = author.path or first_line(author.goal)
-                goals.setdefault(change.goal_key, waiting.view(title, author.role))
+    uncarried = uncarried_goals(job, goals.keys())
+    if with_uncarried:
+        goals |= uncarried
     if own_units(job):
         return list(goals.values())
-    return [*goals.values(), *_announced(job, goals.keys())]
+    carried = {*goals, *uncarried}
+    return [*goals.values(), *_announced(job, carried)]
+
+
+def uncarried_goals(job: JobState, shown: Collection[str]) -> dict[str, GoalView]:
+    """Return the goals that a running job has yet to carry, by id, without those that are `shown` already."""
+    if job.ends_as is not None:
+        return {}
+    waiting = _Standing(GoalState.WAITING, "waits to be carried onto your branch")
+    goals: dict[str, GoalView] = {}
+    for change in job.following.pending:
+        if change.continues and change.goal_key not in shown:  # a person's commit continues nothing
+            author = change.author
+            title = author.path or first_line(author.goal)
+            goals.setdefault(change.goal_key, waiting.view(title, author.role))
+    return goals
 
 
 def supersedes(later: GoalView, earlier: GoalView) -> bool:

@@ -22,6 +22,7 @@ from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 UNUSABLE = "unusable"
+_APPLIED = TargetStep("applied", WhoseTurn.NOBODY, is_success=True)
 
 
 class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,10 +77,17 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def view_group(
-    group: JobGroup, pulls: Mapping[str, PullRecord], unusable: Mapping[str, str] | None = None
+    group: JobGroup,
+    pulls: Mapping[str, PullRecord],
+    unusable: Mapping[str, str] | None = None,
+    applied: Collection[str] = (),
 ) -> GroupView:
-    """Return a group's table. `unusable` has the reasons why a command could start no job for a target."""
-    steps = plan_group(group, pulls)
+    """Return a group's table.
+
+    `unusable` has the reasons why a command could start no job for a target. The `applied` targets were
+    merged with git.
+    """
+    steps = plan_group(group, pulls) | dict.fromkeys(applied, _APPLIED)
     statuses = {url: status_of(record) for url, record in pulls.items()}
     unusable = {**group.unusable, **(unusable or {})}
     names = short_names({*group.targets, *unusable})

@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.as_json import goal_json
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
-from codeconvoy.orchestrator.views.goals import GoalView, ResultState, goals_of, progress
+from codeconvoy.orchestrator.views.goals import GoalView, ResultState, goals_of, progress, uncarried_goals
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
 from codeconvoy.orchestrator.views.left_work import before_retry, has_work_left
 from codeconvoy.orchestrator.views.owners import result_owners
@@ -124,6 +124,9 @@ class BranchInbox:
         for goal in self.history:
             for job in goal.jobs:
                 by_job.setdefault(job.job_id, []).append(goal.view)
+        for view in self.open_views:
+            goals = by_job.setdefault(view.job.job_id, [])
+            goals += uncarried_goals(view.job, {goal.goal_id for goal in goals}).values()
         return by_job
 
     @property
@@ -189,7 +192,7 @@ class BranchInbox:
         job = view.job
         if not job.ended or not has_work_left(job) or view.status == UNDONE:
             return ""
-        goals = [goal for goal in self.goals if goal.jobs[-1] is job]
+        goals = [goal for goal in self.goals if goal.jobs[-1] is job and goal.goal_id]
         is_campaign = job.spec is not None and bool(job.spec.until)
         if not is_campaign and not all(goal.view.state.is_done for goal in goals):
             return ""
@@ -231,7 +234,8 @@ class BranchInbox:
     def _continue(self, job: JobState) -> str:
         """Return the command that continues an ended job. If it has finished, only its branch lacks work."""
         short = job.job_id[:SHORT_ID]
-        if lacking_goals(job):
+        has_unstarted = any(goal.job is job and not goal.goal_id for goal in self.goals)
+        if lacking_goals(job) and not has_unstarted:  # an update would not start them
             if self.is_current:
                 return "convoy update"
             return f"convoy update {short}"
@@ -295,6 +299,13 @@ class BranchInbox:
             if ledger.view.base.carried_by and ledger.view.base.follows == name:
                 name = ledger.view.name
         return name
+
+    @cached_property
+    def applied_workspaces(self) -> set[str]:
+        """The workspaces whose work is all on the user's branch."""
+        return {
+            name for name, ledger in self.workspaces.items() if ledger.applied_paths and not ledger.pending
+        }
 
     def applied_changes(self, goal_id: str) -> list[tuple[ResultLedger, Change]]:
         """Return all changes of a goal that were ever applied, the oldest first."""

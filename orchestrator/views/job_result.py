@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.drafts import DraftDiff
 from codeconvoy.orchestrator.views.history.history import writers_of
-from codeconvoy.orchestrator.views.left_work import has_work_left
+from codeconvoy.orchestrator.views.left_work import finishing_job, has_work_left
 from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, related_jobs
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.errors import BadInput
@@ -55,6 +55,8 @@ class JobChanges:
     """If a branch's whole result is meant, the changes that are no longer a part of it."""
     origins: Sequence[JobState] = ()
     """For `apply`, the jobs whose goals were carried into the workspace, oldest first."""
+    attempts: Sequence[JobState] = ()
+    """The job with its retries and follow-ups in all workspaces."""
 
     @property
     def latest(self) -> JobState:
@@ -122,7 +124,8 @@ class JobChanges:
                 for task_id in unit.authors
             )
             has_rest = job is self.latest or any(latest[task_id][0] is job for task_id in authors)
-            if has_rest and has_work_left(job) and job.job_id not in retried:
+            is_left = has_rest and has_work_left(job) and job.job_id not in retried
+            if is_left and finishing_job(job, self.attempts) is None:
                 yield job
 
 
@@ -216,7 +219,9 @@ async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -
         related = [*earlier, *(member for member in related if member.submitted_at >= job.submitted_at)]
     family = [member for member in related if member.spec and member.spec.workspace == name]
     await workspaces.snapshot(name, (), after=max(member.change for member in family))
-    return JobChanges(family, await read_followed(workspaces, name), await workspaces.changes(name))
+    return JobChanges(
+        family, await read_followed(workspaces, name), await workspaces.changes(name), attempts=jobs
+    )
 
 
 async def read_job_diff(fleet: Fleet, job: JobState, *, with_binary: bool = True) -> JobDiff:

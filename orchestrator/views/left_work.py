@@ -1,19 +1,22 @@
 """Finds the commands that get the work which an ended job has left behind."""
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.job.branch.carrying import has_all_goals
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.results import Published
+from codeconvoy.workers.result.goals import latest_tasks
 
 MAX_DRAFTS = 5
 DRAFT_SECONDS = 30.0
@@ -27,6 +30,28 @@ def has_work_left(job: JobState) -> bool:
     if is_campaign or not unfinished:
         return job.status is not JobStatus.SUCCEEDED
     return bool(unfinished - {state.unit for state in job.tasks.values() if state.is_dropped})
+
+
+def finishing_job(job: JobState, jobs: Sequence[JobState]) -> JobState | None:
+    """Return the job that has succeeded with the last of an ended job's work; None if some may be left."""
+    job = latest_retry(job, jobs)
+    if job.status is JobStatus.SUCCEEDED:
+        return job
+    if job.spec is None or job.spec.until or not has_all_goals(job):
+        return None
+    latest = latest_tasks(jobs)
+    finishers = []
+    for unit in (unit for unit in job.units.values() if unit.stage is not Stage.DONE):
+        for task_id in unit.authors or (unit.tester,):
+            if task_id not in latest:
+                return None
+            later, state = latest[task_id]
+            if later.units[state.unit].stage is Stage.DONE:
+                finishers.append(latest_retry(later, jobs))
+            elif not state.is_dropped:
+                return None
+    last = max(finishers, key=lambda finisher: finisher.submitted_at, default=job)
+    return last if last.status is JobStatus.SUCCEEDED else None
 
 
 def is_fruitless_follow_up(job: JobState) -> bool:

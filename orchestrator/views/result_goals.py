@@ -108,12 +108,21 @@ def _attempts_by_goal(views: Sequence[JobView]) -> Sequence[Sequence[_Attempt]]:
     first_ids = repeated_goals(view.job for view in views)
     groups: dict[str, list[_Attempt]] = {}
     for view in views:
+        # A goal without a task has no record, so nothing but a later job can take it off the list.
+        lists_unstarted = not view.job.ended or (view is views[-1] and _has_left_new_goals(view.job))
         for index, goal in enumerate(goals_of(view, with_uncarried=False)):  # earlier jobs have those
             if goal.authors:
                 groups.setdefault(first_ids.get(goal.goal_id, goal.goal_id), []).append((view, goal))
-            elif not view.job.ended:  # it has no task yet, and so no record
+            elif lists_unstarted:
                 groups[f"{view.job.job_id}/{index}"] = [(view, goal)]
     return list(groups.values())
+
+
+def _has_left_new_goals(job: JobState) -> bool:
+    """Return whether an ended job has got as far as carrying, and no earlier job has its own goals."""
+    if job.spec is None or job.spec.retry.job or job.spec.retry.follow_up:
+        return False
+    return bool(job.following.pending or job.following.wave)
 
 
 def _settle(attempts: Sequence[_Attempt], workspaces: Mapping[str, ResultLedger], branch: str) -> InboxGoal:

@@ -161,6 +161,12 @@ def _wait_of_dispatched(state: TaskState, observed: Observations) -> Wait | None
     return None
 
 
+def job_delays(job: JobState) -> list[str]:
+    """Return the failures that delay the tasks which belong to no goal, such as publishing."""
+    waits = (wait_of(job, state) for state in job.tasks.values() if not state.unit)
+    return list(dict.fromkeys(wait.reason for wait in waits if wait and wait.cause is WaitCause.OUTAGE))
+
+
 def trouble_of(state: TaskState) -> str:
     """Return the last failure that kept a task from being done, or its tests from passing; empty if none."""
     if state.status is TaskStatus.DONE:
@@ -238,7 +244,8 @@ def _running_checks(
     for state in job.tasks.values():
         is_check = kind_of(state.task.work).result is Checked
         if is_check and state.status is TaskStatus.DISPATCHED and not state.troubles:
-            yield f"Running {_describe_work(state.task)}", quiet_seconds, ()
+            # The log does not show whether a runner has a core for it yet.
+            yield f"Waiting for {_describe_work(state.task)}", quiet_seconds, ()
 
 
 def standstill(job: JobState, observed: Observations) -> str:

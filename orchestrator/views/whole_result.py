@@ -92,4 +92,5 @@ def _changes_in(
         settled = settled.with_numbers(
             change.number for change in ledger.changes if change.number not in undoes
         )
-    return JobChanges(jobs, ledger.view, ledger.changes, joined=joined, applied=settled)
+    attempts = [view.job for view in inbox.views]
+    return JobChanges(jobs, ledger.view, ledger.changes, joined=joined, applied=settled, attempts=attempts)

@@ -53,6 +53,15 @@ def files(repo, branch):
     return set(git(repo, "ls-tree", "--name-only", branch).split()) - set(FILES)
 
 
+def test_a_target_that_is_merged_with_git_is_applied(server, fleet, tmp_path):
+    first = row(fleet, *RUN, "a", *UNTIL, GOAL)
+    assert (first["state"], first["problems"]) == ("ready", 1)
+    git(tmp_path / "a", "merge", first["branch"])
+    for command in ("status", "watch"):
+        merged = row(fleet, command, "modern")
+        assert (merged["state"], merged["problems"]) == ("applied", 0)
+
+
 def test_finished_work_follows_a_changed_command_unless_it_is_dropped(stub, server, fleet):
     first = row(fleet, *RUN, "a", *UNTIL, GOAL)
     command = (*RUN, "a", *UNTIL, "--pr")

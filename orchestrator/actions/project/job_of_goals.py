@@ -68,6 +68,7 @@ def choose_ref(
     *,
     include_uncommitted: bool,
     job_file: Path | None = None,
+    remedy: str = "Commit them, or add --include-uncommitted",
 ) -> str:
     """Return a commit with the uncommitted changes on a ref, or else warn of them and return the ref.
 
@@ -101,7 +102,7 @@ def choose_ref(
         warn(f"Including {changes} as commit {ref[:12]}: {first_names(paths, PATHS_SHOWN)}")
     elif paths:
         warn(f"Warning: {changes} are left out: {first_names(paths, PATHS_SHOWN)}")
-        warn("Commit them, or add --include-uncommitted")
+        warn(remedy)
     return ref
 
 

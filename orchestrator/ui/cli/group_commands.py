@@ -24,12 +24,14 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, result_cell
+from codeconvoy.orchestrator.views.applied_targets import read_applied_targets
 from codeconvoy.orchestrator.views.group import GroupView, awaits_ci, view_group, with_delays
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.group.life import Limit, TargetStep, plan_group
-from codeconvoy.schemas.group.record import target_of
+from codeconvoy.schemas.group.record import JobGroup, target_of
 from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.pull_request.record import PullRecord
 
 POLL_SECONDS = 0.5
 POLLS_PER_EXPLANATION = 20
@@ -217,7 +219,11 @@ class GroupCommands:
 
     async def _view(self, steering: GroupSteering) -> GroupView:
         group, pulls = await self._control.read_through_outage(steering.read_with_pulls)
-        return view_group(group, pulls, self.problems)
+        return await self._table(steering.fleet, group, pulls)
+
+    async def _table(self, fleet: Fleet, group: JobGroup, pulls: Mapping[str, PullRecord]) -> GroupView:
+        applied = await self._control.read_through_outage(lambda: read_applied_targets(fleet, group, pulls))
+        return view_group(group, pulls, self.problems, applied)
 
     async def _await_reports(self, steering: GroupSteering) -> None:
         """Wait until the git worker has looked at each pull request, or makes no more progress."""
@@ -253,7 +259,9 @@ class GroupCommands:
         group, pulls = await self._control.read_through_outage(steering.read_with_pulls)
         view = view_group(group, pulls, self.problems)
         is_ci_due = waits_for_ci and any(awaits_ci(pull, now_ms()) for pull in pulls.values())
-        return view, view.is_working or is_ci_due
+        if view.is_working or is_ci_due:  # asking git about each target is too slow for a poll
+            return view, True
+        return await self._table(steering.fleet, group, pulls), False
 
     async def _explained_view(self, steering: GroupSteering) -> GroupView:
         return await self._with_delays(steering, await self._view(steering))

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.views.cost import spending
 from codeconvoy.orchestrator.views.goals import ResultState
 from codeconvoy.orchestrator.views.inbox import BranchInbox
 from codeconvoy.orchestrator.views.titles import quoted_titles
+from codeconvoy.orchestrator.views.waiting import job_delays
 
 REVIEW_COMMAND = "convoy status --review"
 OTHERS_SHOWN = 5
@@ -60,6 +61,7 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
         yield "job", " · ".join(filter(None, parts))
         if reason := view.job.pause_reason(now):
             yield "paused", one_line(reason)
+        yield from (("delayed", one_line(delay)) for delay in job_delays(view.job) if delay != reason)
     if inbox.problem:
         yield "problem", one_line(inbox.problem)
     if inbox.is_idle:

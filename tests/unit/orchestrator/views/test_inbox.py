@@ -9,15 +9,20 @@ import pytest
 
 from codeconvoy.orchestrator.actions import retry as retrying
 from codeconvoy.orchestrator.actions.retry import plan_retry, retry_task
+from codeconvoy.orchestrator.actions.submit import write_submission
 from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox, read_inboxes
 from codeconvoy.orchestrator.views.job_report import report_of
+from codeconvoy.orchestrator.views.job_result import read_job_changes
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
 from codeconvoy.orchestrator.views.whole_result import read_whole_result
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.workers.agents.contract import Edits, FileEdit
@@ -128,7 +133,11 @@ def test_an_undone_goal_is_shown_for_as_long_as_the_branch_has_it(jobs):
     assert states(jobs) == {}
 
 
-def run_with_failures(jobs: DailyJobs, failing: set[str]) -> JobState:
+def finish(jobs: DailyJobs, spec: JobSpec, key: str) -> JobState:
+    return jobs.end_of(jobs.wait(write_submission(jobs.fleet.connect(), spec, key)))
+
+
+def run_with_failures(jobs: DailyJobs, failing: set[str], workspace: str = "w") -> JobState:
     """Run a job on three files, whose agents fail while their files are in `failing`."""
 
     def write(context):
@@ -139,7 +148,9 @@ def run_with_failures(jobs: DailyJobs, failing: set[str]) -> JobState:
     jobs.write = write
     tasks = tuple(TaskSpec(role="writer", path=path, goal="Edit") for path in ("a.txt", "b.txt", "c.txt"))
     pipeline = Pipeline(generate=(), review=(), test=())
-    spec = JobSpec(repository=str(jobs.repo), workspace="w", tasks=tasks, pipeline=pipeline)
+    spec = JobSpec(repository=str(jobs.repo), workspace=workspace, tasks=tasks, pipeline=pipeline)
+    if not workspace:
+        return finish(jobs, spec, "first")
     return jobs.wait(jobs.fleet.do("first", spec))
 
 
@@ -159,10 +170,69 @@ def test_a_dropped_goal_is_neither_advertised_nor_retried_with_its_job(jobs):
     assert jobs.audit().clean
 
 
-def test_a_dropped_goal_comes_back_under_its_id_if_it_is_retried(jobs, monkeypatch):
+@pytest.fixture
+def without_redis(jobs, monkeypatch):
     monkeypatch.setattr(retrying, "forget_usage_limits", lambda redis, prefix: asyncio.sleep(0))
     monkeypatch.setattr(type(jobs.fleet), "redis", None, raising=False)
     monkeypatch.setattr(type(jobs.fleet), "redis_prefix", None, raising=False)
+
+
+@pytest.mark.usefixtures("without_redis")
+@pytest.mark.parametrize("is_merged", [False, True])
+def test_a_job_is_not_retried_once_retries_have_finished_each_goal(jobs, is_merged):
+    failing = {"b.txt", "c.txt"}
+    job = run_with_failures(jobs, failing, workspace="")
+    failing.clear()
+    if is_merged:
+        git(jobs.repo, "merge", job.published.branch)
+    for goal in inbox_of(jobs).goals[1:]:
+        assert jobs.wait(retrying.retry(jobs.fleet, job.job_id)).successor
+        assert "has not finished" in jobs.wait(read_job_changes(jobs.fleet, job)).notes[0]
+        last = finish(jobs, jobs.wait(retry_task(jobs.fleet, goal.goal_id)).successor, goal.title)
+    assert jobs.wait(read_job_changes(jobs.fleet, job)).notes == []
+    again = jobs.wait(retrying.retry(jobs.fleet, job.job_id))
+    assert (again.job_id, again.successor) == (last.job_id, None)
+
+
+@pytest.mark.usefixtures("without_redis")
+def test_a_retry_warns_of_uncommitted_changes(jobs, tmp_path):
+    job = run_with_failures(jobs, {"b.txt"}, workspace="")
+    (jobs.repo / "b.txt").write_text("mine")
+    notes = []
+    jobs.wait(Steering(jobs.fleet, load_settings(data=tmp_path), notes.append).retry(job.job_id))
+    assert notes == [
+        "Warning: uncommitted changes in 1 file are left out: b.txt",
+        "Commit them if the agents need them",
+    ]
+
+
+def test_a_refused_undo_names_only_the_goal_that_has_built_on_its_lines(jobs):
+    for text in ("one\n\n\n\nx\n", "1\n\n\n\nx\n", "1\n\n\n\ny\n", "2\n\n\n\ny\n", "2\n\n\n\nz\n"):
+        jobs.run("a.txt", text)
+    _, goal, _, builder, _ = inbox_of(jobs).goals
+    for state in (goal.view.authors[0].state, None):
+        with pytest.raises(BadInput, match=f"the later work is {builder.goal_id[:8]} “[^“]*$"):
+            jobs.wait(undo(jobs.fleet, goal.job, (), state))
+
+
+def test_status_names_the_checked_out_branch_that_delays_publishing(jobs):
+    branch, _ = jobs.run("a.txt")
+    git(jobs.repo, "switch", branch)
+    job_id = jobs.submit("b.txt", ref="main")
+
+    async def delayed():
+        job = await jobs.fleet.jobs().job(job_id)
+        return job and any(state.troubles for state in job.tasks.values()) and job
+
+    job = jobs.wait(jobs.fleet.until(delayed))
+    [inbox] = jobs.wait(read_inboxes(jobs.fleet.connect(), [job]))
+    git(jobs.repo, "switch", "main")
+    lines = inbox_lines(inbox, job.updated_at, 80, 24, can_review=False)
+    assert any(f"{branch!r} is checked out in" in line.plain for line in lines)
+
+
+@pytest.mark.usefixtures("without_redis")
+def test_a_dropped_goal_comes_back_under_its_id_if_it_is_retried(jobs):
     failing = {"b.txt"}
     run_with_failures(jobs, failing)
     ids = [goal.goal_id for goal in inbox_of(jobs).goals]

@@ -9,14 +9,20 @@ import pytest
 from codeconvoy.orchestrator.ui.cli.commands import status, tasks
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, title_line
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
-from codeconvoy.orchestrator.views.inbox import BranchInbox
+from codeconvoy.orchestrator.views.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.result_goals import follow_goals
-from codeconvoy.orchestrator.views.waiting import Observations
+from codeconvoy.orchestrator.views.waiting import Observations, normal_wait
+from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_facts import WorkPaused
+from codeconvoy.schemas.job_facts import JobStatus, WorkPaused
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Imported
+from codeconvoy.schemas.tasks import ImportWork
 from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.screens import land, started
+from tests.support.samples.submitted import submitted
+from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 CEILING = "ceiling: waiting until 2024-10-05 00:00 UTC: the daily ceiling of $1.00 does not cover a call"
 
@@ -85,3 +91,44 @@ def test_the_title_names_the_branch_that_has_the_ready_goal():
     inbox = replace(inbox, history=[earlier, working], workspaces=workspaces)
     assert title_line(inbox, 80).plain == "main · 1 of 2 ready · convoy/t2"
     assert inbox.result_branch == "convoy/t3"
+
+
+@pytest.fixture
+def carrying():
+    world = JobWorld(spec(files=(), tasks=(TaskSpec(role="coder", goal="Add paging"),), pipeline=EDITS_ONLY))
+    carried = tuple(
+        CarriedChange(
+            workspace="old",
+            change=number,
+            paths=("a",),
+            job_id="earlier",
+            author=TaskSpec(role="coder", goal=goal),
+            continues=(goal,),
+        )
+        for number, goal in enumerate(("first", "second", "first"), 1)
+    )
+    world.answer(world.one(ImportWork)[0], result=Imported(commit="c", files=(), carried=carried))
+    return world
+
+
+def test_a_job_counts_the_goals_that_it_has_yet_to_carry(carrying):
+    view = JobView(carrying.state)
+    assert sorted(goal.title for goal in goals_now(view, inbox_of(view))) == ["Add paging", "first", "second"]
+
+
+def test_a_job_that_is_cancelled_while_carrying_keeps_its_own_goals(carrying):
+    carrying.cancel()
+    carrying.answer_voids()
+    carrying.ends(JobStatus.CANCELLED, "first")
+    view = JobView(carrying.state)
+    shown = " ".join(status_text(view).split())
+    assert "Add paging not started" in shown
+    assert "next convoy retry j" in shown
+    assert "convoy undo first" in shown
+
+
+def test_a_trial_run_that_may_lack_a_core_is_not_called_running():
+    world = JobWorld()
+    world.say(submitted(spec(check="make")))
+    world.imports("a.py")
+    assert normal_wait(world.state, Observations(), 61).startswith("Waiting for the trial run")

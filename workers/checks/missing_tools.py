@@ -11,6 +11,8 @@ def suspect_tools(step: str, reason: str, self_test: SelfTest | None = None, *, 
         Relocated: another worker gets the task.
         CacheEmptied: the task is repeated.
     """
-    equipped = current_relocation().untried_with_more_programs()
+    relocation = current_relocation()
+    equipped = relocation.untried_with_more_programs()
     if owner_of_command(is_unstarted=is_unstarted, lacks_programs=bool(equipped)) is FailureOwner.WORKER:
-        suspect_worker(step, reason, self_test, among=() if is_unstarted else equipped)
+        may_try_any = is_unstarted and relocation.is_possible
+        suspect_worker(step, reason, self_test, among=() if may_try_any else equipped)

@@ -109,6 +109,10 @@ def test_a_refusal_goes_to_the_agent_with_the_files_that_were_formatted(tmp_path
         (f"set -e; {STAGED} lint-1; {STAGED} ./.venv/bin/lint-2", "lacks '.venv/bin/lint-2', 'lint-1'"),
         (f"{STAGED} lint 2>/dev/null || ! echo Bitte lint installieren.", "the sandbox lacks 'lint'"),
         ("format-it <a.txt >new && mv new a.txt", "the sandbox lacks 'format-it'"),
+        (f"{STAGED} -n1 sh -c 'format-it $0 >new; mv new $0'", "the sandbox lacks 'format-it'"),
+        (f"{STAGED} -n1 sh -c 'format-it $0 | diff $0 -'", "the sandbox lacks 'format-it'"),
+        (f"{STAGED} -n1 sh -c 'cat $0 | format-it | diff $0 -'", "the sandbox lacks 'format-it'"),
+        pytest.param(f"{STAGED} npx lint-it", "the sandbox lacks 'lint-it'", marks=pytest.mark.node),
         ("echo 3 tests fail; false", "they fail without any change: 3 tests fail"),
     ],
 )
@@ -141,6 +145,18 @@ def test_a_refusal_is_not_taken_for_a_missing_tool(tmp_path, hook, path, shown):
     _, objection = project.turn({path: b"DEBUG\n"})
     assert project.warnings == []
     assert shown in objection.message
+
+
+def test_a_hook_that_has_its_tools_may_empty_a_file(tmp_path):
+    project = Hooked(tmp_path, "echo sed runs; sed -i /DEBUG/d a.txt")
+    assert project.turn({"a.txt": b"DEBUG\n"}) == ({"a.txt": b""}, None)
+
+
+@pytest.mark.node
+def test_npx_prefers_an_installed_tool_to_its_stand_in(tmp_path):
+    files = {"lint": f"#!/bin/sh\necho lint runs; {NO_DEBUG}\n".encode()}
+    project = Hooked(tmp_path, "cd web && npx lint", files, "install -D lint web/node_modules/.bin/lint")
+    assert "+DEBUG" in project.turn({"old.txt": b"DEBUG\n"})[1].message
 
 
 def test_an_installed_docker_counts_as_missing(tmp_path):

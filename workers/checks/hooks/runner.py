@@ -84,7 +84,7 @@ class HookResult:
     may_lack_tool: bool = False
     """A program of the hooks or of an install could not start, so another worker may do better."""
     words: frozenset[str] = frozenset()
-    """The possible names of programs in a refusal, if the hooks have run to their end."""
+    """The possible names of programs in the output, if the hooks have refused or emptied a file."""
     missing: frozenset[str] = frozenset()
     """The programs whose stand-ins were called."""
 
@@ -135,7 +135,14 @@ class HookRunner:
         helped = await self._replace_missing(before, after, result)
         if not helped.missing:
             return result
+        if _empties_file(result.edits):
+            return helped
         if not any(map(CONFIGURATION.search, paths)):
+            if helped.refusal:
+                self.commands.log.note("[the hooks run again, in case a missing program is a formatter]")
+                formatted = await self._run(before, after, helped.missing, as_formatters=True)
+                if not formatted.refusal:
+                    return formatted
             # The change itself may call the program, or the hooks may have a fallback that refuses it.
             self.commands.log.note("[the hooks run again, on the same files without the change]")
             written = [path for path in paths if path in after.files]
@@ -147,7 +154,7 @@ class HookRunner:
     async def _replace_missing(
         self, before: SnapshotTree, after: SnapshotTree, result: HookResult
     ) -> HookResult:
-        """Repeat a failed run with stand-ins. Return the same result if none of them is called."""
+        """Repeat a doubtful run with stand-ins. Return the same result if none of them is called."""
         for _ in range(MAX_TRIALS):
             if not result.words:
                 break
@@ -231,6 +238,8 @@ class HookRunner:
         after: SnapshotTree,
         stand_ins: Collection[str] = (),
         as_new: Collection[str] = (),
+        *,
+        as_formatters: bool = False,
     ) -> HookResult:
         """Run the hooks once. The paths in `as_new` are staged even if they are unchanged."""
         commands = self.commands
@@ -252,7 +261,7 @@ class HookRunner:
         try:
             async with commands.open(after, self.seconds, prepared, tools) as project:
                 sandbox = project.sandbox
-                await sandbox.in_thread(write_stand_ins, sandbox, stand_ins)
+                await sandbox.in_thread(write_stand_ins, sandbox, stand_ins, as_formatters)
                 outcome = await project.run(argv, label=self.hooks)
                 missing = await sandbox.in_thread(called_stand_ins, sandbox, stand_ins)
                 # A hook may have replaced a file with the empty output of a stand-in.
@@ -263,12 +272,18 @@ class HookRunner:
             edits=edits, may_lack_tool=outcome.may_lack_tool or bool(missing), missing=missing
         )
         if outcome.has_passed:
+            if _empties_file(edits):  # a hook may ignore the status of a missing formatter
+                return replace(result, words=possible_programs(without_colours(outcome.output)))
             return replace(result, problem=_describe_missing(missing))
         refusal = without_colours(max(outcome.output, outcome.excerpt, key=len)) or outcome.cause
         failed_hooks = FAILED_HOOK.findall(refusal)
         cause = shorten(f"{failed_hooks[-1]} failed") if failed_hooks else outcome.cause
         words = frozenset[str]() if outcome.timed_out else possible_programs(refusal)
         return replace(result, refusal=refusal, cause=cause, words=words)
+
+
+def _empties_file(edits: Sequence[FileChange]) -> bool:
+    return any(edit.content is not None and not edit.content.strip() for edit in edits)
 
 
 def _describe_missing(programs: Collection[str]) -> str:

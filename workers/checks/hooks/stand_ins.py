@@ -4,6 +4,7 @@ Hook managers exit with 1 for a missing program, as for a refusal. Other files a
 forbidden path also fails whatever it contains. So the hooks run again with stand-ins at the end of the PATH,
 which record their call and succeed. Every word of the output gets one, whatever the sentence around it means.
 A program is missing only if its stand-in is called, and a failure that remains has another cause.
+A linter that accepts a file prints nothing, whereas a formatter prints the file, so stand-ins can do either.
 """
 
 import contextlib
@@ -18,10 +19,18 @@ from codeconvoy.workers.sandbox.sandbox import Sandbox
 MAX_WORDS = 1_000
 _FOLDER = ".convoy-stand-ins"
 """A folder in the home."""
-EXTEND_PATH = f'PATH="$HOME/{_FOLDER}/first:$PATH:$HOME/{_FOLDER}/last"'
+EXTEND_PATH = f"""\
+PATH="$HOME/{_FOLDER}/first:$PATH:$HOME/{_FOLDER}/bin"
+if [ -d ~/{_FOLDER}/bin ]; then
+  ln -sf "${{npm_config_prefix:-$HOME/.local}}"/bin/* ~/{_FOLDER}/bin
+  export npm_config_prefix="$HOME/{_FOLDER}"
+fi"""
+"""Makes the stand-ins available. npx ignores the PATH, and looks last among npm's global programs."""
 _UNUSABLE = frozenset({"docker"})
 """Programs that can't work even if they are installed, because no sandbox reaches their daemon."""
 _WORD = re.compile(r"[\w./+-]*[\w+]", re.ASCII)
+_URL_FOLDER = re.compile(r"://\S*/")
+"""Matches a URL up to its last part, which may name a program that could not be downloaded."""
 _PROGRAM = re.compile(r"(?:(?:\.?\w[\w.-]*/)*\.?bin/)?\w[\w.+-]{0,63}")
 """Matches a name, or a path in the checkout such as `.venv/bin/ruff`."""
 _PREFER_REAL = """\
@@ -32,18 +41,26 @@ for folder in $PATH; do
 done
 """
 """A hook may append to the PATH, and a stand-in must not hide the programs there."""
+_PRINT_INPUT = """
+for last; do :; done
+if [ -f "$last" ]; then cat -- "$last"; else timeout 1 cat; fi
+exit 0"""
+"""Prints the last argument's file, or else the standard input, which a hook manager may never close."""
 
 
 def possible_programs(output: str) -> frozenset[str]:
     """Return the words that may be a program's name. Of too many, the last ones are kept."""
-    words = dict.fromkeys(posixpath.normpath(word) for word in reversed(_WORD.findall(output)))
+    found = _WORD.findall(_URL_FOLDER.sub(" ", output))
+    words = dict.fromkeys(posixpath.normpath(word) for word in reversed(found))
     return frozenset([word for word in words if _PROGRAM.fullmatch(word)][:MAX_WORDS])
 
 
-def write_stand_ins(sandbox: Sandbox, programs: Collection[str]) -> None:
+def write_stand_ins(sandbox: Sandbox, programs: Collection[str], as_formatters: bool) -> None:
     with Directory(sandbox.home) as home, Directory(sandbox.checkout) as checkout:
         for program in programs:
             record = f"echo >~/{_record_of(program)}"
+            if as_formatters:
+                record += _PRINT_INPUT
             if "/" in program:
                 with contextlib.suppress(OSError):  # without this stand-in, the failure counts as a refusal
                     if checkout.blocking_path(program) is None:
@@ -51,7 +68,7 @@ def write_stand_ins(sandbox: Sandbox, programs: Collection[str]) -> None:
             elif program in _UNUSABLE:
                 _write_script(home, f"{_FOLDER}/first/{program}", record)
             else:
-                _write_script(home, f"{_FOLDER}/last/{program}", _PREFER_REAL + record)
+                _write_script(home, f"{_FOLDER}/bin/{program}", _PREFER_REAL + record)
         home.make_folder(f"{_FOLDER}/called")
 
 

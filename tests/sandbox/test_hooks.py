@@ -112,6 +112,8 @@ def test_a_refusal_goes_to_the_agent_with_the_files_that_were_formatted(tmp_path
         (f"{STAGED} -n1 sh -c 'format-it $0 >new; mv new $0'", "the sandbox lacks 'format-it'"),
         (f"{STAGED} -n1 sh -c 'format-it $0 | diff $0 -'", "the sandbox lacks 'format-it'"),
         (f"{STAGED} -n1 sh -c 'cat $0 | format-it | diff $0 -'", "the sandbox lacks 'format-it'"),
+        (f"{STAGED} -n1 sh -c 'format-it $0 >new 2>&-; mv new $0'", "the sandbox lacks 'format-it'"),
+        (f"{STAGED} /opt/lint/bin/lint", "the sandbox lacks '/opt/lint/bin/lint'"),
         pytest.param(f"{STAGED} npx lint-it", "the sandbox lacks 'lint-it'", marks=pytest.mark.node),
         ("echo 3 tests fail; false", "they fail without any change: 3 tests fail"),
     ],
@@ -145,6 +147,11 @@ def test_a_refusal_is_not_taken_for_a_missing_tool(tmp_path, hook, path, shown):
     _, objection = project.turn({path: b"DEBUG\n"})
     assert project.warnings == []
     assert shown in objection.message
+
+
+def test_a_program_that_exists_may_name_its_absolute_path_in_a_refusal(tmp_path):
+    project = Hooked(tmp_path, f"echo /bin/sh runs; {NO_DEBUG}")
+    assert "+DEBUG" in project.turn({"a.txt": b"DEBUG /opt/lint/bin/lint\n"})[1].message
 
 
 def test_a_hook_that_has_its_tools_may_empty_a_file(tmp_path):

@@ -21,12 +21,14 @@ from codeconvoy.workers.checks.blame import Blame, investigate
 from codeconvoy.workers.checks.hooks.managers import CONFIGURATION, FAILED_HOOK, manager_of
 from codeconvoy.workers.checks.hooks.stand_ins import (
     EXTEND_PATH,
+    absolute_programs,
     called_stand_ins,
     possible_programs,
     write_stand_ins,
 )
 from codeconvoy.workers.checks.runs.causes import shorten
 from codeconvoy.workers.checks.runs.preparation import PrepareFailed, outcome_of_prepare
+from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.prepared.inputs import digest, select_inputs
 from codeconvoy.workers.prepared.prepared import Prepared
@@ -257,12 +259,17 @@ class HookRunner:
                 refusal = error.describe("their installation")
             return HookResult(refusal, cause=outcome.cause, may_lack_tool=outcome.may_lack_tool)
         base = await asyncio.to_thread(before.changed(dict.fromkeys(as_new)).commit)
+        definition = await asyncio.to_thread(self._read_definition, before)
         argv = ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, setup.directory]
         try:
             async with commands.open(after, self.seconds, prepared, tools) as project:
                 sandbox = project.sandbox
                 await sandbox.in_thread(write_stand_ins, sandbox, stand_ins, as_formatters)
                 outcome = await project.run(argv, label=self.hooks)
+                if not outcome.has_passed:
+                    named = absolute_programs(outcome.output) & absolute_programs(definition)
+                    if absent := await _find_absent(project, named):
+                        return HookResult(problem=_describe_missing(absent), may_lack_tool=True)
                 missing = await sandbox.in_thread(called_stand_ins, sandbox, stand_ins)
                 # A hook may have replaced a file with the empty output of a stand-in.
                 edits = [] if stand_ins else await sandbox.in_thread(_read_edits, sandbox, before)
@@ -273,13 +280,26 @@ class HookRunner:
         )
         if outcome.has_passed:
             if _empties_file(edits):  # a hook may ignore the status of a missing formatter
-                return replace(result, words=possible_programs(without_colours(outcome.output)))
+                words = possible_programs(f"{definition}\n{without_colours(outcome.output)}")
+                return replace(result, words=words)
             return replace(result, problem=_describe_missing(missing))
         refusal = without_colours(max(outcome.output, outcome.excerpt, key=len)) or outcome.cause
         failed_hooks = FAILED_HOOK.findall(refusal)
         cause = shorten(f"{failed_hooks[-1]} failed") if failed_hooks else outcome.cause
         words = frozenset[str]() if outcome.timed_out else possible_programs(refusal)
         return replace(result, refusal=refusal, cause=cause, words=words)
+
+    def _read_definition(self, tree: SnapshotTree) -> str:
+        """Return the hooks' command, and the text of the files that define them."""
+        files = tree.project_files
+        texts = (
+            files.read(path).decode(errors="replace") for path in files.paths if CONFIGURATION.search(path)
+        )
+        return "\n".join((self.hooks, *texts))
+
+
+async def _find_absent(project: ProjectSandbox, programs: Collection[str]) -> list[str]:
+    return [path for path in programs if not (await project.run(["test", "-e", path])).has_passed]
 
 
 def _empties_file(edits: Sequence[FileChange]) -> bool:

@@ -33,6 +33,7 @@ _URL_FOLDER = re.compile(r"://\S*/")
 """Matches a URL up to its last part, which may name a program that could not be downloaded."""
 _PROGRAM = re.compile(r"(?:(?:\.?\w[\w.-]*/)*\.?bin/)?\w[\w.+-]{0,63}")
 """Matches a name, or a path in the checkout such as `.venv/bin/ruff`."""
+_ABSOLUTE_PROGRAM = re.compile(r"(?:/[^/]+)*/s?bin/[^/]+")
 _PREFER_REAL = """\
 IFS=:
 for folder in $PATH; do
@@ -53,6 +54,11 @@ def possible_programs(output: str) -> frozenset[str]:
     found = _WORD.findall(_URL_FOLDER.sub(" ", output))
     words = dict.fromkeys(posixpath.normpath(word) for word in reversed(found))
     return frozenset([word for word in words if _PROGRAM.fullmatch(word)][:MAX_WORDS])
+
+
+def absolute_programs(text: str) -> set[str]:
+    """Return the absolute paths of programs in a text. No stand-in can be written there."""
+    return {word for word in _WORD.findall(text) if _ABSOLUTE_PROGRAM.fullmatch(word)}
 
 
 def write_stand_ins(sandbox: Sandbox, programs: Collection[str], as_formatters: bool) -> None:

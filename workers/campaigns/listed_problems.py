@@ -338,12 +338,11 @@ def _require_finished_tool(
     tool: PipedTool, highest: int, files: Collection[str], paths: PrintedPaths
 ) -> None:
     """Refuse an empty list if a tool has failed, and the dropped problems do not explain that."""
-    if not (tool.status or is_compound(tool.command)):
-        return
     output = joined(split_output(tool.output, paths))
-    if not find_failed_tests(output):  # their tracebacks are no crash
+    may_have_failed = tool.status or is_compound(tool.command)
+    if may_have_failed and not find_failed_tests(output):  # their tracebacks are no crash
         _require_no_crash(output)
-    for line in output.split("\n"):
+    for line in output.split("\n"):  # whatever the status, since a wrapper such as `find -exec` hides it
         if _TSC_STOPPED.search(line) or _STOPPED_EARLY.search(line):
             reason = f"`{tool.command}` has stopped early{_quote(line)}"
             raise UnreadableFinder(reason, "Correct that error first: the filter hides it")

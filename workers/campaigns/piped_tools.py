@@ -15,7 +15,8 @@ _RUNS = ".finder-tools"
 _RUN = re.compile(r"^([0-9]+) ([0-9]{1,10}) ([0-9]{1,3})$", re.MULTILINE)
 _OUTPUT = ".finder-tool-{}"
 _TEXT_COMMAND = re.compile(
-    r"(?:^|[\s(/;&|])(?:[efzu]?grep|rg|ag|ack|ast-grep|[gm]?awk|sed|jq|sort|uniq|cut|tr|tee|cat)(?:\s|$)"
+    r"(?:^|[\s(;&|]|bin/)(?:[efzu]?grep|rg|ag|ack|ast-grep|[gm]?awk|sed|jq)(?:\s|$)"
+    r"|(?:^|[({;&|\n])\s*(?:sort|uniq|cut|tr|tee|cat)(?:\s|$)"  # elsewhere, such a word may name a package
     r"|^(?:git|echo|printf|head|tail|diff|yes)(?:\s|$)"
 )
 """Matches searches and other commands that pass on any text, so their output shows no failure."""

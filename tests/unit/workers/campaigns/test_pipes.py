@@ -179,6 +179,9 @@ def test_a_part_of_a_pipe_that_fails_proves_nothing(run, command, cause):
     "form",
     [
         "TOOL |& grep TS7006",
+        "TOOL -p packages/grep | grep TS7006",
+        "TOOL -p sort | grep TS7006",
+        "wrapper() { TOOL; true; }; wrapper | grep TS7006",
         "{ TOOL >&2; } |& grep TS7006",
         "{ TOOL; } 2>&1 | grep TS7006",
         "{ TOOL; echo done; } | grep TS7006",

@@ -9,7 +9,8 @@ folder is very large, or if it has a source file or a header that marks it as ge
 Folders of output are not searched. A file in one is still found if a step of the program names it, or if it
 is at the folder's top and of a kind that builds rarely write. It may be output, so it never costs a turn.
 
-These guesses can be wrong, so the places of all other new files are named too, except those of caches.
+These guesses can be wrong, so the places of all other new files are named too, except those of caches,
+test reports and compiled files.
 """
 
 import contextlib
@@ -37,16 +38,19 @@ _TOOL_FOLDER = re.compile(
     r"\.(?!(?:github|gitlab|vscode|devcontainer|config|cargo)$).*|_build|_site|htmlcov|.*[-_]cache_*"
 )
 _TOOL_MARKS = frozenset((".git", "CACHEDIR.TAG", "CMakeCache.txt", "pyvenv.cfg"))
-_CACHE_NAME = re.compile(
-    r"(?:\..*|.*[-_])cache_*|\.(?:git|coverage.*|hypothesis|gradle|nox|turbo|yarn)|.*\.(?:py[co]|tsbuildinfo)"
+_REPORT_NAME = r"(?:coverage|junit|lcov)\.(?:xml|json|html|info)"
+_NEVER_HAND_WRITTEN = re.compile(
+    r"\..*cache_*|\.(?:git|coverage(?:\..*)?|hypothesis|gradle|next|nox|nyc_output|turbo|yarn)"
+    rf"|coverage|htmlcov|test-results|{_REPORT_NAME}|.*\.(?:py[co]|tsbuildinfo|o|so|class|[jt]s\.map)"
 )
+"""Matches the caches, reports and compiled files that a run of the check leaves behind."""
 _BUILD_FOLDER = re.compile(r"(?:build|dist)(?:[-_].*)?|target|out|obj|site|coverage|vendor|deps|cache|te?mp")
 """Matches build folders. Source packages have such names too, so they count only at a project's root."""
 _PROJECT_FILES = gather(lambda ecosystem: ecosystem.manifests)
 _PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore")
 _OUTPUT_NAME = re.compile(
     r".*\.(?:py[cod]|[oad]|so|class|log|out|tmp|pid|sw[op]|bak|orig|map|min\.\w+|tsbuildinfo|db|sqlite3?|lock)"
-    r"|.*-lock\.\w+|\.\w*cache|\.coverage.*|(?:coverage|junit|lcov)\.(?:xml|json|html|info)"
+    rf"|.*-lock\.\w+|\.\w*cache|\.coverage(?:\..*)?|{_REPORT_NAME}"
 )
 _OUTPUT_HEADER = re.compile(rb"\A\x7fELF|(?i:@generated|generated (?:by|from|file)|auto-?generated)")
 _COMPILED = re.compile(r"(.*?)\.(?:[cm]?js|d\.[cm]?ts|css)")
@@ -145,7 +149,8 @@ class _Search:
         waiting = [root]
         while waiting:
             parent, _, name = (path := waiting.pop()).rpartition("/")
-            if path in kept or path in self._edits or any(map(_CACHE_NAME.fullmatch, path.split("/"))):
+            is_of_tool = any(map(_NEVER_HAND_WRITTEN.fullmatch, path.split("/")))
+            if is_of_tool or path in kept or path in self._edits:
                 continue
             with contextlib.suppress(OSError):  # a running program has just removed it
                 with self._directory.folder(parent) as folder:
@@ -153,7 +158,7 @@ class _Search:
                 if stat.S_ISDIR(status.st_mode):
                     if not caches.is_ignored(path, is_folder=True):
                         waiting += (f"{path}/{name}" for name in self._names_in(path))
-                elif not (self._is_known(path, status) or caches.is_ignored(path)):
+                elif not (self._is_known(path, status) or caches.is_ignored(path) or self._is_built(path)):
                     # A rule such as `build/*` ignores the files one by one.
                     place = min((root, *filter(self._is_output_folder, parents_of(root))), key=len)
                     return path if place == path else f"{place}/"

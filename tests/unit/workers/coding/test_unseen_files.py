@@ -137,6 +137,8 @@ def test_caches_and_build_output_cost_no_turn_and_are_not_kept(rounds, script):
             (),
         ),
         ("gen/CACHEDIR.TAG gen/a.json", ()),
+        ("build/junit.xml build/htmlcov/index.html .nyc_output/a.json main.o web/dist/cart/sum.js", ()),
+        ("lib/page_cache/store.py", ("lib/",)),
     ],
 )
 def test_the_places_of_dropped_files_are_named_except_caches(rounds, files, dropped):

@@ -25,6 +25,7 @@ from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.whole_result import read_whole_result
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.picks import without_files
@@ -60,11 +61,24 @@ async def _prepare_whole(fleet: Fleet, directory: Path, squash: bool) -> list[Pe
         if whole.is_discarded:
             remedy = f"To get them after all: convoy apply {parts[0].changes.latest.job_id[:SHORT_ID]}"
             raise BadInput("result", "its goals were dropped with their branch", remedy)
+    for part in parts:
+        _check_no_displaced_goal(part.changes)
     *earlier, last = [await prepare_changes(fleet, part.changes, directory, squash=squash) for part in parts]
     if whole.is_of_other_branch and last.plan.is_applied:
         await _check_received(fleet, last.changes, directory)
     running = (note for part in whole.parts if part not in parts for note in part.changes.notes)
     return [*earlier, replace(last, notes=(*last.notes, *running, *whole.notes))]
+
+
+def _check_no_displaced_goal(changes: JobChanges) -> None:
+    """Refuse a branch that has a goal's commits without its edits, since the goal would count as applied."""
+    view = changes.workspace
+    if view is None or not (changes.latest.ended and changes.not_carried):
+        return
+    pending = {(view.name, change.number) for change in changes.own}
+    if any((goal.workspace, goal.change) in pending for goal in lacking_goals(changes.latest)):
+        remedy = f"Apply it after that, or give that work up: convoy apply {changes.latest.job_id[:SHORT_ID]}"
+        raise BadInput("result", f"work was {changes.not_carried}", remedy)
 
 
 async def _check_received(fleet: Fleet, changes: JobChanges, directory: Path) -> None:

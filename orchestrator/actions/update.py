@@ -21,11 +21,12 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.branch.carrying import has_all_goals
 from codeconvoy.schemas.job.cost import on_account_of
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
 from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
 from codeconvoy.schemas.roles import RoleKind
+from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, open_source
@@ -184,6 +185,7 @@ async def read_earlier_authors(fleet: Fleet, job_id: str) -> set[str]:
         return set()
     carried = filter(None, (*job.following.pending, *(state.task.carried for state in job.tasks.values())))
     changes = await fleet.workspaces().changes(job.spec.workspace)
-    editors = {name for name, role in fleet.roles.items() if role.kind is RoleKind.EDIT}
-    authors = {change.author.role for change in carried if change.author.role}  # also if it was removed since
-    return authors | editors.intersection(change.role for change in changes)
+    roles = {change.author.role for change in carried} | {change.role for change in changes}
+    # A role that was removed since is returned too, so that the job does not wait for it.
+    other_kinds = {name for name, role in fleet.roles.items() if role.kind is not RoleKind.EDIT}
+    return roles - {"", PERSON, *SERVICE_ROLES, *other_kinds}

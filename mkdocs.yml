@@ -83,7 +83,6 @@ nav:
       - reference/glossary.md
   - Design:
       - design/architecture.md
-      - design/source.md
       - design/guarantees.md
       - design/security.md
       - design/performance.md

@@ -8,23 +8,63 @@ from enum import StrEnum
 
 
 class MergeRule(StrEnum):
-    """A kind of conflict that is resolved on syntax trees. docs/guides/conflicts.md has examples."""
+    """A kind of conflict that is resolved on syntax trees.
+
+    Code is plain if it can't affect the code around it, as a decorator, a subclass or an import with side
+    effects can.
+    """
 
     IMPORTS = "imports"
+    """Both sides add or remove imports and exports by name."""
     LAYOUT = "layout"
+    """One side only reformats."""
     DEFINITIONS = "definitions"
+    """Both sides add plain functions, classes, types or tests."""
     PROSE = "prose"
+    """Both sides add to a docstring, comment or page, or edit different lines of it."""
     FIELDS = "fields"
+    """Both sides add plain attributes, struct fields, or constants with different literal values."""
     KEYWORDS = "keywords"
+    """Both sides add names to a destructuring pattern."""
     ENTRIES = "entries"
+    """Both sides add or edit different dependencies in JSON, TOML or YAML."""
     CHANGELOG = "changelog"
+    """Both sides add entries to a changelog."""
     PARAMETERS = "parameters"
+    """Both sides add optional parameters, fields of a data class, or members of an enumeration.
+
+    That is wrong if, for example, a caller relies on the position.
+    """
     STATEMENTS = "statements"
+    """Both sides add statements at one place, or doctests to one text.
+
+    That is wrong if, for example, their side effects depend on the order.
+    """
     ELEMENTS = "elements"
+    """Both sides add decorators, list elements, or cases of a `switch` or `match`.
+
+    That is wrong if, for example, the order matters.
+    """
     NEIGHBOURS = "neighbours"
+    """Both sides edit adjacent statements.
+
+    That is wrong if, for example, one edit assumes the old form of the other.
+    """
     PARTS = "parts"
+    """Both sides edit different parts of one statement.
+
+    That is wrong if, for example, a new argument does not suit a new callee.
+    """
     DECLARATIONS = "declarations"
+    """Both sides add or edit definitions, fields or imports that are not plain.
+
+    That is wrong if, for example, the route `/users/{name}` hides `/users/me`.
+    """
     OPTIONS = "options"
+    """Both sides add or edit keyword arguments, keys of a literal, or other keys in JSON, TOML or YAML.
+
+    That is wrong if, for example, `capture_output` excludes `stdout`.
+    """
 
 
 SAFE_RULES = frozenset(

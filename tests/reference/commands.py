@@ -101,7 +101,8 @@ def _explaining_titles(commands):
 def _section(command, explained_in):
     yield f"### {command.title}"
     options = ["[OPTIONS]"] if any(parameter.kind == "option" for parameter in command.parameters) else []
-    yield f"```text\n{' '.join((command.name, *options, *command.argument_usages))}\n```"
+    if command.argument_usages:  # otherwise the line would only repeat the heading
+        yield f"```text\n{' '.join((command.name, *options, *command.argument_usages))}\n```"
     yield command.description
     own = [parameter for parameter in command.parameters if explained_in[parameter] == command.title]
     yield from _tables(own)

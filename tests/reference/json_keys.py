@@ -46,10 +46,10 @@ SHAPES = []
 class Shape:
     """A JSON object, or an enum. Each attribute is a key: its annotation the type, its value the meaning."""
 
-    def __init_subclass__(cls, source=None, values_only=False):
-        """`values_only` is for an enum whose values another page explains."""
+    def __init_subclass__(cls, source=None, names_only=False):
+        """`names_only` is for a shape whose keys or values another page explains."""
         cls.source_class = source
-        cls.values_only = values_only
+        cls.names_only = names_only
         SHAPES.append(cls)
 
 
@@ -243,14 +243,8 @@ class Answer(Shape):
     answer: str = "The message."
 
 
-class PlannedTask(Shape, source=job_spec.TaskSpec):
+class PlannedTask(Shape, source=job_spec.TaskSpec, names_only=True):
     """A task with the [fields of a job file](job-file.md#tasks)."""
-
-    role = "The role that does the task."
-    path = "The file to work on; empty if a coding agent finds the files."
-    kind = "Whether the task edits the file or writes tests for it."
-    goal = "The task's goal."
-    priority = "The task's priority; null if it has that of the job."
 
 
 class OpenQuestion(Shape):
@@ -276,13 +270,8 @@ class Vote(Shape, source=Ballot):
     task_id = "The task in which the vote was cast."
 
 
-class Budget(Shape, source=job_spec.Budget):
-    """The limits of a job. 0 means no limit."""
-
-    usd = "The most that model calls may cost, in dollars."
-    tokens = "The most tokens, input and output."
-    seconds = "The most time that model calls may take in total."
-    task_usd = "The cost at which a single task is stopped."
+class Budget(Shape, source=job_spec.Budget, names_only=True):
+    """The [budget of a job file](job-file.md#limits)."""
 
 
 class Spending(Shape):
@@ -333,31 +322,20 @@ class PullStage(Shape, source=pull_records.PullStage):
     CLOSED = "It was closed without a merge."
 
 
-class PullOutcome(Shape, source=job_updates.PullOutcome):
-    WAITING_FOR_CI = "CI has not passed yet."
-    GREEN = "Its head has passed CI."
-    NEEDS_PERSON = "The fleet can't go on without a person."
-    MERGED = "It was merged."
-    CLOSED = "It was closed without a merge."
+class PullOutcome(Shape, source=job_updates.PullOutcome, names_only=True):
+    """The [state of a pull request whose last check is CI](../guides/submitting.md#wait-for-ci)."""
 
 
-class PullRequestSettings(Shape, source=job_spec.PullRequestSpec):
+class PullRequestSettings(Shape, source=job_spec.PullRequestSpec, names_only=True):
     """The [fields of a job file](job-file.md#pull-request) with which a pull request was last updated."""
 
-    remote = "The remote that gets the pull request."
-    fork = "The remote that gets the branch."
-    base = "The branch to merge into."
-    closes = "The issues that it closes."
-    allow_ci_changes = "Not kept from one job to the next."
-    allow_uncommitted = "Not kept from one job to the next."
+
+class CiSettings(Shape, source=job_spec.CiSpec, names_only=True):
+    """The [settings of CI as the last check](job-file.md#pull-request)."""
 
 
-class CiSettings(Shape, source=job_spec.CiSpec):
-    """The settings of CI as the last check."""
-
-
-class IssueLink(Shape, source=job_spec.IssueLink):
-    issue = "The issue's number."
+class IssueLink(Shape, source=job_spec.IssueLink, names_only=True):
+    """An [issue that a pull request closes](job-file.md#pull-request)."""
 
 
 class Feedback(Shape, source=job_spec.SentFeedback):
@@ -1014,7 +992,7 @@ class TreeEntry(Shape, source=events.Entry):
     mode = "The kind of file."
 
 
-class Strategy(Shape, source=events.Strategy, values_only=True):
+class Strategy(Shape, source=events.Strategy, names_only=True):
     """A way to [resolve a conflict](../guides/conflicts.md)."""
 
 

@@ -56,11 +56,13 @@ def _own_keys(shape):
     unknown = {name for name in vars(shape) if not name.startswith("_")} - {
         *keys,
         "source_class",
-        "values_only",
+        "names_only",
     }
     assert not unknown, f"{source.__name__} has no field {unknown}: update tests/reference/json_keys.py"
     for name, key in keys.items():
-        assert key.meaning, f"give {source.__name__}.{name} a docstring, or explain it in json_keys.py"
+        assert key.meaning or shape.names_only, (
+            f"give {source.__name__}.{name} a docstring, or explain it in json_keys.py"
+        )
     return keys
 
 
@@ -113,9 +115,13 @@ def paragraphs():
     for shape in SHAPES:
         yield f"## {title(shape)}"
         description = inspect.cleandoc(shape.__doc__ or shape.source_class.__doc__)
-        if shape.values_only:
+        is_enum = isinstance(shape.source_class, EnumType)
+        if shape.names_only and not is_enum:
+            keys = (f"`{name}` ({type_name(key.type)})" for name, key in all_keys(shape).items())
+            yield f"{description} It has {word_list(keys, 'and')}."
+        elif shape.names_only:
             yield f"{description} It is {code_list(member.value for member in shape.source_class)}."
-        elif isinstance(shape.source_class, EnumType):
+        elif is_enum:
             yield description
             meanings = member_meanings(shape.source_class)
             yield table(("value", "meaning"), ((f"`{value}`", text) for value, text in meanings.items()))

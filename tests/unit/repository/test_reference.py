@@ -76,11 +76,12 @@ def test_no_argument_or_option_is_explained_twice():
 def test_a_reader_finds_exactly_the_keys_of_each_object():
     sections = sections_of("json.md")
     for shape in (shape for shape in SHAPES if not isinstance(shape.source_class, EnumType)):
-        keys = {name: [type_name(key.type), one_line(key.meaning)] for name, key in all_keys(shape).items()}
+        keys = all_keys(shape)
         if shape.names_only:
             assert re.findall(r"`(\w+)` \(", sections[anchor_of(title(shape))]) == list(keys), shape
         else:
-            assert rows_with_links(sections, anchor_of(title(shape))) == keys, shape
+            rows = {name: [type_name(key.type), one_line(key.meaning)] for name, key in keys.items()}
+            assert rows_with_links(sections, anchor_of(title(shape))) == rows, shape
 
 
 def test_each_keyword_of_the_client_is_listed_and_explained_under_convoy_run():

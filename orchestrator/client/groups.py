@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, writ
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.group_checks import check_group
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
+from codeconvoy.orchestrator.views.applied_targets import read_applied_targets
 from codeconvoy.orchestrator.views.pull_status import ended_urls, read_group_pulls
 from codeconvoy.schemas.commands import RuleCommand
 from codeconvoy.schemas.errors import BadInput
@@ -78,6 +79,7 @@ class GroupSteering:
         """Record a command, and submit the jobs of new targets. Repeating it completes an interrupted one."""
         new = [job.submitted for job in jobs.values()]
         if await self.find() is not None:
+            await self._record_merges()
             group, pulls = await self.read_with_pulls()
             await self._write(await self._wishes_for(group, pulls, jobs))
             changed = await self.change(**limits)  # last, since a higher limit admits jobs
@@ -90,6 +92,13 @@ class GroupSteering:
         if before.options != options:
             await self._note(found, command=StatedCommand(number=before.number + 1, options=dict(options)))
         await self.submit(new)
+
+    async def _record_merges(self) -> None:
+        """Record the targets that the user has merged with git, or the fleet would give them more work."""
+        group, pulls = await self.read_with_pulls()
+        names = await read_applied_targets(self.fleet, group, pulls)
+        applied = TargetChanged(is_applied=True)
+        await self._write({group.targets[name].latest.job_id: applied for name in names})
 
     async def _wishes_for(
         self, group: JobGroup, pulls: Mapping[str, PullRecord], jobs: Mapping[str, Preview]
@@ -157,6 +166,7 @@ class GroupSteering:
 
     async def add_rule(self, text: str) -> None:
         """Give a rule to all unfinished targets. Agents at work get it now, which saves a follow-up."""
+        await self._record_merges()
         group = await self.read()
         check_group(replace(group.spec, rules=tuple(dict.fromkeys((*group.spec.rules, text)))))
         await self._note(group, told=(text,))

@@ -62,6 +62,14 @@ def test_a_target_that_is_merged_with_git_is_applied(server, fleet, tmp_path):
         assert (merged["state"], merged["problems"]) == ("applied", 0)
 
 
+@pytest.mark.parametrize("command", [("tell", "modern"), (*RUN, "a")], ids=["rule", "goal"])
+def test_a_target_that_is_merged_with_git_gets_no_more_work(server, fleet, tmp_path, command):
+    first = row(fleet, *RUN, "a", GOAL)
+    git(tmp_path / "a", "merge", first["branch"])
+    assert row(fleet, *command, "Add NEWRULE")["state"] == "applied"
+    assert row(fleet, "watch", "modern")["state"] == "applied"
+
+
 def test_finished_work_follows_a_changed_command_unless_it_is_dropped(stub, server, fleet):
     first = row(fleet, *RUN, "a", *UNTIL, GOAL)
     command = (*RUN, "a", *UNTIL, "--pr")

@@ -455,7 +455,8 @@ async def prepare_changes(
     related = [*changes.jobs, *related_jobs(changes.latest, await family_of(fleet.jobs(), changes.latest))]
     ids = {name for member in related for name in (member.job_id, *member.tasks)}
     ids.update(change.job_id for change in changes.changes)
-    changes = replace(changes, origins=origins_of(view.name, await jobs_around(fleet.jobs(), changes.latest)))
+    around = await jobs_around(fleet.jobs(), changes.latest)
+    changes = replace(changes, origins=origins_of(view, changes.changes, around))
 
     def prepare() -> PendingApply:
         target = _open_target(view.base, directory, fleet.cache)

@@ -1,7 +1,7 @@
 """Runs the checks that the verdict on a merge needs, on this machine, and words that verdict."""
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,7 +20,7 @@ from codeconvoy.schemas.results import Effect
 from codeconvoy.workers.git.picks import scratch_commit
 from codeconvoy.workers.operating_system import require_linux
 from codeconvoy.workers.result.directories import other_directories
-from codeconvoy.workers.result.passes import has_ever_passed, passed_commits
+from codeconvoy.workers.result.passes import conditions_of, has_ever_passed, passed_commits
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
 if TYPE_CHECKING:
@@ -75,6 +75,8 @@ class ApplyCheck:
     run: CheckCommit = _check_quietly
     on_note: Callable[[str], None] = lambda note: None
     """Called with a note for the user before each run of the check."""
+    earlier: Sequence[JobChanges] = ()
+    """The parts of the result that the same command has merged before. Their checks must still pass."""
 
     def judge(self, changes: JobChanges, target: MergeTarget, tree: pygit2.Oid, what: str) -> Sequence[str]:
         """Return a sentence on each verdict; none if there is no check, or the tree has passed it before.
@@ -86,22 +88,21 @@ class ApplyCheck:
             BadInput: the branch's own failure hides whether it does, or its convoy.toml is invalid.
             Unavailable: the check can't run.
         """
-        spec = checked_spec(changes, target)
-        notes = list(self._judge_by(spec, changes, target, tree, what)) if spec else []
-        if (last := spec or changes.latest.spec) is None:
-            return ()
-        others = other_directories(target.repo, target.head, changes.origins, last.directory)
-        for job, earlier in others.values():
-            other = with_settings_at(target.root, target.repo, target.head, job, earlier)
-            if not other.check:
-                continue
-            place = f"In {other.directory or 'the top directory'}"
-            try:
-                verdict = self._judge_by(other, JobChanges(changes.origins), target, tree, what)
-            except MergeRefused as refused:
-                reason = f"{place}, {refused.reason}"
-                raise MergeRefused(changes.latest.job_id, reason, _SKIP) from refused
-            notes += (f"{place}: {note}" for note in verdict)
+        notes: list[str] = []
+        judged = []
+        for part in (changes, *self.earlier):
+            for spec, checked, place in _checks_of(part, target):
+                if (conditions := conditions_of(spec.check, spec)) in judged:
+                    continue
+                judged.append(conditions)
+                try:
+                    verdict = self._judge_by(spec, checked, target, tree, what)
+                except MergeRefused as refused:
+                    reason = f"{place}, {refused.reason}" if place else refused.reason
+                    if part is changes:
+                        raise MergeRefused(changes.latest.job_id, reason, _SKIP) from refused
+                    raise _refusal_by_part(part, reason) from refused
+                notes += (f"{place}: {note}" if place else note for note in verdict)
         return tuple(notes)
 
     def _judge_by(
@@ -167,6 +168,27 @@ def checked_spec(changes: JobChanges, target: MergeTarget) -> JobSpec | None:
     if spec.check:
         return spec
     return None
+
+
+def _checks_of(changes: JobChanges, target: MergeTarget) -> Iterator[tuple[JobSpec, JobChanges, str]]:
+    """Yield each directory's check, the work that may have passed it, and its place if that is another."""
+    if spec := checked_spec(changes, target):
+        yield spec, changes, ""
+    if (last := spec or changes.latest.spec) is None:
+        return
+    for job, earlier in other_directories(target.repo, target.head, changes.origins, last.directory).values():
+        other = with_settings_at(target.root, target.repo, target.head, job, earlier)
+        if other.check:
+            yield other, JobChanges(changes.origins), f"In {other.directory or 'the top directory'}"
+
+
+def _refusal_by_part(part: JobChanges, reason: str) -> BadInput:
+    """Advise a follow-up, since neither an update nor an apply of one part runs the check of another."""
+    advice = (
+        f"That is the check of job {part.latest.job_id[:SHORT_ID]}, which has worked apart. "
+        'Name the failure to the goal that causes it: convoy tell GOAL "…"'
+    )
+    return BadInput("check", reason, f"Nothing was changed. {advice}. {_SKIP}")
 
 
 def _refusal(changes: JobChanges, spec: JobSpec, reason: str) -> BadInput:

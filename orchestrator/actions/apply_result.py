@@ -156,7 +156,7 @@ def _commit_of(repo: pygit2.Repository, ledger: ResultLedger, change: Change) ->
 
 
 def apply_together(parts: Sequence[PendingApply], options: ApplyOptions) -> Applied:
-    """Apply all parts of a result, or none. Each is checked on top of those before it.
+    """Apply all parts of a result, or none. Each is checked on top of those before it, also by their checks.
 
     Without the check, the first conflict is left to the user, and the parts after it stay pending.
 
@@ -182,6 +182,8 @@ def apply_together(parts: Sequence[PendingApply], options: ApplyOptions) -> Appl
                 raise BadInput(error.field, error.reason, remedy) from error
             if done[-1].conflicts:
                 break
+            if check := options.check:
+                options = replace(options, check=replace(check, earlier=(*check.earlier, part.changes)))
     notes = list(dict.fromkeys(note for one in done for note in one.notes))
     if waiting := parts[len(done) :]:
         notes.append(f"More of the result is pending. After your commit, run: {_commands_for(waiting)}")

@@ -49,8 +49,10 @@ async def read_other_checks(
     name = job.spec.workspace
     jobs = await jobs_around(fleet.jobs(), job)
     beside = (other for other in jobs if other.imported and other.spec and other.spec.workspace == name)
+    view = await fleet.workspaces().view(name)
+    origins = origins_of(view, await fleet.workspaces().changes(name), jobs) if view else []
     checks = {}
-    for origin, earlier in latest_by_directory((*origins_of(name, jobs), *beside)).values():
+    for origin, earlier in latest_by_directory((*origins, *beside)).values():
         if earlier.directory != spec.directory:
             settings = {key: getattr(earlier, key) for key in (*CHECK_SETTINGS, "directory", "given")}
             other = await _with_settings(fleet, origin, replace(spec, **settings), follows_user=follows_user)

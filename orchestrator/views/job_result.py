@@ -54,7 +54,7 @@ class JobChanges:
     applied: AppliedChanges | None = None
     """If a branch's whole result is meant, the changes that are no longer a part of it."""
     origins: Sequence[JobState] = ()
-    """For `apply`, the jobs whose goals were carried into the workspace, oldest first."""
+    """For `apply`, the jobs whose goals are pending in the workspace or were carried into it."""
     attempts: Sequence[JobState] = ()
     """The job with its retries and follow-ups in all workspaces."""
 

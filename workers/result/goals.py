@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.runtime.projection.undoes import undone_by_path
 
 
 class GoalTask(NamedTuple):
@@ -120,10 +122,25 @@ def authors_of_changes(jobs: Iterable[JobState]) -> Mapping[str, TaskState]:
     return authors
 
 
-def origins_of(workspace: str, jobs: Sequence[JobState]) -> list[JobState]:
-    """Return the jobs whose goals were carried into a workspace, the oldest first."""
-    tasks = (state.task for job in jobs for state in job.tasks.values())
-    job_ids = {task.carried.job_id for task in tasks if task.carried and task.workspace == workspace}
+def origins_of(view: WorkspaceView, changes: Sequence[Change], jobs: Sequence[JobState]) -> list[JobState]:
+    """Return the jobs whose goals are pending in a workspace or were carried into it, the oldest first.
+
+    A goal that was undone before it was applied does not count.
+    """
+    undone = undone_by_path(changes)
+    unapplied = [change for change in changes if not change.commit and change.number not in view.applied]
+    kept = {
+        change.task_id
+        for change in unapplied
+        if any(change.number not in undone.get(file.path, ()) for file in change.files)
+    }
+    dropped = {change.task_id for change in unapplied} - kept
+    tasks = (state.task for job in jobs for state in job.tasks.values() if state.task.workspace == view.name)
+    job_ids = {
+        task.origin_job_id
+        for task in tasks
+        if kept & {task.task_id, task.rescue_id} or (task.carried and task.task_id not in dropped)
+    }
     return sorted((job for job in jobs if job.job_id in job_ids), key=lambda job: job.submitted_at)
 
 

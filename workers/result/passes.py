@@ -44,18 +44,24 @@ def awaits_verdict(view: WorkspaceView, changes: Sequence[Change], work: ImportW
 
 def passed_commits(view: WorkspaceView | None, jobs: Iterable[JobState], spec: JobSpec) -> set[str]:
     """Return the commits that have passed with these settings: in a last check, or freshly in the gate."""
-    wanted = _conditions(spec.check, spec)
+    wanted = conditions_of(spec.check, spec)
     commits = {
         job.published.checked_commit
         for job in jobs
-        if job.published and job.spec and _conditions(job.spec.check, job.spec) == wanted
+        if job.published and job.spec and conditions_of(job.spec.check, job.spec) == wanted
     }
-    if view and view.published and view.base.gate and _conditions(view.base.check, view.base.gate) == wanted:
+    if (
+        view
+        and view.published
+        and view.base.gate
+        and conditions_of(view.base.check, view.base.gate) == wanted
+    ):
         change = view.published.change
         if view.gate.fresh == change and view.gate.is_green_at(change) and view.published.rewritten != change:
             commits.add(view.published.commit)
     return commits - {""}
 
 
-def _conditions(check: ProjectCheck, setup: JobSpec | GateSettings) -> object:
+def conditions_of(check: ProjectCheck, setup: JobSpec | GateSettings) -> object:
+    """Return a value that is equal for two checks if a pass of one stands for the other."""
     return check_commands(check), setup.prepare, setup.directory, setup.check_report, setup.services

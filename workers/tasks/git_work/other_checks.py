@@ -93,7 +93,8 @@ async def _pending_checks(
     pending = (await read_kept_changes(access, view, source, jobs)).pending
     states = filter(None, (authors.get(kept.change.task_id) for kept in pending))
     job_ids = {state.task.origin_job_id for state in states}
-    origins = [*origins_of(view.name, jobs), *(job for job in jobs if job.job_id in job_ids)]
+    changes = await access.workspaces.changes(view.name)
+    origins = [*origins_of(view, changes, jobs), *(job for job in jobs if job.job_id in job_ids)]
     others = await asyncio.to_thread(other_directories, source.repo, source.commit, origins, checked)
     return tuple(
         known.get(folder) or replace(directory_check(spec.check, spec), directory=folder)

@@ -2,15 +2,19 @@
 
 import pytest
 
+from codeconvoy.orchestrator.actions.apply_check import ApplyCheck
 from codeconvoy.orchestrator.actions.submit import preview
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.hosting.local.job_fleet import submit_job
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of
-from tests.support.worlds.goal_jobs import goal_jobs
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
 pytestmark = pytest.mark.slow
 
@@ -127,3 +131,54 @@ def test_a_new_job_runs_the_check_that_another_directory_has_now(jobs, gate):
         assert job.status is JobStatus.FAILED
     (jobs.repo / "web/convoy.toml").write_text('check = "true"')
     assert submit() == job.job_id
+
+
+@pytest.mark.parametrize("gate", [True, False])
+def test_a_directory_whose_goals_were_undone_is_not_checked(jobs, gate):
+    first = run(jobs, "web", "web/a new", gate=gate)
+    run(jobs, "server", "server/a new", gate=gate)
+    jobs.undo(first.job_id)
+    job = run(jobs, "server", "web/page bad", gate=gate)
+    assert result_of(jobs, job)["web/page"] == "bad"
+    updated = jobs.update(job)  # it leaves the undone commits out
+    assert result_of(jobs, updated)["web/page"] == "bad"
+    assert jobs.update(updated) is None
+    jobs.apply(check=ApplyCheck(check_page))
+    assert "web/a" not in texts_of(jobs.repo, "main")
+
+
+def check_page(spec, root, commit_id):
+    if texts_of(root, commit_id)[f"{spec.directory}/page"] == "bad":
+        return CommandOutcome(CheckOutcome.FAILED, cause="bad page")
+    return CommandOutcome(CheckOutcome.PASSED)
+
+
+@pytest.mark.parametrize("named", [{"branch": "work"}, {"workspace": "work"}], ids=str)
+def test_apply_checks_each_directory_of_a_named_result(jobs, named):
+    run(jobs, "web", "web/a new", gate=False, **named)
+    job = run(jobs, "server", "web/page bad", gate=False, **named)
+    with pytest.raises(BadInput, match=r"In web.*bad page"):
+        jobs.apply(check=ApplyCheck(check_page))
+    jobs.update(job)
+    jobs.apply(check=ApplyCheck(check_page))
+    assert texts_of(jobs.repo, "main")["web/page"] == "mended"
+
+
+@pytest.mark.parametrize(
+    "apart",
+    [
+        {"directory": "server", "check": ""},
+        {"directory": "server", "workspace": "apart"},
+        {"directory": "web", "workspace": "apart", "check": ""},
+    ],
+    ids=str,
+)
+def test_a_part_of_a_result_must_pass_the_checks_of_those_before_it(jobs, apart):
+    jobs.run("web/a new", directory="web")
+    job = jobs.run("web/page bad", **apart)
+    with pytest.raises(BadInput, match=r"bad page.*convoy tell"):
+        jobs.apply(check=ApplyCheck(check_page))
+    assert "web/a" not in texts_of(jobs.repo, "main")
+    jobs.tell(goal_ids(job)["web/page bad"], "web/page better")
+    jobs.apply(check=ApplyCheck(check_page))
+    assert texts_of(jobs.repo, "main").items() >= {"web/a": "new", "web/page": "better"}.items()

@@ -123,7 +123,7 @@ def find_connection(settings: Settings) -> Connection:
             partitions=partitions,
             embedded=announced.embedded,
         )
-    remedy = "or run `convoy up` in this directory, which finds or starts one"
+    remedy = "go to the directory where you started your jobs, or run `convoy up` for a fleet in this one"
     if elsewhere := container_remedy():
         remedy = f"or use a local fleet. {elsewhere}"
     if not settings.kafka:

@@ -132,6 +132,7 @@ def test_without_a_broker_it_says_what_to_set(command: str, tmp_path: Path) -> N
     done = convoy(tmp_path, *command.split())
     assert done.returncode == 3
     assert done.stderr.startswith("Error: Kafka: no broker is set\nRemedy: Set CONVOY_KAFKA=")
+    assert "go to the directory where you started your jobs" in done.stderr
 
 
 def test_a_redis_that_is_away_is_said(tmp_path: Path) -> None:

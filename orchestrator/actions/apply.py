@@ -416,6 +416,7 @@ async def prepare_apply(
         fleet: the connected fleet.
         job: the job. Its retries and follow-ups count as a part of it.
         directory: a folder of the job's repository, or of a clone or a worktree of it. Default: the job's.
+            For a target of a group, any other folder also means the job's.
         squash: make one commit of the result.
 
     Raises:
@@ -458,15 +459,27 @@ async def prepare_changes(
     around = await jobs_around(fleet.jobs(), changes.latest)
     changes = replace(changes, origins=origins_of(view, changes.changes, around))
 
+    def open_target() -> tuple[MergeTarget, tuple[str, ...]]:
+        try:
+            return _open_target(view.base, directory, fleet.cache), ()
+        except BadInput:
+            if not (is_named and any(job.spec and job.spec.group for job in changes.jobs)):
+                raise
+        # A group's local fleet is found only in the directory where it began, and not in its targets.
+        own = _open_target(view.base, None, fleet.cache)
+        return own, (f"The target's repository is {own.root}",)
+
     def prepare() -> PendingApply:
-        target = _open_target(view.base, directory, fleet.cache)
+        target, place = open_target()
         source = open_base(view.base, fleet.cache)
         if (commit := result_commit(changes, source).commit) not in target.repo:
             target.fetch(source.repo.path, commit)
         plan, notes = _plan(changes, target.repo, target.head, source, is_named=is_named)
         lacking = () if diff.is_undone else changes.notes
         opened = _describe_opened_work(target, commit, {name[:SHORT_ID] for name in ids})
-        return PendingApply(changes, target, plan, diff.is_undone, (*lacking, *notes, *opened), squash)
+        return PendingApply(
+            changes, target, plan, diff.is_undone, (*place, *lacking, *notes, *opened), squash
+        )
 
     return await asyncio.to_thread(prepare)
 

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.actions.apply import (
     find_applied_work,
     find_apply_target,
     prepare_apply,
+    prepare_changes,
 )
 from codeconvoy.orchestrator.actions.apply_check import ApplyCheck
 from codeconvoy.orchestrator.actions.diff import read_diff
@@ -44,7 +45,7 @@ from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.proposals import Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
@@ -287,6 +288,18 @@ def test_pruned_commits_and_other_repositories_are_refused(jobs, tmp_path):
     git(jobs.repo, "gc", "--prune=now")
     with pytest.raises(BadInput, match=r"commits are gone.*convoy publish"):
         applied(jobs, job)
+
+
+@pytest.mark.parametrize("is_repository", [False, True])
+def test_a_target_is_applied_from_the_directory_of_its_group(jobs, tmp_path, is_repository):
+    directory = repository(tmp_path / "other", {"x": b"x"}) if is_repository else tmp_path
+    job = run(jobs, "a.txt", "1\n")
+    spec = msgspec.structs.replace(job.spec, group=GroupSpec(name="httpx"))  # this fleet runs no groups
+    changes = jobs.wait(read_job_changes(jobs.fleet, job))
+    changes = replace(changes, jobs=[msgspec.structs.replace(job, spec=spec)])
+    done = jobs.wait(prepare_changes(jobs.fleet, changes, directory, is_named=True)).apply()
+    assert texts_of(jobs.repo, "main") == {**FILES, "a.txt": "1\n"}
+    assert f"The target's repository is {jobs.repo}" in done.notes
 
 
 def test_a_clone_with_a_detached_head_gets_the_result_and_runs_no_hook(jobs, tmp_path):

@@ -17,8 +17,8 @@ MIN_SHARERS = 3
 
 Most changes pass, so a warm run that takes nearly as long as one from scratch is not worth its time.
 """
-WASTED_RUNS = 2
-"""The estimated number of runs from scratch that are saved if a failure is found before the gate."""
+WASTED_RUNS = 2.5
+"""The runs from scratch that a failure wastes at the gate, where blame takes two or three."""
 MAX_WARM_SHARE = 0.85
 """The share of a run from scratch up to which warm runs show a suspect's failure before it is blamed."""
 WAIT_FOR_OTHERS = 0.2

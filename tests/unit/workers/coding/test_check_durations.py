@@ -68,7 +68,7 @@ def test_a_slow_command_is_left_to_the_gate_if_there_is_one(turn, is_gated, comm
 
 
 @pytest.mark.parametrize(
-    ("scratch", "agents", "runs"), [(50, 3, 1), (16, 3, 1), (14, 3, 0), (50, 30, 0), (50, 1, 0)]
+    ("scratch", "agents", "runs"), [(50, 3, 1), (13, 3, 1), (11, 3, 0), (50, 30, 0), (50, 1, 0)]
 )
 def test_a_warm_run_is_made_if_all_of_them_cost_less_than_a_failure_at_the_gate(turn, scratch, agents, runs):
     assert turn.end(turn.check("10 10", {"": 10}, scratch_seconds=scratch, agents=agents)) is None

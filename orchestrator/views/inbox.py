@@ -206,9 +206,10 @@ class BranchInbox:
         if command := self._request_command():
             return command
         if self.open_views:
-            return (
-                f"convoy {'retry' if self.is_idle else 'watch'} {self.open_views[-1].job.job_id[:SHORT_ID]}"
-            )
+            latest = self.open_views[-1].job
+            if latest.waits_for_group and (group := latest.membership.group):
+                return f"convoy status {group.name}"
+            return f"convoy {'retry' if self.is_idle else 'watch'} {latest.job_id[:SHORT_ID]}"
         if (job := self._job_to_continue) is not None:
             return self._continue(job)
         return self._apply_command()

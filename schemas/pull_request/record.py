@@ -252,7 +252,7 @@ class PullRecord:
             return PullReport(stage=job.stage, detail=job.detail, at=job.submitted_at, memory=last.memory)
         if last.stage.has_ended and not any(job.needs_polls for job in self.jobs):
             return last  # it was written after the request that outdates it, and no other report follows
-        return PullReport(detail="the fleet has not looked at it yet", memory=last.memory)
+        return PullReport(detail="the fleet has not looked at this version yet", memory=last.memory)
 
     @cached_property
     def _asked(self) -> Sequence[Upkeep]:

@@ -1,6 +1,7 @@
 """A group follows its user until each base has the change. The server's commits judge it."""
 
 import json
+import re
 
 import pytest
 
@@ -73,8 +74,7 @@ def test_a_target_that_is_merged_with_git_gets_no_more_work(server, fleet, tmp_p
 def test_status_refers_to_the_group_for_a_target_that_waits(server, fleet, tmp_path):
     repository(tmp_path / "b", FILES)
     row(fleet, *RUN, "a", "b", "--pilot", "1", GOAL)
-    results = fleet.convoy("status", "-o", "json").json()["results"]
-    assert "convoy status modern" in [result["next"] for result in results]
+    assert re.search(r"(?m)^(next|also) .*convoy status modern$", fleet.convoy("status").out)
 
 
 def test_finished_work_follows_a_changed_command_unless_it_is_dropped(stub, server, fleet):

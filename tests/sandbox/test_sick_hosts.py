@@ -43,12 +43,14 @@ MAX_JOBS = 25
 
 
 @contextmanager
-def host(fleet, folder, role, **options):
-    """Run a worker that has its own `tool`, and its own values for these options of its role."""
+def host(fleet, folder, role, *programs, **options):
+    """Run a worker that has its own `tool`, these further programs, and these options of its role."""
     tool = folder / "bin" / "tool"
     tool.parent.mkdir(parents=True)
     tool.write_text(WORKS)
     tool.chmod(0o755)
+    for name in programs:  # its peers would learn of a later install only with their next heartbeats
+        shutil.copy(tool, tool.with_name(name))
     stop = asyncio.Event()
     registry = CollectorRegistry()
 
@@ -119,12 +121,10 @@ def test_a_tool_that_one_agent_host_lacks_costs_no_round(redis_server, tmp_path,
         fleet.share(*(name for name in CORE if name != "runner"))
         place = Place(fleet, None, tmp_path)
         with (
-            host(fleet, tmp_path / "runner", "runner") as (_, runners_tool),
-            host(fleet, tmp_path / "good", "agent") as (_, good_tool),
+            host(fleet, tmp_path / "runner", "runner", "extra"),
+            host(fleet, tmp_path / "good", "agent", "extra") as (_, good_tool),
             host(fleet, tmp_path / "bad", "agent") as (_, bad_tool),
         ):
-            for tool in (runners_tool, good_tool):
-                shutil.copy(tool, tool.with_name("extra"))
             for tool in (good_tool, bad_tool):  # a second turn would add a second line
                 tool.write_text(WORKS.replace(">", ">>"))
             for number in range(MAX_JOBS):

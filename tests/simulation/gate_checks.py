@@ -45,7 +45,9 @@ def _replay(fleet: SimulatedGatedFleet) -> Iterator[str]:
 
 def _has_evidence(fleet: SimulatedGatedFleet, blame: CheckFailed, head: Mapping[str, Entry]) -> bool:
     """Whether a proposal has failed before and after a whole run of the head that lacks its last failure."""
-    failures = [run for run in fleet.runs if blame.proposal in run.proposals and run.failed]
+    # An author may propose the same files again, and their earlier failure still counts.
+    trees = [run.tree for run in fleet.runs if blame.proposal in run.proposals]
+    failures = [run for run in fleet.runs if run.tree in trees and run.failed]
     return any(
         last.failed - between.failed and any(first.ended <= between.begun for first in failures)
         for last in failures

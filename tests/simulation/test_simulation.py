@@ -50,7 +50,7 @@ def test_fleet(seed: int) -> None:
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", rotated(seeds(GATE_SEEDS), 1))
+@pytest.mark.parametrize("seed", rotated(seeds(GATE_SEEDS), 1, once_failed=[14]))
 def test_gate(seed: int) -> None:
     verdict = simulate("gate", seed)
     assert not verdict.problems, verdict.report()

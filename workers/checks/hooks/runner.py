@@ -259,7 +259,6 @@ class HookRunner:
                 refusal = error.describe("their installation")
             return HookResult(refusal, cause=outcome.cause, may_lack_tool=outcome.may_lack_tool)
         base = await asyncio.to_thread(before.changed(dict.fromkeys(as_new)).commit)
-        definition = await asyncio.to_thread(self._read_definition, before)
         argv = ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, setup.directory]
         try:
             async with commands.open(after, self.seconds, prepared, tools) as project:
@@ -267,6 +266,7 @@ class HookRunner:
                 await sandbox.in_thread(write_stand_ins, sandbox, stand_ins, as_formatters)
                 outcome = await project.run(argv, label=self.hooks)
                 if not outcome.has_passed:
+                    definition = await asyncio.to_thread(self._read_definition, before)
                     named = absolute_programs(outcome.output) & absolute_programs(definition)
                     if absent := await _find_absent(project, named):
                         return HookResult(problem=_describe_missing(absent), may_lack_tool=True)
@@ -280,6 +280,7 @@ class HookRunner:
         )
         if outcome.has_passed:
             if _empties_file(edits):  # a hook may ignore the status of a missing formatter
+                definition = await asyncio.to_thread(self._read_definition, before)
                 words = possible_programs(f"{definition}\n{without_colours(outcome.output)}")
                 return replace(result, words=words)
             return replace(result, problem=_describe_missing(missing))

@@ -8,8 +8,8 @@ from contextlib import aclosing
 from pathlib import Path
 from typing import TYPE_CHECKING, Unpack
 
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.cancel import Stopped
-from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.client.control import JobControl, Steer, is_idle
 from codeconvoy.orchestrator.client.options import JobOptions, make_job, read_job
 from codeconvoy.orchestrator.client.pull_watch import follow_ci, read_ci
@@ -17,14 +17,14 @@ from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import find_data, load_settings
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, locate
-from codeconvoy.orchestrator.views.job_report import JobEvent, JobReport, events_between, report_of
-from codeconvoy.orchestrator.views.job_result import JobDiff
-from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, read_job_views
+from codeconvoy.orchestrator.views.jobs.job_report import JobEvent, JobReport, events_between, report_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
+from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.schemas.errors import BadInput, Unavailable
 
 if TYPE_CHECKING:
-    from codeconvoy.orchestrator.actions.take_over import Opened
+    from codeconvoy.orchestrator.actions.by_hand.take_over import Opened
 
 logger = logging.getLogger(__name__)
 _SILENCE = logging.NullHandler()

@@ -20,7 +20,7 @@ from typing import TypeVar
 import msgspec
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, submission_key, workspace_of
 from codeconvoy.orchestrator.client.git_outage import GitHostWait
 from codeconvoy.orchestrator.client.steering import Steering

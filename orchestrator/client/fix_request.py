@@ -6,14 +6,14 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
+from codeconvoy.orchestrator.actions.publishing.publish import NOT_PUBLISHED, publish_work_of
 from codeconvoy.orchestrator.actions.pull_requests.fixes import find_workspace, read_work
 from codeconvoy.orchestrator.actions.pull_requests.wishes import current_records
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
+from codeconvoy.orchestrator.views.groups.row_names import resolve_row
 from codeconvoy.orchestrator.views.lookup import find_job
-from codeconvoy.orchestrator.views.row_names import resolve_row
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus, PullLinked
 from codeconvoy.schemas.job_spec import CiSpec

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.client.groups import GroupSteering
-from codeconvoy.orchestrator.views.group import short_names
+from codeconvoy.orchestrator.views.groups.group import short_names
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.command import (

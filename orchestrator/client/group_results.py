@@ -4,14 +4,18 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from codeconvoy.orchestrator.actions.diff import read_diff
-from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, known_pull_request, publish_work_of
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
+from codeconvoy.orchestrator.actions.publishing.publish import (
+    NOT_PUBLISHED,
+    known_pull_request,
+    publish_work_of,
+)
 from codeconvoy.orchestrator.client.options import JobOptions, pull_request_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.group import TargetRow, view_group
-from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.orchestrator.views.groups.group import TargetRow, view_group
 from codeconvoy.orchestrator.views.lookup import find_job
-from codeconvoy.orchestrator.views.pull_status import read_group_pulls
+from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
+from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.record import JobGroup
 

@@ -7,18 +7,18 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.by_hand.vote import approve_pilot
 from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.groups.next_job import read_wanted
 from codeconvoy.orchestrator.actions.pull_requests.wishes import request_report
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.actions.submit import Preview, submit
-from codeconvoy.orchestrator.actions.vote import approve_pilot
 from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.group_checks import check_group
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
-from codeconvoy.orchestrator.views.applied_targets import read_applied_targets
-from codeconvoy.orchestrator.views.pull_status import ended_urls, read_group_pulls
+from codeconvoy.orchestrator.views.groups.applied_targets import read_applied_targets
+from codeconvoy.orchestrator.views.pull_requests.pull_status import ended_urls, read_group_pulls
 from codeconvoy.schemas.commands import RuleCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.life import plan_group

@@ -9,16 +9,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
-from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.retry import retry, retry_task
+from codeconvoy.orchestrator.actions.continuing.tell import add_rule, add_rules, tell
+from codeconvoy.orchestrator.actions.continuing.update import update
 from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry_target
 from codeconvoy.orchestrator.actions.project.job_of_goals import choose_ref
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
+from codeconvoy.orchestrator.actions.publishing.undo import Undone, undo
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps, record_of, running_fixes
-from codeconvoy.orchestrator.actions.retry import retry, retry_task
 from codeconvoy.orchestrator.actions.send_request import send_command
-from codeconvoy.orchestrator.actions.tell import add_rule, add_rules, tell
-from codeconvoy.orchestrator.actions.undo import Undone, undo
-from codeconvoy.orchestrator.actions.update import update
 from codeconvoy.orchestrator.client.git_outage import GitHostWait
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -27,7 +27,6 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.hosting.local.data_directory import create_data
 from codeconvoy.orchestrator.hosting.local.outages import read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
-from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.lookup import (
     UNFINISHED,
     default_recipient,
@@ -37,6 +36,7 @@ from codeconvoy.orchestrator.views.lookup import (
     latest_task,
     related_jobs,
 )
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.commands import GoalCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
@@ -47,7 +47,7 @@ from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 if TYPE_CHECKING:
-    from codeconvoy.orchestrator.actions.take_over import Opened
+    from codeconvoy.orchestrator.actions.by_hand.take_over import Opened
 
 __all__ = ["Steering", "Stopped", "Undone"]
 
@@ -130,7 +130,7 @@ class Steering:
 
         For a job on a remote repository, the folder `here` has to be in a clone of it.
         """
-        from codeconvoy.orchestrator.actions.take_over import open_job, open_task  # needs Linux
+        from codeconvoy.orchestrator.actions.by_hand.take_over import open_job, open_task  # needs Linux
 
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         create_data(data := self.settings.data)
@@ -174,7 +174,7 @@ class Steering:
         worktree = Worktree.of_task(self.settings.data, state.task)
         if not worktree.exists or not (paths := await asyncio.to_thread(worktree.edited_files)):
             return None
-        from codeconvoy.orchestrator.actions.take_over import hand_back  # needs Linux
+        from codeconvoy.orchestrator.actions.by_hand.take_over import hand_back  # needs Linux
 
         await hand_back(self.fleet, state := await self._stop(state), worktree)
         self.on_note(f"Handed back your edits of {counted(len(paths), 'file')} in {worktree.path}")
@@ -190,7 +190,7 @@ class Steering:
         seen: int | None = None,
         question: int = 0,
     ) -> Continuation:
-        """Send a rule to a job, or a message to a task with the keywords of `actions.tell.tell`."""
+        """Send a rule to a job, or a message to a task with the keywords of `continuing.tell.tell`."""
         fleet = self.fleet
         if wanted is None:
             wanted = await default_recipient(fleet.jobs(), text, is_answer=is_answer)

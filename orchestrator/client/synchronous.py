@@ -10,7 +10,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from codeconvoy.orchestrator.client.asynchronous import AsyncClient, logger
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
-from codeconvoy.orchestrator.views.job_report import JobEvent
+from codeconvoy.orchestrator.views.jobs.job_report import JobEvent
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -9,9 +9,13 @@ from typing import Any
 
 import msgspec
 
-from codeconvoy.orchestrator.views.goals import NOT_PUBLISHED, GoalView, ResultState, goals_of
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.person_requests import PersonRequest, request_of_pilot, request_of_task
+from codeconvoy.orchestrator.views.jobs.goals import NOT_PUBLISHED, GoalView, ResultState, goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.needs_person.person_requests import (
+    PersonRequest,
+    request_of_pilot,
+    request_of_task,
+)
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState

@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.views.groups.row_names import resolve_row
 from codeconvoy.orchestrator.views.owners import own_jobs
-from codeconvoy.orchestrator.views.row_names import resolve_row
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.reviews.voting import awaits_vote
@@ -292,7 +292,7 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
     if len(job_ids) == 1 and (own := own_jobs(await projection.load(job_ids), owner)):
         return own
     # libgit2 is slow to load.
-    from codeconvoy.orchestrator.views.user_branch import jobs_in_view, jobs_of_current_branch
+    from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, jobs_of_current_branch
 
     jobs = await jobs_in_view(projection, Path.cwd())
     on_branch = await asyncio.to_thread(jobs_of_current_branch, jobs, Path.cwd())

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from codeconvoy.orchestrator.views.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.schemas.events import Strategy
 from tests.support.agents import gated_agent
 from tests.support.processes.fleets import CORE, EDITORS, Done, ProcessFleet, until

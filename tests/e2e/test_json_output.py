@@ -5,7 +5,7 @@ import json
 import pytest
 from confluent_kafka import Producer
 
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from tests.record.released_fleet import ENVIRONMENT, KEY, TEXT, conflict, model, model_roles
 from tests.reference.json_keys import OUTPUTS
 from tests.reference.json_output import output_differences

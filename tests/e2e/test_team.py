@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.results import Reviewed
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.models.agent_model import perform, prompts_in, results

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
+from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision, open_decisions
 from codeconvoy.schemas.job.state import JobState
 from tests.support.models.llm_server import ModelServer
 from tests.support.processes.agent_jobs import FILES, KEY, Place

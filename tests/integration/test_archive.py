@@ -6,7 +6,7 @@ import json
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions import retry as retrying
+from codeconvoy.orchestrator.actions.continuing import retry as retrying
 from codeconvoy.orchestrator.admin.operations import forget
 from codeconvoy.orchestrator.admin.operations.forget import erase_states, look
 from codeconvoy.orchestrator.admin.operations.rebuild import rebuild
@@ -16,9 +16,9 @@ from codeconvoy.orchestrator.ui.cli import common
 from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.views.history.history import locate
-from codeconvoy.orchestrator.views.job_result import read_job_diff
 from codeconvoy.orchestrator.views.lookup import find_job, find_task
-from codeconvoy.orchestrator.views.whole_result import read_whole_result
+from codeconvoy.orchestrator.views.results.job_result import read_job_diff
+from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import AgentError, BadInput, ReadDenied, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 from redis.asyncio import Redis
 
-from codeconvoy.orchestrator.views import drafts
+from codeconvoy.orchestrator.views.tasks import drafts
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.workers.coding.turns.activities import POLL_SECONDS, Activity, RedisActivities

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 from prometheus_client import CollectorRegistry
 
-from codeconvoy.orchestrator.actions.groups.admissions import Admissions
 from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.client.groups import GroupSteering
+from codeconvoy.orchestrator.upkeep.groups.admissions import Admissions
 from codeconvoy.schemas.errors import BadInput, OverBudget, Unavailable
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.roles import Role, RoleKind

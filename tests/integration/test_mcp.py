@@ -8,7 +8,7 @@ import sys
 import mcp
 import pytest
 
-from codeconvoy.orchestrator.actions import tell
+from codeconvoy.orchestrator.actions.continuing import tell
 from codeconvoy.orchestrator.client import Client
 from codeconvoy.orchestrator.ui.mcp.server import make_server
 from tests.support.pages import ROOT

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.events import ConflictResolved, Event, Strategy
 from tests.support.models.llm_server import Asked, ModelServer
 from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until

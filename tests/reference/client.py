@@ -8,7 +8,7 @@ import re
 import textwrap
 
 from codeconvoy.orchestrator import client
-from codeconvoy.orchestrator.actions.take_over import Opened
+from codeconvoy.orchestrator.actions.by_hand.take_over import Opened
 from codeconvoy.orchestrator.client import AsyncClient, JobOptions
 from codeconvoy.orchestrator.views.history.history import Causes
 from tests.reference.json_output import json_link, member_meanings

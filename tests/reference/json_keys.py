@@ -10,13 +10,17 @@ from __future__ import annotations
 
 from typing import Literal, NotRequired
 
-from codeconvoy.orchestrator.actions import apply, take_over
+from codeconvoy.orchestrator.actions.applying import apply
+from codeconvoy.orchestrator.actions.by_hand import take_over
 from codeconvoy.orchestrator.admin.audit.report import Check
 from codeconvoy.orchestrator.admin.migration.record_plan import MigrationSummary
 from codeconvoy.orchestrator.admin.operations import doctor_findings, rebuild, rights
-from codeconvoy.orchestrator.views import campaign, decisions, goals, pull_status, waiting
-from codeconvoy.orchestrator.views.conflict_sides import Side
-from codeconvoy.orchestrator.views.group import GroupView, TargetRow
+from codeconvoy.orchestrator.views.groups.group import GroupView, TargetRow
+from codeconvoy.orchestrator.views.jobs import campaign, goals
+from codeconvoy.orchestrator.views.needs_person import decisions
+from codeconvoy.orchestrator.views.needs_person.conflict_sides import Side
+from codeconvoy.orchestrator.views.pull_requests import pull_status
+from codeconvoy.orchestrator.views.tasks import waiting
 from codeconvoy.schemas import (
     dead_letters,
     events,

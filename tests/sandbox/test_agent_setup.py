@@ -12,7 +12,7 @@ import typer
 
 from codeconvoy.orchestrator.ui.cli import init_trial, run_job
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
-from codeconvoy.orchestrator.views.job_view import read_job_view
+from codeconvoy.orchestrator.views.jobs.job_view import read_job_view
 from codeconvoy.schemas.errors import Outage
 from codeconvoy.workers import failure_owner
 from codeconvoy.workers.checks import snapshot_commands

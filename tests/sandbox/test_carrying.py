@@ -2,12 +2,12 @@
 
 import pytest
 
-from codeconvoy.orchestrator.actions.apply import prepare_apply
-from codeconvoy.orchestrator.actions.retry import plan_retry
-from codeconvoy.orchestrator.actions.update import update
-from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
-from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.actions.applying.apply import prepare_apply
+from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
+from codeconvoy.orchestrator.actions.continuing.update import update
 from codeconvoy.orchestrator.views.lookup import find_job, find_task
+from codeconvoy.orchestrator.views.needs_person.conflicts import conflicts_without_job
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import AcceptSpec

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
+from codeconvoy.orchestrator.views.needs_person.conflicts import conflicts_without_job
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.git import source
 from codeconvoy.workers.tasks import ref_watch

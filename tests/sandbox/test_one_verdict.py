@@ -4,12 +4,12 @@ from functools import partial
 
 import pytest
 
-from codeconvoy.orchestrator.actions.apply import ApplyOptions, prepare_apply
-from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, check_here
-from codeconvoy.orchestrator.actions.retry import plan_retry
-from codeconvoy.orchestrator.actions.successor import plan_successor
+from codeconvoy.orchestrator.actions.applying.apply import ApplyOptions, prepare_apply
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, check_here
+from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
+from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings, PullRequestSpec

@@ -7,9 +7,9 @@ from threading import Event
 
 import pytest
 
-from codeconvoy.orchestrator.views.drafts import read_draft
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.timeline import Timeline
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.tasks.drafts import read_draft
+from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.workers.coding.wording.first_message import OTHER_GOALS, RULES
 from tests.support.agents.agent_roles import COSTLY, KEYS, REAL_ROLES, SED_ROLE, real_roles, sed

@@ -2,8 +2,8 @@
 
 import pytest
 
-from codeconvoy.orchestrator.actions.apply import prepare_apply
-from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.actions.applying.apply import prepare_apply
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.worlds.daily_jobs import texts_of

@@ -8,7 +8,7 @@ import pytest
 
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.fleet import fleet as connected
-from codeconvoy.orchestrator.views.drafts import read_draft
+from codeconvoy.orchestrator.views.tasks.drafts import read_draft
 from codeconvoy.schemas.commands import AnswerCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import TaskStatus

@@ -5,8 +5,8 @@ from contextlib import nullcontext, suppress
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.groups.advancing import advance_group
 from codeconvoy.orchestrator.actions.groups.next_job import NextJob, read_wanted
+from codeconvoy.orchestrator.upkeep.groups.advancing import advance_group
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import as_wanted

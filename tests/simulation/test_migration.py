@@ -6,7 +6,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.views.group import view_group
+from codeconvoy.orchestrator.views.groups.group import view_group
 from codeconvoy.schemas.group.life import WhoseTurn, plan_group, plan_resumption
 from codeconvoy.schemas.group.wishes import request_all, restate
 from codeconvoy.schemas.group_records import StartCause, StatedCommand, TargetRequest

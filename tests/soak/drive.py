@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from codeconvoy.orchestrator.fleet import fleet as parts
-from codeconvoy.orchestrator.views.waiting import NOTHING_OBSERVED, standstill
+from codeconvoy.orchestrator.views.tasks.waiting import NOTHING_OBSERVED, standstill
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.soak import careless

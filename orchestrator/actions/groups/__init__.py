@@ -1,1 +1,1 @@
-"""Carries out the decisions of `schemas.group.life`, and records what users want for a target."""
+"""Plans the next job of a group's target, and records what users want for it."""

@@ -4,11 +4,11 @@ from dataclasses import dataclass
 
 from msgspec.structs import asdict, replace
 
-from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
+from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
+from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
+from codeconvoy.orchestrator.actions.continuing.update import plan_update, update
 from codeconvoy.orchestrator.actions.submit import submission_key
-from codeconvoy.orchestrator.actions.successor import plan_successor
-from codeconvoy.orchestrator.actions.tell import plan_follow_up
-from codeconvoy.orchestrator.actions.update import plan_update, update
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.lookup import find_job, latest_retry
 from codeconvoy.schemas import ids

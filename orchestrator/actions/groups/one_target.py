@@ -8,7 +8,8 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.cancel import cancel
-from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.retry import retry
 from codeconvoy.orchestrator.actions.groups.next_job import NextJob, read_wanted
 from codeconvoy.orchestrator.actions.pull_requests.wishes import (
     await_report,
@@ -16,13 +17,12 @@ from codeconvoy.orchestrator.actions.pull_requests.wishes import (
     current_records,
     request_report,
 )
-from codeconvoy.orchestrator.actions.retry import retry
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import find_job
-from codeconvoy.orchestrator.views.pull_status import ended_urls, read_group_pulls
+from codeconvoy.orchestrator.views.pull_requests.pull_status import ended_urls, read_group_pulls
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.group.life import plan_resumption
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup, target_of

@@ -9,16 +9,16 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
+from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
+from codeconvoy.orchestrator.actions.continuing.update import plan_update
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, reply_marker
-from codeconvoy.orchestrator.actions.successor import plan_successor
-from codeconvoy.orchestrator.actions.tell import plan_follow_up
-from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
 from codeconvoy.orchestrator.views.history.history import causes_of
-from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, Stage
 from codeconvoy.schemas.job.work_kinds import kind_of

@@ -62,7 +62,7 @@ def find_request(job: JobState, requests: Sequence[FleetRequest]) -> FleetReques
 def _awaited_authors(job: JobState) -> set[str]:
     # These are slow to import.
     from codeconvoy.orchestrator.job_file.loading import roles_asked
-    from codeconvoy.orchestrator.views.waiting import awaited_roles
+    from codeconvoy.orchestrator.views.tasks.waiting import awaited_roles
 
     if job.spec is None or job.ends_as is not None:
         return set()

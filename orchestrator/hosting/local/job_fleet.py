@@ -12,7 +12,7 @@ from functools import partial
 
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.actions.other_checks import with_present_checks
+from codeconvoy.orchestrator.actions.continuing.other_checks import with_present_checks
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.fleet.connection import (
     check_partitions,

@@ -194,10 +194,10 @@ class ComponentMaker:
 
     async def _start_worker(self, role: str, declared: Role | None, health: Health) -> Engine:
         # A process that has only folds never loads the agents and their sandboxes.
-        from codeconvoy.orchestrator.actions.groups.admissions import Admissions
-        from codeconvoy.orchestrator.actions.pull_requests.fleet_work import FleetPullWork
-        from codeconvoy.orchestrator.actions.pull_requests.poller import PullPoller
-        from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
+        from codeconvoy.orchestrator.upkeep.groups.admissions import Admissions
+        from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
+        from codeconvoy.orchestrator.upkeep.pull_requests.poller import PullPoller
+        from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
         from codeconvoy.workers.roles.factory import check_role
         from codeconvoy.workers.roles.handlers import Handlers
         from codeconvoy.workers.sandbox.toolchains.toolchains import program_folders

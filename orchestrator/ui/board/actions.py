@@ -6,20 +6,20 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from codeconvoy.orchestrator.actions.apply import (
+from codeconvoy.orchestrator.actions.applying.apply import (
     ApplyOptions,
     ApplyOutcome,
     find_applied_work,
     find_apply_target,
     prepare_apply,
 )
-from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, check_here
-from codeconvoy.orchestrator.actions.continuation import Continuation
-from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
-from codeconvoy.orchestrator.actions.record_applied import after_apply
-from codeconvoy.orchestrator.actions.rescue import rescue
-from codeconvoy.orchestrator.actions.resolve import resolve
-from codeconvoy.orchestrator.actions.vote import approve_pilot, cast_vote
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
+from codeconvoy.orchestrator.actions.by_hand.rescue import rescue
+from codeconvoy.orchestrator.actions.by_hand.resolve import resolve
+from codeconvoy.orchestrator.actions.by_hand.vote import approve_pilot, cast_vote
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
+from codeconvoy.orchestrator.actions.publishing.publish import NOT_PUBLISHED, publish_work_of
 from codeconvoy.orchestrator.client.control import Steer
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -29,11 +29,11 @@ from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content, find
 from codeconvoy.orchestrator.ui.board.pages.new_job import job_of_form
 from codeconvoy.orchestrator.ui.board.urls import change_url, conflict_url, job_url, task_url
 from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.orchestrator.views.conflict_sides import Side
-from codeconvoy.orchestrator.views.job_result import read_job_changes
-from codeconvoy.orchestrator.views.left_work import is_fruitless_follow_up
 from codeconvoy.orchestrator.views.lookup import continuations, latest_retry
-from codeconvoy.orchestrator.views.pull_status import status_with_ci
+from codeconvoy.orchestrator.views.needs_person.conflict_sides import Side
+from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
+from codeconvoy.orchestrator.views.results.job_result import read_job_changes
+from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from itertools import count, pairwise
 
 from codeconvoy.orchestrator.ui.board.axis import TimeAxis
-from codeconvoy.orchestrator.views.campaign import CampaignView
+from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 
 MAX_LEVELS = 4
 """The most steps of the vertical axis."""

@@ -21,9 +21,9 @@ from codeconvoy.orchestrator.ui.board import urls
 from codeconvoy.orchestrator.ui.board.highlighting import as_html, lex
 from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
-from codeconvoy.orchestrator.views.cost import budget_parts, cents, cost_of
-from codeconvoy.orchestrator.views.goals import progress
-from codeconvoy.orchestrator.views.result_goals import most_urgent
+from codeconvoy.orchestrator.views.jobs.cost import budget_parts, cents, cost_of
+from codeconvoy.orchestrator.views.jobs.goals import progress
+from codeconvoy.orchestrator.views.results.result_goals import most_urgent
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.work_kinds import kind_of

@@ -7,7 +7,7 @@ from cachetools import LRUCache
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
-from codeconvoy.orchestrator.views.timeline import Timeline
+from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact
 

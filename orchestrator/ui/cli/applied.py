@@ -5,8 +5,8 @@ from typing import NoReturn
 
 import typer
 
-from codeconvoy.orchestrator.actions.apply import Applied, ApplyOptions, ApplyOutcome
-from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, check_here
+from codeconvoy.orchestrator.actions.applying.apply import Applied, ApplyOptions, ApplyOutcome
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, check_here
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli import report

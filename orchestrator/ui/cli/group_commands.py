@@ -24,8 +24,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, result_cell
-from codeconvoy.orchestrator.views.applied_targets import read_applied_targets
-from codeconvoy.orchestrator.views.group import GroupView, awaits_ci, view_group, with_delays
+from codeconvoy.orchestrator.views.groups.applied_targets import read_applied_targets
+from codeconvoy.orchestrator.views.groups.group import GroupView, awaits_ci, view_group, with_delays
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.group.life import Limit, TargetStep, plan_group
 from codeconvoy.schemas.group.record import JobGroup, target_of

@@ -20,10 +20,10 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.poll_marks import has_poller
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.common import print_note
-from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.person_requests import request_of_pilot, request_of_task
-from codeconvoy.orchestrator.views.pull_status import read_group_pulls
+from codeconvoy.orchestrator.views.jobs.as_json import job_json
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.needs_person.person_requests import request_of_pilot, request_of_task
+from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.group.life import TargetStep, needs_command, plan_group

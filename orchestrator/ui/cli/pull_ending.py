@@ -6,15 +6,15 @@ from contextlib import contextmanager
 
 import typer
 
-from codeconvoy.orchestrator.actions.pull_requests.ending import ListedPull, PullEnding
-from codeconvoy.orchestrator.actions.pull_requests.fleet_work import FleetPullWork
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
 from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.ui.cli.common import Output, is_interactive, print_note, stored_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
-from codeconvoy.orchestrator.views.group import TargetRow, view_group
+from codeconvoy.orchestrator.upkeep.pull_requests.ending import ListedPull, PullEnding
+from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
+from codeconvoy.orchestrator.views.groups.group import TargetRow, view_group
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.record import target_of

@@ -8,7 +8,7 @@ from pathlib import Path
 import typer
 from rich.text import Text
 
-from codeconvoy.orchestrator.actions.diff import read_diff
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli import commands_for, make_app
@@ -17,8 +17,8 @@ from codeconvoy.orchestrator.ui.cli.live.review import Review
 from codeconvoy.orchestrator.ui.cli.live.terminal import full_screen, own_console, read_key
 from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import REVIEW_COMMAND
-from codeconvoy.orchestrator.views.inbox import main_inbox, read_inbox_of, read_inboxes
-from codeconvoy.orchestrator.views.user_branch import jobs_in_view
+from codeconvoy.orchestrator.views.results.inbox import main_inbox, read_inbox_of, read_inboxes
+from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view
 from codeconvoy.schemas.job.state import JobState
 
 OFFER_SECONDS = 5.0

@@ -34,7 +34,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned, count_cell
-from codeconvoy.orchestrator.views.group import UNUSABLE, short_names
+from codeconvoy.orchestrator.views.groups.group import UNUSABLE, short_names
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import AGENT_SETUP, ALLOW_CI_CHANGES, check_agent_setup, options_of
 from codeconvoy.schemas.job_spec import GroupSpec

@@ -7,7 +7,7 @@ import typer
 from msgspec.structs import replace
 from rich.console import Console
 
-from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
 from codeconvoy.orchestrator.client.control import AttendedJob, JobControl
 from codeconvoy.orchestrator.client.pull_watch import CiState

@@ -39,14 +39,14 @@ from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
 )
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
-from codeconvoy.orchestrator.views.as_json import gate_json, job_json
-from codeconvoy.orchestrator.views.inbox import goals_now, read_inbox_of
-from codeconvoy.orchestrator.views.job_result import read_job_diff
-from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, with_absent_roles
-from codeconvoy.orchestrator.views.left_work import draft_commands
+from codeconvoy.orchestrator.views.jobs.as_json import gate_json, job_json
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.lookup import ID_LENGTH, POLL_SECONDS, SETTLE_SECONDS, find_job
+from codeconvoy.orchestrator.views.results.inbox import goals_now, read_inbox_of
+from codeconvoy.orchestrator.views.results.job_result import read_job_diff
+from codeconvoy.orchestrator.views.results.left_work import draft_commands
+from codeconvoy.orchestrator.views.tasks.waiting import normal_wait
 from codeconvoy.orchestrator.views.titles import label_of
-from codeconvoy.orchestrator.views.waiting import normal_wait
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot

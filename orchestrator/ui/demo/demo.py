@@ -48,8 +48,8 @@ from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.watching import follow
 from codeconvoy.orchestrator.ui.demo import goals_result, large_result
 from codeconvoy.orchestrator.ui.demo.repository import download, make_repository
-from codeconvoy.orchestrator.views.goals import goals_of
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.goals import goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.reviews.written_tests import KeptTests
 from codeconvoy.schemas.job.state import JobState

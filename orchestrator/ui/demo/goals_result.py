@@ -11,8 +11,8 @@ from rich.table import Table
 from codeconvoy.orchestrator.admin.audit.report import Report
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.ui.demo.repository import check_fresh_clone
-from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.reasons import FailsAtGate, FailsInCheckout
 

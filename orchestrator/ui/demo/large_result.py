@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.ui.cli.commands.audit import show
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.demo.repository import uncompilable
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus

@@ -6,14 +6,14 @@ from dataclasses import dataclass, replace
 
 from typing_extensions import override
 
-from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.delegation import (
     delegated_job,
     delegated_successor,
     job_with_text,
     key_of_job,
 )
-from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
 from codeconvoy.orchestrator.client import AsyncClient, JobReport
 from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer
@@ -21,9 +21,9 @@ from codeconvoy.orchestrator.client.launches import Launch, Launches
 from codeconvoy.orchestrator.client.options import JobOptions, make_job
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import find_root
-from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox, read_inbox_of
-from codeconvoy.orchestrator.views.job_result import JobDiff
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job, find_job_or_task
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox, read_inbox_of
+from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState

@@ -10,15 +10,15 @@ from codeconvoy.orchestrator.client.launches import Launch
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.mcp.delegate import Launched
-from codeconvoy.orchestrator.views.campaign import CampaignView
-from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState, progress
 from codeconvoy.orchestrator.views.history.history import Causes
-from codeconvoy.orchestrator.views.inbox import BranchInbox
-from codeconvoy.orchestrator.views.job_report import JobReport, OpenQuestion
-from codeconvoy.orchestrator.views.job_result import JobDiff
-from codeconvoy.orchestrator.views.pull_status import PullStatus
-from codeconvoy.orchestrator.views.result_goals import most_urgent
-from codeconvoy.orchestrator.views.undone import UNDONE
+from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState, progress
+from codeconvoy.orchestrator.views.jobs.job_report import JobReport, OpenQuestion
+from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.job_result import JobDiff
+from codeconvoy.orchestrator.views.results.result_goals import most_urgent
+from codeconvoy.orchestrator.views.results.undone import UNDONE
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.excerpts import group_paths
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot

@@ -12,8 +12,8 @@ from pygit2.enums import DiffOption
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.orchestrator.views.decisions import arbitrations_of, votes_on
-from codeconvoy.orchestrator.views.undone import UndoneFiles, shown_status, undone_files
+from codeconvoy.orchestrator.views.needs_person.decisions import arbitrations_of, votes_on
+from codeconvoy.orchestrator.views.results.undone import UndoneFiles, shown_status, undone_files
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event, EventType
 from codeconvoy.schemas.job.state import JobState, TaskState

@@ -11,7 +11,7 @@ gc.disable()  # loading modules leaves no garbage
 LATE = (
     "aiohttp.web",
     "anthropic.resources.messages",
-    "codeconvoy.orchestrator.actions.groups.admissions",
+    "codeconvoy.orchestrator.upkeep.groups.admissions",
     "codeconvoy.orchestrator.ui.cli.standing_fleet",
     "codeconvoy.workers.roles.handlers",
     "encodings.idna",

@@ -1,8 +1,8 @@
 """Jobs as the live view gets them."""
 
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.timeline import Timeline
-from codeconvoy.orchestrator.views.waiting import Observations
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.tasks.timeline import Timeline
+from codeconvoy.orchestrator.views.tasks.waiting import Observations
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.job_facts import RoundAnswered

@@ -3,12 +3,12 @@
 import tomllib
 from functools import partial
 
-from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused, check_here
-from codeconvoy.orchestrator.actions.diff import read_diff
-from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, check_here
+from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings

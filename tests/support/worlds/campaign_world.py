@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.leftovers import Leftovers
+from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline

@@ -7,13 +7,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from codeconvoy.orchestrator.actions.apply import Applied, ApplyOptions
-from codeconvoy.orchestrator.actions.apply_result import apply_together, prepare_wanted
-from codeconvoy.orchestrator.actions.record_applied import record_applied
+from codeconvoy.orchestrator.actions.applying.apply import Applied, ApplyOptions
+from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
+from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_wanted
+from codeconvoy.orchestrator.actions.continuing.tell import tell
+from codeconvoy.orchestrator.actions.continuing.update import update
+from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.actions.submit import write_submission
-from codeconvoy.orchestrator.actions.tell import tell
-from codeconvoy.orchestrator.actions.undo import undo
-from codeconvoy.orchestrator.actions.update import update
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.schemas.events import Entry

@@ -13,7 +13,7 @@ from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.hosting.processes.components import folds_of
-from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
+from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState

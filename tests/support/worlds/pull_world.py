@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.feedback import reply_marker
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips
-from codeconvoy.orchestrator.actions.pull_requests.polls import HostPolls
+from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
 from codeconvoy.schemas.job.branch.pull_notes import with_fact
 from codeconvoy.schemas.job_facts import JobStatus, PullReported
 from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, SentFeedback

@@ -6,7 +6,7 @@ from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
 from codeconvoy.orchestrator.ui.board.pages.diff import diff_section, recipient_of
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.orchestrator.views.history.changes import diff_of_change
-from codeconvoy.orchestrator.views.job_view import read_job_views
+from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.runtime.projection.protocol import Change

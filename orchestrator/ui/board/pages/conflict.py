@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.ui.board.display_text import displayed
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, diff_section
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
-from codeconvoy.orchestrator.views.conflict_sides import (
+from codeconvoy.orchestrator.views.needs_person.conflict_sides import (
     LoadedConflict,
     Side,
     deleted_by,
@@ -18,7 +18,11 @@ from codeconvoy.orchestrator.views.conflict_sides import (
     purpose_of,
     side_diffs,
 )
-from codeconvoy.orchestrator.views.conflicts import awaits_resolution, conflict_of, conflicts_without_job
+from codeconvoy.orchestrator.views.needs_person.conflicts import (
+    awaits_resolution,
+    conflict_of,
+    conflicts_without_job,
+)
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.merge.standalone import mark_conflicts

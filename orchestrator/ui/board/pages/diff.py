@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from codeconvoy.orchestrator.ui.board.diffs import DiffRow, FileDiff, ShownDiff, fold_diffs
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import Paged, Visit
-from codeconvoy.orchestrator.views.decisions import judged_author
+from codeconvoy.orchestrator.views.needs_person.decisions import judged_author
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of

@@ -1,9 +1,9 @@
 """The table of a group's targets."""
 
 from codeconvoy.orchestrator.ui.board.visit import PageView, Visit
-from codeconvoy.orchestrator.views.applied_targets import read_applied_targets
-from codeconvoy.orchestrator.views.group import view_group, with_delays
-from codeconvoy.orchestrator.views.pull_status import read_group_pulls
+from codeconvoy.orchestrator.views.groups.applied_targets import read_applied_targets
+from codeconvoy.orchestrator.views.groups.group import view_group, with_delays
+from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
 from codeconvoy.schemas.errors import BadInput
 
 

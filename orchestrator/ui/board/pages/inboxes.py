@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from functools import partial
 
 from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inboxes
-from codeconvoy.orchestrator.views.user_branch import UserRepository
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inboxes
+from codeconvoy.orchestrator.views.results.user_branch import UserRepository
 from codeconvoy.schemas.job.state import JobState
 
 BUSY_MS = 2_000

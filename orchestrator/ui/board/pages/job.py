@@ -8,13 +8,13 @@ from codeconvoy.orchestrator.ui.board.pages.inboxes import read_results
 from codeconvoy.orchestrator.ui.board.pages.job_lanes import TimelineLane, lanes_of, read_lanes, read_view
 from codeconvoy.orchestrator.ui.board.pages.result import read_result
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
-from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
-from codeconvoy.orchestrator.views.inbox import by_job, goals_now
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
-from codeconvoy.orchestrator.views.pull_status import read_job_pulls, status_with_ci
-from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.timeline import MarkKind
+from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, read_attention
+from codeconvoy.orchestrator.views.pull_requests.pull_status import read_job_pulls, status_with_ci
+from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
+from codeconvoy.orchestrator.views.tasks.timeline import MarkKind
 from codeconvoy.orchestrator.views.titles import job_title
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.errors import BadInput

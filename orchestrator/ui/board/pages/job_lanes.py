@@ -5,11 +5,11 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
-from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, with_absent_roles
-from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.timeline import Timeline
-from codeconvoy.orchestrator.views.versions import version_seen
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
+from codeconvoy.orchestrator.views.tasks.timeline import Timeline
+from codeconvoy.orchestrator.views.tasks.versions import version_seen
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, TaskState, TaskStatus

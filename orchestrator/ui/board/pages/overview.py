@@ -5,11 +5,11 @@ from functools import partial
 
 from codeconvoy.orchestrator.ui.board.pages.inboxes import read_results
 from codeconvoy.orchestrator.ui.board.visit import QUIET_SECONDS, Paged, PageView, Visit
-from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
-from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
-from codeconvoy.orchestrator.views.inbox import by_job, goals_now
-from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.lookup import continuations, job_families
+from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, read_attention
+from codeconvoy.orchestrator.views.needs_person.conflicts import conflicts_without_job
+from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.runtime.projection.job_search import (
     with_families,

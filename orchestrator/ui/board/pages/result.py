@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from codeconvoy.orchestrator.actions.apply import ApplyTarget, find_apply_target, read_tips
-from codeconvoy.orchestrator.actions.diff import read_result_diff
+from codeconvoy.orchestrator.actions.applying.apply import ApplyTarget, find_apply_target, read_tips
+from codeconvoy.orchestrator.actions.applying.diff import read_result_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
 from codeconvoy.orchestrator.ui.board.pages.diff import (
@@ -17,16 +17,16 @@ from codeconvoy.orchestrator.ui.board.pages.diff import (
     recipient_of,
 )
 from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.orchestrator.views.job_result import (
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
+from codeconvoy.orchestrator.views.results.job_result import (
     PARTLY_UNDONE_NOTE,
     WHOLLY_UNDONE_NOTE,
     JobChanges,
     read_job_changes,
     writer_of,
 )
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.pull_status import has_merged
-from codeconvoy.orchestrator.views.undone import UndoneFiles, undone_files
+from codeconvoy.orchestrator.views.results.undone import UndoneFiles, undone_files
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.pull_request.record import PullRecord

@@ -10,15 +10,15 @@ from codeconvoy.orchestrator.ui.board.pages.change import read_diff
 from codeconvoy.orchestrator.ui.board.pages.diff import diff_section, recipient_of
 from codeconvoy.orchestrator.ui.board.pages.job_lanes import read_lane, read_view
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
-from codeconvoy.orchestrator.views.attention import is_rescued
-from codeconvoy.orchestrator.views.conflicts import awaits_resolution
-from codeconvoy.orchestrator.views.decisions import OpenDecision, judged_author
-from codeconvoy.orchestrator.views.drafts import patch_of
 from codeconvoy.orchestrator.views.history.conversations import turns_of
-from codeconvoy.orchestrator.views.left_work import may_have_draft
 from codeconvoy.orchestrator.views.lookup import continuations
+from codeconvoy.orchestrator.views.needs_person.attention import is_rescued
+from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision, judged_author
+from codeconvoy.orchestrator.views.results.left_work import may_have_draft
+from codeconvoy.orchestrator.views.tasks.drafts import patch_of
+from codeconvoy.orchestrator.views.tasks.versions import LoggedRun, runs_in, version_in, votes_by_version
 from codeconvoy.orchestrator.views.titles import task_title
-from codeconvoy.orchestrator.views.versions import LoggedRun, runs_in, version_in, votes_by_version
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus

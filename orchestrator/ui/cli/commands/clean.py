@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from rich.filesize import decimal
 
-from codeconvoy.orchestrator.actions.applied_branches import (
+from codeconvoy.orchestrator.actions.applying.applied_branches import (
     AppliedBranch,
     find_applied_branches,
     read_branch_jobs,

@@ -9,8 +9,8 @@ from typing import Annotated, Any, TypeVar
 
 import typer
 
-from codeconvoy.orchestrator.actions.resolutions import Choice
-from codeconvoy.orchestrator.actions.resolve import Resolved, resolve
+from codeconvoy.orchestrator.actions.by_hand.resolutions import Choice
+from codeconvoy.orchestrator.actions.by_hand.resolve import Resolved, resolve
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.wording import plain
@@ -25,7 +25,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     when,
     with_fleet,
 )
-from codeconvoy.orchestrator.views.conflict_sides import (
+from codeconvoy.orchestrator.views.needs_person.conflict_sides import (
     LoadedConflict,
     Side,
     deleted_by,
@@ -33,7 +33,7 @@ from codeconvoy.orchestrator.views.conflict_sides import (
     purpose_of,
     side_diffs,
 )
-from codeconvoy.orchestrator.views.conflicts import OpenConflict, find_conflict, open_conflicts
+from codeconvoy.orchestrator.views.needs_person.conflicts import OpenConflict, find_conflict, open_conflicts
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.merge.sides import Sides

@@ -4,14 +4,14 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.vote import approve_pilot, cast_vote
+from codeconvoy.orchestrator.actions.by_hand.vote import approve_pilot, cast_vote
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.arguments import TaskId
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
-from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.lookup import UNDECIDED, find_job_or_task, find_task
+from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot

@@ -24,10 +24,10 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
-from codeconvoy.orchestrator.views.as_json import goal_json, job_json
-from codeconvoy.orchestrator.views.cost import cents
-from codeconvoy.orchestrator.views.goals import GoalView, progress
-from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, read_job_views
+from codeconvoy.orchestrator.views.jobs.as_json import goal_json, job_json
+from codeconvoy.orchestrator.views.jobs.cost import cents
+from codeconvoy.orchestrator.views.jobs.goals import GoalView, progress
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -86,7 +86,7 @@ def jobs(
     labels = {parse_label(text) for text in label or ()}
 
     async def work(fleet: Fleet) -> None:
-        from codeconvoy.orchestrator.views.inbox import (
+        from codeconvoy.orchestrator.views.results.inbox import (
             by_job,
             goals_now,
             read_inboxes,

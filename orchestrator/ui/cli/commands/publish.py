@@ -5,7 +5,7 @@ from typing import cast
 
 import typer
 
-from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED
+from codeconvoy.orchestrator.actions.publishing.publish import NOT_PUBLISHED
 from codeconvoy.orchestrator.client.group_results import publish_named, publish_targets
 from codeconvoy.orchestrator.client.options import JobOptions
 from codeconvoy.orchestrator.fleet.fleet import Fleet

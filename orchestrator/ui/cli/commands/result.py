@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.apply import (
+from codeconvoy.orchestrator.actions.applying.apply import (
     Applied,
     ApplyOptions,
     PendingApply,
 )
-from codeconvoy.orchestrator.actions.apply_check import MergeRefused
-from codeconvoy.orchestrator.actions.apply_plan import describe_commits
-from codeconvoy.orchestrator.actions.apply_result import apply_together, prepare_wanted
-from codeconvoy.orchestrator.actions.diff import read_diff
-from codeconvoy.orchestrator.actions.record_applied import after_apply
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
+from codeconvoy.orchestrator.actions.applying.merge_check import MergeRefused
+from codeconvoy.orchestrator.actions.applying.plan import describe_commits
+from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
+from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_wanted
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.applied import offer_update, report_applied, terminal_options
@@ -37,7 +37,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.group_names import find_group
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
-from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.orchestrator.views.results.job_result import JobDiff
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.group_results import TargetDiff

@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
 from codeconvoy.orchestrator.ui.cli.watching import watch_job
-from codeconvoy.orchestrator.views.pull_status import status_with_ci
+from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
 
 
 def retry_job(

@@ -33,11 +33,11 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row, printable
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lines
-from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.inbox import BranchInbox, inbox_json, main_inbox, read_inboxes
-from codeconvoy.orchestrator.views.job_view import JobView, read_job_views
+from codeconvoy.orchestrator.views.jobs.as_json import job_json
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.owners import own_jobs
-from codeconvoy.orchestrator.views.user_branch import jobs_in_view
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, inbox_json, main_inbox, read_inboxes
+from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 
 ENDED_SHOWN = 5

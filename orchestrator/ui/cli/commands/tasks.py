@@ -28,11 +28,11 @@ from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_lines
 from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines, task_lines, unique_length
-from codeconvoy.orchestrator.views.as_json import task_json
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, follow_transcript, turns_of
-from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, read_job_views
+from codeconvoy.orchestrator.views.jobs.as_json import task_json
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_job, find_task
-from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
@@ -205,7 +205,7 @@ def _print_entry(entry: dict[str, Any], output: Output) -> None:
 
 
 def _show_diff(task: str | None, output: Output) -> None:
-    from codeconvoy.orchestrator.views.drafts import Patch, current_patch_of  # it loads libgit2
+    from codeconvoy.orchestrator.views.tasks.drafts import Patch, current_patch_of  # it loads libgit2
 
     async def work(fleet: Fleet) -> tuple[TaskState, Patch]:
         _, state = await find_task(fleet.jobs(), task)
@@ -233,7 +233,10 @@ def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> Non
     convoy task rescue 5f0c81
     ```
     """
-    from codeconvoy.orchestrator.actions.rescue import Rescued, rescue  # `convoy tasks` needs no merger
+    from codeconvoy.orchestrator.actions.by_hand.rescue import (  # `convoy tasks` needs no merger
+        Rescued,
+        rescue,
+    )
 
     async def work(fleet: Fleet) -> tuple[str, Rescued]:
         _, state = await find_task(fleet.jobs(), task, UNFINISHED)

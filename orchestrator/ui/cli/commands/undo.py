@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.apply import PendingApply, find_applied_work
-from codeconvoy.orchestrator.actions.record_applied import after_apply
+from codeconvoy.orchestrator.actions.applying.apply import PendingApply, find_applied_work
+from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
 from codeconvoy.orchestrator.client.steering import Undone
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain

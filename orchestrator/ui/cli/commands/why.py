@@ -22,10 +22,10 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.terminal.file_events import about
 from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
-from codeconvoy.orchestrator.views.cost import cost_of
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, change_at, locate
+from codeconvoy.orchestrator.views.jobs.cost import cost_of
 from codeconvoy.orchestrator.views.titles import describe_overlap, goal_of
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput

@@ -18,11 +18,11 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import title_line
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
-from codeconvoy.orchestrator.views.agent_phrases import without_mark
-from codeconvoy.orchestrator.views.goals import ResultState
-from codeconvoy.orchestrator.views.inbox import BranchInbox
-from codeconvoy.orchestrator.views.job_result import JobDiff
-from codeconvoy.orchestrator.views.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.job_result import JobDiff
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.findings import describe_findings
 

@@ -15,10 +15,10 @@ from codeconvoy.orchestrator.ui.cli.live.dialogs import FullScreenView, InputReq
 from codeconvoy.orchestrator.ui.cli.live.page import Page
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
-from codeconvoy.orchestrator.views.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.history.conversations import follow_transcript
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.timeline import Timeline
+from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from itertools import groupby
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain, short_line
-from codeconvoy.orchestrator.views.campaign import CampaignView
-from codeconvoy.orchestrator.views.cost import cents
+from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
+from codeconvoy.orchestrator.views.jobs.cost import cents
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.campaign_records import ACCEPTED_FILE
 from codeconvoy.schemas.findings import describe_findings

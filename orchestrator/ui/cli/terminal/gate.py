@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
-from codeconvoy.orchestrator.views.gate import NAMES_SHOWN, describe_elapsed, describe_run
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.gate import NAMES_SHOWN, describe_elapsed, describe_run
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.gate_records import FLAKY_CHECK

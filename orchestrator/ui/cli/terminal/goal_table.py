@@ -8,8 +8,8 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, fitted_distinctly, one_line
-from codeconvoy.orchestrator.views.cost import cents
-from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState
+from codeconvoy.orchestrator.views.jobs.cost import cents
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
 
 MARKS = {
     GoalState.NEEDS_YOU: ("?", "bold yellow"),

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
-from codeconvoy.orchestrator.views.group import GroupView, TargetRow
+from codeconvoy.orchestrator.views.groups.group import GroupView, TargetRow
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.group.life import WhoseTurn
 

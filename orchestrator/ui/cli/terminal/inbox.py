@@ -9,11 +9,11 @@ from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, named_row, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_question, requests_of
-from codeconvoy.orchestrator.views.cost import spending
-from codeconvoy.orchestrator.views.goals import ResultState
-from codeconvoy.orchestrator.views.inbox import BranchInbox
+from codeconvoy.orchestrator.views.jobs.cost import spending
+from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.tasks.waiting import job_delays
 from codeconvoy.orchestrator.views.titles import quoted_titles
-from codeconvoy.orchestrator.views.waiting import job_delays
 
 REVIEW_COMMAND = "convoy status --review"
 OTHERS_SHOWN = 5

@@ -10,12 +10,12 @@ from codeconvoy.orchestrator.ui.cli.terminal.goal_table import ID_CHARS
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_progress
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
-from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of, progress
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.pull_status import status_with_ci
-from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of, progress
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
+from codeconvoy.orchestrator.views.tasks.waiting import WaitCause, describe_activity, trouble_of
 from codeconvoy.orchestrator.views.titles import label_of, reason_of, short_goal, subject_of
-from codeconvoy.orchestrator.views.waiting import WaitCause, describe_activity, trouble_of
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState, TaskState, TaskStatus

@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from codeconvoy.orchestrator.fleet.wording import duration
-from codeconvoy.orchestrator.views.cost import cost_of
 from codeconvoy.orchestrator.views.history.conversations import ModelCall
+from codeconvoy.orchestrator.views.jobs.cost import cost_of
 
 HASH_CHARS = 12
 """The number of characters that are shown of a hash."""

@@ -10,9 +10,9 @@ from rich.text import Text
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
-from codeconvoy.orchestrator.views.conflicts import awaits_resolution
-from codeconvoy.orchestrator.views.decisions import OpenDecision
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.titles import short_goal, subject_of
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot

@@ -11,10 +11,10 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import describe_flaky, describe_red
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_lines, requests_of
-from codeconvoy.orchestrator.views.cost import spending
-from codeconvoy.orchestrator.views.goals import GoalState, GoalView, ResultState, progress
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.pull_status import asks_for_ci
+from codeconvoy.orchestrator.views.jobs.cost import spending
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState, progress
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.reasons import short_form

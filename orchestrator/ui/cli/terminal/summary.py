@@ -8,12 +8,12 @@ from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
-from codeconvoy.orchestrator.views.agent_phrases import without_mark
-from codeconvoy.orchestrator.views.cost import cost_line
 from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
-from codeconvoy.orchestrator.views.goals import GoalView, goals_of, progress
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.pull_status import has_merged
+from codeconvoy.orchestrator.views.jobs.cost import cost_line
+from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of, progress
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
+from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, reason_of, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
 from codeconvoy.schemas.events import Strategy

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain, short_line
 from codeconvoy.orchestrator.views.history.conversations import ModelCall
-from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.undone import shown_status
+from codeconvoy.orchestrator.views.results.undone import shown_status
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import TaskSpec
 

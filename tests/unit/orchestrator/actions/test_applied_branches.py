@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions.applied_branches import find_applied_branches, read_branch_jobs
+from codeconvoy.orchestrator.actions.applying.applied_branches import find_applied_branches, read_branch_jobs
 from codeconvoy.orchestrator.ui.cli.commands import clean
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.support.agents.shop_agent import FILES, ShopAgent

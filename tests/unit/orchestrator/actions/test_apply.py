@@ -12,8 +12,7 @@ import msgspec
 import pytest
 import typer
 
-from codeconvoy.orchestrator.actions import rescue
-from codeconvoy.orchestrator.actions.apply import (
+from codeconvoy.orchestrator.actions.applying.apply import (
     Applied,
     ApplyOptions,
     ApplyOutcome,
@@ -22,23 +21,24 @@ from codeconvoy.orchestrator.actions.apply import (
     prepare_apply,
     prepare_changes,
 )
-from codeconvoy.orchestrator.actions.apply_check import ApplyCheck
-from codeconvoy.orchestrator.actions.diff import read_diff
-from codeconvoy.orchestrator.actions.take_over import open_job
-from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck
+from codeconvoy.orchestrator.actions.by_hand import rescue
+from codeconvoy.orchestrator.actions.by_hand.take_over import open_job
+from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.ui.cli.commands import result
 from codeconvoy.orchestrator.ui.cli.commands.why import why_lines
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
-from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.goals import goals_of
 from codeconvoy.orchestrator.views.history.history import causes_of
-from codeconvoy.orchestrator.views.job_report import report_of
-from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_changes
-from codeconvoy.orchestrator.views.job_view import read_job_views
-from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
-from codeconvoy.orchestrator.views.undone import undone_files
+from codeconvoy.orchestrator.views.jobs.as_json import job_json
+from codeconvoy.orchestrator.views.jobs.goals import goals_of
+from codeconvoy.orchestrator.views.jobs.job_report import report_of
+from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
+from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
+from codeconvoy.orchestrator.views.results.job_result import JobDiff, read_job_changes
+from codeconvoy.orchestrator.views.results.undone import undone_files
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import CheckOutcome

@@ -9,9 +9,14 @@ import msgspec
 import pytest
 import typer
 
-from codeconvoy.orchestrator.actions.apply import ApplyOptions, ApplyOutcome, PendingApply, prepare_apply
-from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, MergeRefused
-from codeconvoy.orchestrator.actions.take_over import open_job
+from codeconvoy.orchestrator.actions.applying.apply import (
+    ApplyOptions,
+    ApplyOutcome,
+    PendingApply,
+    prepare_apply,
+)
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused
+from codeconvoy.orchestrator.actions.by_hand.take_over import open_job
 from codeconvoy.orchestrator.ui.cli import run_update
 from codeconvoy.orchestrator.ui.cli.commands import result
 from codeconvoy.schemas.errors import BadInput, Unavailable

@@ -7,8 +7,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions import rescue
-from codeconvoy.orchestrator.views import drafts
+from codeconvoy.orchestrator.actions.by_hand import rescue
+from codeconvoy.orchestrator.views.tasks import drafts
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.proposals import GIT_HEAD, LeftOut

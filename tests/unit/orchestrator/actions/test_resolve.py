@@ -11,20 +11,25 @@ import msgspec
 import pytest
 from prometheus_client import CollectorRegistry
 
-from codeconvoy.orchestrator.actions import resolve
-from codeconvoy.orchestrator.actions.resolutions import choose, take
+from codeconvoy.orchestrator.actions.by_hand import resolve
+from codeconvoy.orchestrator.actions.by_hand.resolutions import choose, take
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.ui.cli.commands.conflicts import files_of
-from codeconvoy.orchestrator.views import conflicts
-from codeconvoy.orchestrator.views.conflict_sides import (
+from codeconvoy.orchestrator.views.needs_person import conflicts
+from codeconvoy.orchestrator.views.needs_person.conflict_sides import (
     LoadedConflict,
     checked_merge,
     deleted_by,
     load_conflict,
     purpose_of,
 )
-from codeconvoy.orchestrator.views.conflicts import OpenConflict, conflict_of, find_conflict, open_conflicts
+from codeconvoy.orchestrator.views.needs_person.conflicts import (
+    OpenConflict,
+    conflict_of,
+    find_conflict,
+    open_conflicts,
+)
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Strategy

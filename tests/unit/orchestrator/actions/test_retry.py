@@ -7,12 +7,12 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
+from codeconvoy.orchestrator.actions.continuing.update import plan_update
 from codeconvoy.orchestrator.actions.submit import _as_json
-from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.orchestrator.service.submissions import read_job
 from codeconvoy.orchestrator.views.lookup import latest_retry
-from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
+from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
 from codeconvoy.schemas.budget import NANO, Amounts, Ledger
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, Stage

@@ -9,19 +9,19 @@ from unittest.mock import AsyncMock, patch
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions import retry as retrying
 from codeconvoy.orchestrator.actions.cancel import cancel_task
-from codeconvoy.orchestrator.actions.retry import retry_task
-from codeconvoy.orchestrator.actions.tell import add_rule
+from codeconvoy.orchestrator.actions.continuing import retry as retrying
+from codeconvoy.orchestrator.actions.continuing.retry import retry_task
+from codeconvoy.orchestrator.actions.continuing.tell import add_rule
 from codeconvoy.orchestrator.client import steering as steering_module
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.job_file.loading import check, roles_asked, spec_of_goals
 from codeconvoy.orchestrator.job_file.task_commands import read_command
-from codeconvoy.orchestrator.views.goals import goals_of
-from codeconvoy.orchestrator.views.job_result import read_job_diff
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.goals import goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.results.job_result import read_job_diff
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus

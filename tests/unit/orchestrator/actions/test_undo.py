@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState

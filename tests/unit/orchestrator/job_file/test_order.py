@@ -2,7 +2,7 @@
 
 import asyncio
 
-from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
 from codeconvoy.orchestrator.admin.audit.report import Check
 from codeconvoy.schemas.errors import AgentError

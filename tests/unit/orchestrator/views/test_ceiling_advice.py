@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows
-from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.budget import Amounts, Ceilings
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import Origin

@@ -1,9 +1,9 @@
 """Each goal has one state and one reason, whatever tasks work for it."""
 
-from codeconvoy.orchestrator.views.agent_phrases import describe_answer, describe_step
-from codeconvoy.orchestrator.views.goals import GoalState, goals_of
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.timeline import Timeline
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, describe_step
+from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import RoundAnswered

@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.ui.cli.notifications import follow_detached
-from codeconvoy.orchestrator.views.group import view_group, with_delays
-from codeconvoy.orchestrator.views.pull_status import read_group_pulls
+from codeconvoy.orchestrator.views.groups.group import view_group, with_delays
+from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
 from codeconvoy.schemas.group.life import needs_command, plan_group
 from codeconvoy.schemas.group.record import JobGroup, member_of
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus

@@ -7,21 +7,21 @@ from unittest.mock import Mock
 
 import pytest
 
-from codeconvoy.orchestrator.actions import retry as retrying
-from codeconvoy.orchestrator.actions.retry import plan_retry, retry_task
+from codeconvoy.orchestrator.actions.continuing import retry as retrying
+from codeconvoy.orchestrator.actions.continuing.retry import plan_retry, retry_task
+from codeconvoy.orchestrator.actions.continuing.tell import tell
+from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.actions.submit import write_submission
-from codeconvoy.orchestrator.actions.tell import tell
-from codeconvoy.orchestrator.actions.undo import undo
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
-from codeconvoy.orchestrator.views.inbox import BranchInbox, read_inbox, read_inboxes
-from codeconvoy.orchestrator.views.job_report import report_of
-from codeconvoy.orchestrator.views.job_result import read_job_changes
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_report import report_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
-from codeconvoy.orchestrator.views.whole_result import read_whole_result
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox, read_inboxes
+from codeconvoy.orchestrator.views.results.job_result import read_job_changes
+from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec

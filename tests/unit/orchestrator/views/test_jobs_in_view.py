@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from codeconvoy.orchestrator.views.user_branch import jobs_in_view
+from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec

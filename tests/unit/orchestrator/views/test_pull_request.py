@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.views.goals import goals_of
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
+from codeconvoy.orchestrator.views.jobs.goals import goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.findings import CheckFinding, FindingKind

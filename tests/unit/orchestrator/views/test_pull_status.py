@@ -7,7 +7,6 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
-from codeconvoy.orchestrator.actions.pull_requests import poller
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.service.pull_metrics import PullMetrics
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
@@ -18,10 +17,11 @@ from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
-from codeconvoy.orchestrator.views.group import awaits_ci, view_group
-from codeconvoy.orchestrator.views.inbox import read_inbox
-from codeconvoy.orchestrator.views.job_report import report_of
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.upkeep.pull_requests import poller
+from codeconvoy.orchestrator.views.groups.group import awaits_ci, view_group
+from codeconvoy.orchestrator.views.jobs.job_report import report_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull
 from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.state_parts.features import PullNotes

@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.views.timeline import Timeline
-from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET
+from codeconvoy.orchestrator.views.tasks.timeline import Timeline
+from codeconvoy.orchestrator.views.tasks.waiting import NO_WORKER_YET
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.events import Strategy, Usage

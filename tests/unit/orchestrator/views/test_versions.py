@@ -2,9 +2,9 @@
 
 from types import SimpleNamespace
 
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.timeline import Timeline
-from codeconvoy.orchestrator.views.versions import runs_in, version_in, votes_by_version
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.tasks.timeline import Timeline
+from codeconvoy.orchestrator.views.tasks.versions import runs_in, version_in, votes_by_version
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job_facts import MessageSent
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, TaskSpec

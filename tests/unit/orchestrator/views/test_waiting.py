@@ -2,9 +2,9 @@
 
 import pytest
 
-from codeconvoy.orchestrator.views.gate import with_usual_time
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.waiting import (
+from codeconvoy.orchestrator.views.jobs.gate import with_usual_time
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.tasks.waiting import (
     NO_WORKER_YET,
     Observations,
     WaitCause,
@@ -106,5 +106,5 @@ def test_the_first_run_of_a_gate_has_its_usual_time_from_the_preflight(
     monkeypatch, measured, has_passed, usual
 ):
     preflight = Checked(passed=has_passed, executed=True, exit_code=0, scratch_seconds=72)
-    monkeypatch.setattr("codeconvoy.orchestrator.views.gate.preflight_of", lambda job: preflight)
+    monkeypatch.setattr("codeconvoy.orchestrator.views.jobs.gate.preflight_of", lambda job: preflight)
     assert with_usual_time(GateState(usual_seconds=measured), JobState(job_id="j")).usual_seconds == usual

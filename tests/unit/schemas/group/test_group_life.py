@@ -6,10 +6,10 @@ from contextlib import nullcontext
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.groups.advancing import advance_group
 from codeconvoy.orchestrator.client.group_repeat import RepeatedCommand
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
-from codeconvoy.orchestrator.views.group import view_group
+from codeconvoy.orchestrator.upkeep.groups.advancing import advance_group
+from codeconvoy.orchestrator.views.groups.group import view_group
 from codeconvoy.schemas.commands import CancelCommand, action_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import as_wanted, check_difference, describe_difference, options_of

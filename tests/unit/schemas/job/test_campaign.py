@@ -6,11 +6,11 @@ from itertools import pairwise
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions.leftovers import Leftovers
-from codeconvoy.orchestrator.views.campaign import Forecast, campaign_of
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.left_work import job_commands
-from codeconvoy.orchestrator.views.pull_request import WorkspaceReport
+from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
+from codeconvoy.orchestrator.views.jobs.campaign import Forecast, campaign_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
+from codeconvoy.orchestrator.views.results.left_work import job_commands
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.campaign_records import ACCEPTED_FILE, Finder, Quota
 from codeconvoy.schemas.events import Strategy, Usage

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES
-from codeconvoy.orchestrator.views.campaign import campaign_of
+from codeconvoy.orchestrator.views.jobs.campaign import campaign_of
 from codeconvoy.schemas.job.campaign.accepted import accepting_line, split_accepted
 from codeconvoy.schemas.job.campaign.tasks import MAX_KEYS
 from codeconvoy.schemas.job_facts import Heartbeat, JobStatus

@@ -3,7 +3,7 @@
 import pytest
 from typing_extensions import override
 
-from codeconvoy.orchestrator.actions.leftovers import Leftovers
+from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.job.state import TaskState, TaskStatus

@@ -2,9 +2,9 @@
 
 import pytest
 
-from codeconvoy.orchestrator.actions.leftovers import Leftovers
+from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_decision
-from codeconvoy.orchestrator.views.decisions import open_decisions
+from codeconvoy.orchestrator.views.needs_person.decisions import open_decisions
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.reviews.earlier_votes import MAX_EARLIER_VOTES
 from codeconvoy.schemas.job.steering.follow_up import follow_up

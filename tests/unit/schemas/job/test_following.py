@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.views.goals import goals_of
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.result_goals import follow_goals
+from codeconvoy.orchestrator.views.jobs.goals import goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.result_goals import follow_goals
+from codeconvoy.orchestrator.views.tasks.waiting import Observations, awaited_roles, standstill
 from codeconvoy.orchestrator.views.titles import reason_of
-from codeconvoy.orchestrator.views.waiting import Observations, awaited_roles, standstill
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.events import Strategy

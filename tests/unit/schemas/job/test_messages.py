@@ -5,7 +5,7 @@ from itertools import count
 import pytest
 from typing_extensions import override
 
-from codeconvoy.orchestrator.actions.tell import plan_follow_up
+from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.job_file.task_commands import read_command
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from codeconvoy.orchestrator.actions.leftovers import Leftovers
+from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
 from codeconvoy.schemas.job.scheduling.need_answers import MAX_ANSWERS_BYTES
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job.state import TaskStatus

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from codeconvoy.orchestrator.views.waiting import WaitCause, wait_of
+from codeconvoy.orchestrator.views.tasks.waiting import WaitCause, wait_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.job.state import TaskStatus

@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import notices
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import HumanSpec, TaskSpec
 from codeconvoy.schemas.results import Checked

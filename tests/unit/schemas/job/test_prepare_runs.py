@@ -1,7 +1,7 @@
 """A job shows when and why `prepare` runs."""
 
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import notices
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.job.life_cycle.prepare_runs import KEPT_RUNS
 from codeconvoy.schemas.job_facts import TaskDelayed
 from codeconvoy.schemas.job_spec import TaskSpec

@@ -1,6 +1,6 @@
 """What belongs to which unit of a job, and what is taken back if one of them is rejected."""
 
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskKind, TaskSpec

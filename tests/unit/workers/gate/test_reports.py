@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from codeconvoy.orchestrator.views.versions import runs_in
+from codeconvoy.orchestrator.views.tasks.versions import runs_in
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id

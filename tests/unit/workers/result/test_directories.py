@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from codeconvoy.orchestrator.actions.apply_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.actions.submit import preview
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import Settings

@@ -2,14 +2,14 @@
 
 import pytest
 
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.cancel import cancel
-from codeconvoy.orchestrator.actions.diff import read_diff
 from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree
-from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
-from codeconvoy.orchestrator.views.inbox import read_inbox
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import AgentError, BadInput
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository

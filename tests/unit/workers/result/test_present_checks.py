@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.other_checks import with_present_checks
+from codeconvoy.orchestrator.actions.continuing.other_checks import with_present_checks
+from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
+from codeconvoy.orchestrator.actions.continuing.update import plan_update
 from codeconvoy.orchestrator.actions.submit import submit
-from codeconvoy.orchestrator.actions.successor import plan_successor
-from codeconvoy.orchestrator.actions.update import plan_update
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings, PullRequestSpec
 from tests.support.fakes.host_sandbox import run_checks_on_host

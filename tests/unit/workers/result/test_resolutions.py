@@ -4,11 +4,11 @@ import subprocess
 
 import pytest
 
-from codeconvoy.orchestrator.actions.resolve import resolve as resolve_conflict
+from codeconvoy.orchestrator.actions.by_hand.resolve import resolve as resolve_conflict
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
-from codeconvoy.orchestrator.views.conflict_sides import load_conflict
-from codeconvoy.orchestrator.views.conflicts import open_conflicts
-from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.views.needs_person.conflict_sides import load_conflict
+from codeconvoy.orchestrator.views.needs_person.conflicts import open_conflicts
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.result.resolved_lines import TextEdit, share_of
 from tests.support.fakes.host_sandbox import run_checks_on_host

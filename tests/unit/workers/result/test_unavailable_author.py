@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.orchestrator.actions.update import update
+from codeconvoy.orchestrator.actions.continuing.update import update
 from codeconvoy.orchestrator.hosting.local.author_needs import settle_authors
 from codeconvoy.orchestrator.hosting.local.reservations import FleetRequest
 from codeconvoy.schemas.errors import BadInput

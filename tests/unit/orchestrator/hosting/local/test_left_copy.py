@@ -5,15 +5,15 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.diff import read_diff
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.fleet import projection_copy
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local import fingerprints
 from codeconvoy.orchestrator.hosting.local.data_directory import COPY, locked_data
 from codeconvoy.orchestrator.hosting.local.left_copy import CopyWriter
 from codeconvoy.orchestrator.ui.cli import common
-from codeconvoy.orchestrator.views.drafts import read_draft_diff
-from codeconvoy.orchestrator.views.inbox import inbox_json, read_inbox
+from codeconvoy.orchestrator.views.results.inbox import inbox_json, read_inbox
+from codeconvoy.orchestrator.views.tasks.drafts import read_draft_diff
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.workers.runtime.bus.forgotten import ForgetMark
 from codeconvoy.workers.runtime.bus.protocol import Outgoing

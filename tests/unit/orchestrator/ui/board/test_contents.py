@@ -6,7 +6,7 @@ from codeconvoy.orchestrator.ui.board.diffs import MAX_FILE_LINES, MAX_PAGE_LINE
 from codeconvoy.orchestrator.ui.board.display_text import displayed, redacted_lines
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content
-from codeconvoy.orchestrator.views.conflict_sides import LoadedConflict
+from codeconvoy.orchestrator.views.needs_person.conflict_sides import LoadedConflict
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.merge.object_store import file_entry
 from codeconvoy.workers.merge.sides import Sides

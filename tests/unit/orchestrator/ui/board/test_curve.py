@@ -4,7 +4,7 @@ import pytest
 
 from codeconvoy.orchestrator.ui.board.axis import TimeAxis
 from codeconvoy.orchestrator.ui.board.curve import curve_of
-from codeconvoy.orchestrator.views.campaign import CampaignView, Forecast
+from codeconvoy.orchestrator.views.jobs.campaign import CampaignView, Forecast
 from codeconvoy.schemas.job.state_parts.campaign_progress import CountPoint, Pilot
 
 PAST = TimeAxis(0, 10_000)

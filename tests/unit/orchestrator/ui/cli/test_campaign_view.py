@@ -6,8 +6,8 @@ from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
-from codeconvoy.orchestrator.views.goals import goals_of
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.goals import goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget

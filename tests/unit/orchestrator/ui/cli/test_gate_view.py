@@ -1,8 +1,8 @@
 """What users see of a gate."""
 
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes, gate_lines, gate_summary
-from codeconvoy.orchestrator.views.gate import queue_places
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.gate import queue_places
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.tasks import EditWork

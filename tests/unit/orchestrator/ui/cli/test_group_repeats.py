@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.client import groups
-from codeconvoy.orchestrator.views.group import view_group
+from codeconvoy.orchestrator.views.groups.group import view_group
 from codeconvoy.schemas.group.record import JobGroup, member_of
 from codeconvoy.schemas.job_facts import GroupChanged, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec

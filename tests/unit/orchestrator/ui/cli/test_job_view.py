@@ -12,12 +12,12 @@ from codeconvoy.orchestrator.ui.cli.terminal.job_events import verbose_events
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
-from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.cost import spending
-from codeconvoy.orchestrator.views.job_report import report_of
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.as_json import job_json
+from codeconvoy.orchestrator.views.jobs.cost import spending
+from codeconvoy.orchestrator.views.jobs.job_report import report_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.tasks.waiting import Observations, awaited_roles
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
-from codeconvoy.orchestrator.views.waiting import Observations, awaited_roles
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState, TaskStatus

@@ -11,7 +11,7 @@ from prompt_toolkit.output import DummyOutput
 from rich.console import Console
 from rich.text import Text
 
-from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
 from codeconvoy.orchestrator.fleet.wording import Routine
 from codeconvoy.orchestrator.ui.cli.common import wrapped

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.ui.cli import notifications
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier, notifications_of, run_command
-from codeconvoy.orchestrator.views.left_work import job_commands
+from codeconvoy.orchestrator.views.results.left_work import job_commands
 from codeconvoy.schemas.budget import Amounts, Ceilings
 from codeconvoy.schemas.job.state import JobState, Tally, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import Closing

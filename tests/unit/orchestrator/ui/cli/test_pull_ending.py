@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from codeconvoy.orchestrator.ui.cli import pull_ending
-from codeconvoy.orchestrator.views.group import TargetRow
+from codeconvoy.orchestrator.views.groups.group import TargetRow
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.pull_records import PullRequestState, ReviewState
 from tests.support.worlds.pull_world import PullWorld

@@ -15,10 +15,10 @@ from codeconvoy.orchestrator.ui.cli.common import print_table
 from codeconvoy.orchestrator.ui.cli.live.keys import application
 from codeconvoy.orchestrator.ui.cli.live.review import Review
 from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary
-from codeconvoy.orchestrator.views.inbox import BranchInbox
-from codeconvoy.orchestrator.views.job_result import JobDiff
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.result_goals import follow_goals
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.job_result import JobDiff
+from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus

@@ -16,9 +16,9 @@ from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
-from codeconvoy.orchestrator.views.goals import goals_of
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.waiting import Observations
+from codeconvoy.orchestrator.views.jobs.goals import goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.tasks.waiting import Observations
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job_facts import CancelRequested, StopRequested

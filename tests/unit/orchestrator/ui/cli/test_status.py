@@ -9,10 +9,10 @@ import pytest
 from codeconvoy.orchestrator.ui.cli.commands import jobs, status, tasks
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, title_line
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
-from codeconvoy.orchestrator.views.inbox import BranchInbox, goals_now
-from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.result_goals import follow_goals
-from codeconvoy.orchestrator.views.waiting import Observations, normal_wait
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
+from codeconvoy.orchestrator.views.results.result_goals import follow_goals
+from codeconvoy.orchestrator.views.tasks.waiting import Observations, normal_wait
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus, WorkPaused

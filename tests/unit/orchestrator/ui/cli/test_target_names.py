@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.client import group_results
 from codeconvoy.orchestrator.client.target_lists import list_targets
 from codeconvoy.orchestrator.ui.cli import make_app
 from codeconvoy.orchestrator.ui.cli.commands import publish, result
-from codeconvoy.orchestrator.views.group import TargetRow
+from codeconvoy.orchestrator.views.groups.group import TargetRow
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.record import GroupMember, JobGroup

@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
-from codeconvoy.orchestrator.views.decisions import OpenDecision
-from codeconvoy.orchestrator.views.drafts import DraftDiff
-from codeconvoy.orchestrator.views.goals import GoalState
-from codeconvoy.orchestrator.views.job_report import GoalReport, OpenQuestion, report_of
-from codeconvoy.orchestrator.views.job_result import JobDiff
-from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.goals import GoalState
+from codeconvoy.orchestrator.views.jobs.job_report import GoalReport, OpenQuestion, report_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
+from codeconvoy.orchestrator.views.results.job_result import JobDiff
+from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.votes import Ballot
 

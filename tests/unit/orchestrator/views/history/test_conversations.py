@@ -14,11 +14,11 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.cli.commands.why import why_lines
 from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
-from codeconvoy.orchestrator.views.as_json import task_json
-from codeconvoy.orchestrator.views.cost import cost_of
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
+from codeconvoy.orchestrator.views.jobs.as_json import task_json
+from codeconvoy.orchestrator.views.jobs.cost import cost_of
 from codeconvoy.orchestrator.views.lookup import find_task, task_in
-from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, reply_key
 from codeconvoy.workers.llm.provider import Message, Origin

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.views import user_branch
-from codeconvoy.orchestrator.views.inbox import read_inbox
+from codeconvoy.orchestrator.views.results import user_branch
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.proposals import WorkspaceAdopted, WorkspaceOpened
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.views.inbox import read_inbox
 from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.steering.conversations import with_message

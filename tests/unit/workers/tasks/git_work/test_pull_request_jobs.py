@@ -9,13 +9,13 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions.pull_requests.ending import PullEnding
+from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
+from codeconvoy.orchestrator.actions.continuing.update import plan_update
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
-from codeconvoy.orchestrator.actions.pull_requests.fleet_work import FleetPullWork
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
-from codeconvoy.orchestrator.actions.pull_requests.polls import HostPolls
-from codeconvoy.orchestrator.actions.tell import plan_follow_up
-from codeconvoy.orchestrator.actions.update import plan_update
+from codeconvoy.orchestrator.upkeep.pull_requests.ending import PullEnding
+from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
+from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import AgentError, BadInput, Outage
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, PullReported

@@ -2,11 +2,11 @@
 
 import pytest
 
-from codeconvoy.orchestrator.actions.apply import find_apply_target, prepare_apply
-from codeconvoy.orchestrator.actions.retry import plan_retry
-from codeconvoy.orchestrator.actions.tell import plan_follow_up, tell
-from codeconvoy.orchestrator.views.inbox import read_inbox, read_inbox_of
-from codeconvoy.orchestrator.views.job_result import read_job_changes
+from codeconvoy.orchestrator.actions.applying.apply import find_apply_target, prepare_apply
+from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
+from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up, tell
+from codeconvoy.orchestrator.views.results.inbox import read_inbox, read_inbox_of
+from codeconvoy.orchestrator.views.results.job_result import read_job_changes
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.result.identity import RepositoryIdentity

@@ -1,0 +1,267 @@
+"""Runs the checks that the verdict on a merge needs, on this machine, and words that verdict."""
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pygit2
+
+from codeconvoy.orchestrator.actions.applying.branch_checks import (
+    BranchCheck,
+    check_of_folder,
+    checks_of_jobs,
+    file_in,
+    unchecked_folders,
+    written_check,
+    written_folders,
+)
+from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, FILE_NAME
+from codeconvoy.orchestrator.actions.project.merging import MergeTarget
+from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.results.job_result import JobChanges
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.results import Effect
+from codeconvoy.workers.git.picks import scratch_commit
+from codeconvoy.workers.git.renamed_folders import present_folder
+from codeconvoy.workers.git.trees import has_folder
+from codeconvoy.workers.operating_system import require_linux
+from codeconvoy.workers.result.passes import has_ever_passed, passed_commits
+from codeconvoy.workers.sandbox.command_log import CommandLog
+
+if TYPE_CHECKING:
+    from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+    from codeconvoy.workers.result.verdict import ResultVerdict
+
+CheckCommit = Callable[[JobSpec, Path, str], "CommandOutcome"]
+"""Runs the check of a job on a commit of a repository. Raises `Unavailable` if it can't run."""
+
+_SKIP = "To merge it unchecked: convoy apply --no-check"
+_NOT_STARTED = (126, 127)
+"""The exit statuses of a shell that can't execute or find a program."""
+
+
+class MergeRefused(BadInput):
+    """A result conflicts with the user's branch, or fails the check with it. An update can repair that."""
+
+    def __init__(self, job_id: str, reason: str, bypass: str) -> None:
+        update = f"convoy update {job_id[:SHORT_ID]}"
+        super().__init__(
+            "result", reason, f"Nothing was changed. Run `{update}`, and apply it again. {bypass}"
+        )
+        self.job_id = job_id
+        self.bypass = bypass
+        """A sentence on how to merge the result despite the refusal."""
+
+
+class _Broken(Exception):
+    """A merge breaks a check. The remedy depends on whose check it is."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Merge:
+    """A merge that is not yet on the user's branch."""
+
+    target: MergeTarget
+    commit: str
+    """A commit with the merged files."""
+    what: str
+    """The name of the merged work in messages."""
+
+    @property
+    def tree(self) -> pygit2.Tree:
+        return self.target.repo[self.commit].peel(pygit2.Tree)
+
+
+def check_here(
+    settings: Settings, log: CommandLog, spec: JobSpec, root: Path, commit: str
+) -> "CommandOutcome":
+    """Run a check in the sandbox of this machine."""
+    require_linux("check")
+    # These are slow to import, and need Linux.
+    from codeconvoy.orchestrator.actions.project.commit_check import check_commit
+    from codeconvoy.workers.checks.runs.outcome import Prerequisite
+    from codeconvoy.workers.result.verdict import cause_of
+
+    outcome = check_commit(settings, log, spec, root, commit)
+    if outcome.failed_prerequisite not in (None, Prerequisite.PREPARE):  # the files may break only that one
+        raise Unavailable("check", cause_of(outcome), outcome.remedy or "Try it in `convoy shell`")
+    return outcome
+
+
+def _check_quietly(spec: JobSpec, root: Path, commit: str) -> "CommandOutcome":
+    return check_here(load_settings(), CommandLog(), spec, root, commit)
+
+
+@dataclass(frozen=True, slots=True)
+class ApplyCheck:
+    """Checks the files that the user's branch would have after a merge."""
+
+    run: CheckCommit = _check_quietly
+    on_note: Callable[[str], None] = lambda note: None
+    """Called with a note for the user before each run of the check."""
+    earlier: Sequence[JobChanges] = ()
+    """The parts of the result that the same command has merged before. Their checks must still pass."""
+
+    def judge(self, changes: JobChanges, target: MergeTarget, tree: pygit2.Oid, what: str) -> Sequence[str]:
+        """Return a sentence on each verdict; none if there is no check, or the tree has passed it before.
+
+        Raises:
+            MergeRefused: the tree breaks a check of the result's own jobs.
+            BadInput: it breaks another check, the branch's own failure hides whether it does, or a
+                convoy.toml is invalid.
+            Unavailable: a check can't run.
+        """
+        merge = _Merge(target, scratch_commit(target.repo, tree, [target.head]), what)
+        notes: list[str] = []
+        judged: list[BranchCheck] = []
+        for part in (changes, *self.earlier):
+            for check in checks_of_jobs(part, target):
+                if check.is_among(judged):
+                    continue
+                judged.append(check)
+                try:
+                    notes += self._judge_by(check, merge)
+                except _Broken as broken:
+                    if part is changes:
+                        raise _own_refusal(changes, check, str(broken)) from broken
+                    raise _foreign_refusal(f"job {part.latest.job_id[:SHORT_ID]}", str(broken)) from broken
+        return (*notes, *self._judge_folders(judged, merge))
+
+    def _judge_folders(self, judged: list[BranchCheck], merge: _Merge) -> Sequence[str]:
+        """Judge by each further convoy.toml, and add its check to `judged`.
+
+        One that gives no verdict is reported last, so that the user knows what `--no-check` would skip.
+        """
+        checked = (check.spec.directory for check in judged if not check.is_borrowed)
+        steps = [
+            *((self._judge_existing, folder) for folder in unchecked_folders(merge.target, checked)),
+            *((self._judge_written, folder) for folder in written_folders(merge.target, merge.commit)),
+        ]
+        notes: list[str] = []
+        unjudged: dict[str, BadInput | Unavailable] = {}
+        for judge, folder in steps:
+            try:
+                notes += judge(folder, judged, merge)
+            except _Broken as broken:
+                raise _foreign_refusal(file_in(folder), str(broken)) from broken
+            except (BadInput, Unavailable) as error:
+                unjudged[file_in(folder)] = error
+        if unjudged:
+            raise _refusal_without_verdict(unjudged)
+        return notes
+
+    def _judge_existing(self, folder: str, judged: list[BranchCheck], merge: _Merge) -> Sequence[str]:
+        target = merge.target
+        present = present_folder(target.repo, folder, merge.commit, target.head)
+        if present and not has_folder(merge.tree, present):
+            return (f"The check of {file_in(folder)} has not run, since the merge removes that folder",)
+        if (check := check_of_folder(target, folder)) is None or check.is_among(judged):
+            return ()
+        moved = replace(check, merged_directory=present)
+        judged.append(moved)
+        return self._judge_by(moved, merge)
+
+    def _judge_written(self, folder: str, judged: list[BranchCheck], merge: _Merge) -> Sequence[str]:
+        """Require a new check to pass. The branch does not have it yet, so no earlier failure excuses it."""
+        from codeconvoy.workers.result.verdict import cause_of  # This is slow to import.
+
+        if (check := written_check(merge.target, merge.commit, folder)) is None or check.is_among(judged):
+            return ()
+        self.on_note(check.note(f"Running the check that {merge.what} would write to {FILE_NAME}…"))
+        outcome = self._run(check, merge.target, merge.commit)
+        if not outcome.has_passed:
+            raise _Broken(check.reason(f"{merge.what} would bring a check that fails: {cause_of(outcome)}"))
+        return (check.note("The new check has passed on exactly these files"),)
+
+    def _judge_by(self, check: BranchCheck, merge: _Merge) -> Sequence[str]:
+        target = merge.target
+        what = merge.what
+        repo = target.repo
+        spec = check.spec
+        view = check.work.workspace if check.work else None
+        passed = passed_commits(view, check.work.jobs if check.work else (), spec)
+        if any(repo[one].peel(pygit2.Tree) == merge.tree for one in (target.head, *passed) if one in repo):
+            return ()
+        has_passed = bool(passed) or (view is not None and has_ever_passed(view))
+        verdict = self._reach_verdict(check, merge, has_passed=has_passed)
+        if (control := verdict.control) is None:
+            return (check.note("The check has passed on exactly these files"),)
+        branch = target.branch or "HEAD"
+        if verdict.effect is Effect.WORSE:
+            how_much = "the check" if control.has_passed else "more of the check"
+            raise _Broken(check.reason(f"{what} would make {branch} fail {how_much}: {verdict.cause}"))
+        has_run = not (control.failed_prerequisite or control.timed_out or control.exit_code in _NOT_STARTED)
+        # A job whose check has never passed may be meant to make it run, step by step.
+        is_excused = not has_passed and (has_run or check.work is not None)
+        if verdict.effect is Effect.NO_WORSE or is_excused:
+            return (check.note(f"{branch} failed the check by itself, and still does: {verdict.cause}"),)
+        if not has_run:
+            reason = check.reason(f"it can't run on {branch}, even without {what}: {verdict.cause}")
+            raise Unavailable("check", reason, f"Nothing was changed. Try it in `convoy shell`. {_SKIP}")
+        reason = check.reason(
+            f"{branch} fails it by itself, which hides what {what} would break: {verdict.cause}"
+        )
+        hint = "" if spec.check_report else f", or set check_report in {FILE_NAME} to compare single tests"
+        raise BadInput("check", reason, f"Nothing was changed. Make {branch} pass first{hint}. {_SKIP}")
+
+    def _reach_verdict(self, check: BranchCheck, merge: _Merge, *, has_passed: bool) -> "ResultVerdict":
+        # These are slow to import.
+        from codeconvoy.workers.checks.blame import Blame
+        from codeconvoy.workers.result.verdict import ResultRun, judge_result
+
+        target = merge.target
+        deltas = target.repo.diff(target.head, merge.commit).deltas
+        deleted = [os.fsdecode(delta.old_file.raw_path) for delta in deltas if delta.status_char() == "D"]
+        runs: list[ResultRun] = []
+        while isinstance(verdict := judge_result(runs, deleted, has_passed=has_passed), Blame):
+            has_result = verdict is Blame.RUN_WITH
+            failed = "It fails. " if runs and not runs[-1].outcome.has_passed else ""
+            again = " again" if any(run.has_result == has_result for run in runs) else ""
+            files = f"with {merge.what}" if has_result else "as it is"
+            self.on_note(
+                check.note(f"{failed}Running the check{again} on {target.branch or 'HEAD'} {files}…")
+            )
+            runs.append(
+                ResultRun(self._run(check, target, merge.commit if has_result else target.head), has_result)
+            )
+        return verdict
+
+    def _run(self, check: BranchCheck, target: MergeTarget, commit: str) -> "CommandOutcome":
+        spec = check.spec if commit == target.head else check.merged_spec
+        try:
+            return self.run(spec, target.root, commit)
+        except Unavailable as error:
+            remedy = f"Nothing was changed. {error.remedy.rstrip('.')}. {_SKIP}"
+            raise Unavailable(error.service, check.reason(error.reason), remedy) from error
+
+
+def _refusal_without_verdict(unjudged: Mapping[str, BadInput | Unavailable]) -> BadInput | Unavailable:
+    """Return the first file's error, and name all files whose checks can't run."""
+    error = next(iter(unjudged.values()))
+    extent = f"There is no verdict for {', '.join(unjudged)}; the merge breaks no other check"
+    if isinstance(error, Unavailable):
+        return Unavailable(error.service, error.reason, f"{extent}. {error.remedy}")
+    return BadInput(error.field, error.reason, f"{extent}. Nothing was changed. Correct that file. {_SKIP}")
+
+
+def _foreign_refusal(owner: str, reason: str) -> BadInput:
+    """Advise a follow-up, since an update runs only the checks of the result's own jobs."""
+    advice = (
+        f"That check belongs to {owner}, so the agents have not seen this failure. "
+        'Describe it in `convoy tell GOAL "…"`, or in a new goal'
+    )
+    return BadInput("check", reason, f"Nothing was changed. {advice}. {_SKIP}")
+
+
+def _own_refusal(changes: JobChanges, check: BranchCheck, reason: str) -> BadInput:
+    """Advise an update, unless that would not see the failure: a pull request follows its base."""
+    spec = check.spec
+    job = (check.work or changes).latest
+    if spec.pull_request and any(getattr(spec, name) != getattr(job.spec, name) for name in CHECK_SETTINGS):
+        advice = f"Its pull request has another {FILE_NAME}. Push or pull that, and run `convoy update`"
+        return BadInput("result", reason, f"Nothing was changed. {advice}. {_SKIP}")
+    return MergeRefused(changes.latest.job_id, reason, _SKIP)

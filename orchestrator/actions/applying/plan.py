@@ -1,0 +1,232 @@
+"""Asks git what the result of a job would change in a branch. `diff` shows that, and `apply` does it."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+import pygit2
+
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.views.results.job_result import NAMED, JobChanges
+from codeconvoy.orchestrator.views.titles import short_goal
+from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.workers.git import trailers
+from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.git.merged import touched_paths
+from codeconvoy.workers.git.trees import changed_paths, entry_at
+from codeconvoy.workers.result.comparison import change_of, compare_result, merge_base_without
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.undoes import is_undo
+
+
+@dataclass(frozen=True, slots=True)
+class ApplyPlan:
+    """The work that a branch lacks of a job's result. Lists of commits begin with the oldest."""
+
+    commit: str
+    """The commit that holds the result."""
+    base: str | None
+    """The merge base that excludes the unwanted commits; None if a plain merge is right."""
+    new: Sequence[pygit2.Commit]
+    """The commits that the branch would get, without merges."""
+    own: Sequence[pygit2.Commit]
+    """The commits in `new` that belong to the job."""
+    undoes: Sequence[pygit2.Commit]
+    """The job's commits that revert work which the branch still has."""
+    left_out: Sequence[pygit2.Commit] = ()
+    """The commits on which the result builds, and which the branch lacks and will not get."""
+    conflicts: tuple[str, ...] = ()
+    is_applied: bool = False
+    must_pick: bool = False
+    """Whether an undo has to be cherry-picked, because a merge would bring other work with it."""
+    other_jobs: tuple[str, ...] = ()
+    """The ids of the jobs whose work, or whose undoing, comes along."""
+    extras: tuple[str, ...] = ()
+    """A phrase for each part of the result that comes along, and that the job's diff does not show."""
+    can_update: bool = False
+    """The result follows this branch, so `convoy update` can repair a conflict or a failing check."""
+    recorded: AppliedChanges = NOTHING_APPLIED
+    """The changes that stay out, since they were applied before."""
+    dropped: frozenset[pygit2.Oid] = frozenset()
+    """The commits in `new` with undone work that the branch never had, and their reverts."""
+    partly_dropped: frozenset[pygit2.Oid] = frozenset()
+    """The commits in `dropped` that were undone in only some of their files."""
+
+    @property
+    def contributing(self) -> list[pygit2.Commit]:
+        """The commits of which the branch gets any edits."""
+        unwanted = self.dropped - self.partly_dropped
+        return [commit for commit in self.new if commit.id not in unwanted]
+
+    @property
+    def kept(self) -> list[pygit2.Commit]:
+        """The commits that may reach the branch's history."""
+        return [commit for commit in self.new if commit.id not in self.dropped]
+
+
+@dataclass(frozen=True, slots=True)
+class _Incoming:
+    """A commit of the result that is not a merge."""
+
+    commit: pygit2.Commit
+    trailer: trailers.Trailers | None
+    change: Change | None
+    """None if the commit is not from the job's workspace."""
+
+
+def plan_apply(
+    changes: JobChanges,
+    repo: pygit2.Repository,
+    head: str,
+    commit: str,
+    recorded: AppliedChanges,
+    *,
+    with_foreign: bool = False,
+    is_base_outdated: bool = False,
+) -> ApplyPlan:
+    """Return what the result in `commit` would bring to `head`.
+
+    `with_foreign` adds the commits on which the result builds, and which `head` lacks.
+    """
+    workspace = changes.workspace
+    assert workspace is not None, "the job has changes"
+    compared = compare_result(
+        repo, workspace.name, workspace.base.commit, commit, head, recorded, is_base_outdated=is_base_outdated
+    )
+    if compared.is_applied:
+        absorbed = _own_among(changes, [_identify(changes, one) for one in compared.absorbed])
+        return ApplyPlan(commit, None, (), [item.commit for item in absorbed], (), is_applied=True)
+    left_out = compared.foreign
+    base = compared.merge_base
+    if with_foreign and left_out:
+        left_out = ()
+        is_related = repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is not None
+        if is_related and not compared.copied:
+            base = None
+        else:
+            base = merge_base_without(repo, commit, head, (), compared.copied)
+    wanted = {one.id for one in (*compared.pending, *compared.foreign)} - {one.id for one in left_out}
+    new = [candidate for candidate in walk(repo, commit, [head]) if candidate.id in wanted][::-1]
+    lacking = [_identify(changes, candidate) for candidate in new]
+    own = _own_among(changes, lacking)
+    applied = recorded.with_numbers(change_of(workspace.name, one) for one in compared.applied)
+    ledger = ResultLedger(replace(workspace, applied=applied), changes.changes)
+    undoes = [item.commit for item in own if _removes_applied_work(repo, head, item, ledger)]
+    dropped = [item for item in lacking if _is_dropped(item, ledger)]
+    plan = ApplyPlan(
+        commit,
+        base,
+        new,
+        [item.commit for item in own],
+        undoes,
+        left_out,
+        compared.conflicts,
+        recorded=recorded,
+        dropped=frozenset(item.commit.id for item in dropped),
+        partly_dropped=frozenset(
+            item.commit.id for item in dropped if item.change and ledger.kept_paths(item.change)
+        ),
+    )
+    fork = base or str(repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)))
+    touched = touched_paths(repo, fork, head, commit)
+    by_job = _foreign_paths(repo, lacking, changes, ledger, touched)
+    other_jobs = tuple(filter(None, by_job))
+    if by_job and undoes and len(undoes) == len(own):
+        return replace(plan, must_pick=True)
+    if other_jobs and not own:  # it was applied alone
+        return replace(plan, is_applied=True)
+    shown = {file.path for change in changes.own for file in change.files}
+    return replace(plan, other_jobs=other_jobs, extras=tuple(_describe(by_job, touched - shown)))
+
+
+def describe_commits(commits: Sequence[pygit2.Commit], kind: str = "commit") -> str:
+    subjects = [_subject_of(commit) for commit in commits]
+    return f"{counted(len(commits), kind)} ({first_names(subjects, NAMED)})"
+
+
+def _subject_of(commit: pygit2.Commit) -> str:
+    return f"“{short_goal(trailers.text_of(commit))}”"
+
+
+def _own_among(changes: JobChanges, incoming: Sequence[_Incoming]) -> list[_Incoming]:
+    numbers = {change.number for change in changes.own}
+    return [item for item in incoming if item.change and item.change.number in numbers]
+
+
+def _identify(changes: JobChanges, commit: pygit2.Commit) -> _Incoming:
+    trailer = trailers.parse(trailers.text_of(commit))
+    workspace = changes.workspace
+    if trailer and workspace and trailer.workspace == workspace.name:
+        change = next(iter(changes.changes[trailer.change - 1 : trailer.change]), None)
+        return _Incoming(commit, trailer, change)
+    return _Incoming(commit, trailer, None)
+
+
+# Undone work --------------------------------------------------------------------------------------
+
+
+def _is_dropped(item: _Incoming, ledger: ResultLedger) -> bool:
+    if item.change is None:
+        return False
+    return item.change.number in ledger.undone or (
+        is_undo(item.change) and not ledger.kept_paths(item.change)
+    )
+
+
+def _removes_applied_work(repo: pygit2.Repository, head: str, item: _Incoming, ledger: ResultLedger) -> bool:
+    if not (item.change and is_undo(item.change) and ledger.kept_paths(item.change)):
+        return False
+    # The user may have reverted it with git.
+    return bool(touched_paths(repo, str(item.commit.parent_ids[0]), head, str(item.commit.id)))
+
+
+# What comes along ---------------------------------------------------------------------------------
+
+
+def _foreign_paths(
+    repo: pygit2.Repository,
+    lacking: Sequence[_Incoming],
+    changes: JobChanges,
+    ledger: ResultLedger,
+    touched: set[str],
+) -> dict[str, list[tuple[_Incoming, set[str]]]]:
+    """Return the commits that bring other work, with their files, by job id.
+
+    The id is empty for a person's commits.
+    """
+    own = {change.number for change in changes.own}
+    by_job: dict[str, list[tuple[_Incoming, set[str]]]] = {}
+    for item in lacking:
+        change = item.change
+        paths = changed_paths(item.commit)
+        job_id = item.trailer.job if item.trailer else ""
+        if change is not None and change.number in own:  # a person may have amended it
+            paths -= {
+                path for path, _, after in change.files if entry_at(repo, str(item.commit.id), path) == after
+            }
+            job_id = ""
+        elif change is not None and is_undo(change):
+            paths = set(ledger.kept_paths(change))
+            job_id = change.reverts
+        elif change is not None:
+            paths -= {file.path for undo in ledger.reverts_of(change) for file in undo.files}
+        if paths & touched:
+            by_job.setdefault(job_id, []).append((item, paths & touched))
+    return by_job
+
+
+def _describe(by_job: Mapping[str, Sequence[tuple[_Incoming, set[str]]]], unshown: set[str]) -> Iterator[str]:
+    for job_id, commits in by_job.items():
+        paths = set().union(*(files for _, files in commits))
+        if not job_id:
+            source = describe_commits([item.commit for item, _ in commits], "other commit")
+        elif all(item.change and is_undo(item.change) for item, _ in commits):
+            source = f"the undoing of job {job_id[:SHORT_ID]}"
+        else:
+            subjects = [_subject_of(item.commit) for item, _ in commits]
+            source = f"job {job_id[:SHORT_ID]} ({first_names(subjects, 1)})"
+        yield f"{source}, in {first_names(sorted(paths), NAMED)}"
+        unshown = unshown - paths
+    if unshown:  # such as the resolution of a merge, or a file that the branch has renamed
+        yield f"changes in {first_names(sorted(unshown), NAMED)}"

@@ -1,0 +1,66 @@
+"""Records on the log which changes the user's branch has received."""
+
+from redis import RedisError
+
+from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write, write_fact
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox_of
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import TargetChanged
+from codeconvoy.schemas.proposals import ChangesApplied, ProposalRecord
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+
+
+async def record_applied(fleet: Fleet, job: JobState) -> BranchInbox | None:
+    """Record the applied changes of the result that a job is part of, and return that result.
+
+    Raises:
+        Unavailable: the broker can't be reached, or the projection is too far behind.
+    """
+    inbox = await read_inbox_of(fleet, job)
+    ledgers = [ledger for ledger in inbox.workspaces.values() if ledger.needs_record] if inbox else []
+    if inbox is not None:
+        await _record_in_groups(fleet, inbox)
+    if not ledgers:
+        return inbox
+    await write(fleet, [_outgoing(fleet, ledger) for ledger in ledgers])
+    for ledger in ledgers:
+        await fleet.workspaces().catch_up(ledger.view.name)
+    return inbox
+
+
+async def _record_in_groups(fleet: Fleet, inbox: BranchInbox) -> None:
+    """Mark the targets whose work is applied. A group knows only what is on the logs of its jobs."""
+    for job in (view.job for view in inbox.views):
+        if (
+            job.spec
+            and job.spec.group
+            and job.ended
+            and not (job.spec.pull_request or job.membership.is_applied)
+            and job.spec.workspace in inbox.applied_workspaces
+        ):
+            await write_fact(fleet, job.job_id, TargetChanged(is_applied=True), "applied")
+
+
+def _outgoing(fleet: Fleet, ledger: ResultLedger) -> Outgoing:
+    record = ProposalRecord(
+        workspace=ledger.view.name,
+        job_id="",
+        task_id="",
+        round=1,
+        source=f"{SOURCE}/{user_name()}",
+        timestamp=fleet.now(),
+        payload=ChangesApplied(applied=ledger.applied),
+    )
+    return Outgoing(fleet.topics.proposals, record.workspace, fleet.codec.encode(record))
+
+
+async def after_apply(fleet: Fleet, job: JobState) -> tuple[str, ...]:
+    """Record a finished merge. Return a note if that fails, since the branch has changed all the same."""
+    try:
+        await record_applied(fleet, job)
+    except (Unavailable, RedisError) as error:
+        return (f"The merge is not recorded yet: {error}. Run `convoy apply` again before you rewrite it",)
+    return ()

@@ -1,0 +1,202 @@
+"""Selects the goals that `convoy apply` brings, and applies them together."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import pygit2
+
+from codeconvoy.orchestrator.actions.applying.apply import (
+    Applied,
+    ApplyOptions,
+    ApplyOutcome,
+    PendingApply,
+    check_ended,
+    prepare_apply,
+    prepare_changes,
+)
+from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan
+from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
+from codeconvoy.orchestrator.views.results.job_result import JobChanges
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.branch.carrying import lacking_goals
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.git.picks import without_files
+from codeconvoy.workers.result.comparison import change_of
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.runtime.projection.protocol import Change
+
+
+async def prepare_wanted(
+    fleet: Fleet, wanted: str | None, directory: Path, *, squash: bool = False
+) -> list[PendingApply]:
+    """Plan the merges of the current branch's whole result, of a job, or of a goal that was applied before.
+
+    Raises:
+        BadInput, Unavailable: as for `prepare_apply`.
+    """
+    if wanted is None:
+        return await _prepare_whole(fleet, directory, squash)
+    job, state = await find_job_or_task(fleet.jobs(), wanted)
+    if state is None:
+        return [await _prepare_job(fleet, job, directory, squash)]
+    return [await _prepare_again(fleet, job, state, directory)]
+
+
+async def _prepare_whole(fleet: Fleet, directory: Path, squash: bool) -> list[PendingApply]:
+    whole = await read_whole_result(fleet, directory)
+    parts = [part for part in whole.parts if any(goal.jobs[0].ended for goal in part.goals)]
+    if not parts:
+        parts = [whole.parts[-1]]
+        check_ended(parts[0].changes)
+        if whole.not_carried:
+            raise BadInput("result", "its goals are still to be carried", "Run `convoy update` first")
+        if whole.is_discarded:
+            remedy = f"To get them after all: convoy apply {parts[0].changes.latest.job_id[:SHORT_ID]}"
+            raise BadInput("result", "its goals were dropped with their branch", remedy)
+    for part in parts:
+        _check_no_displaced_goal(part.changes)
+    *earlier, last = [await prepare_changes(fleet, part.changes, directory, squash=squash) for part in parts]
+    if whole.is_of_other_branch and last.plan.is_applied:
+        await _check_received(fleet, last.changes, directory)
+    running = (note for part in whole.parts if part not in parts for note in part.changes.notes)
+    return [*earlier, replace(last, notes=(*last.notes, *running, *whole.notes))]
+
+
+def _check_no_displaced_goal(changes: JobChanges) -> None:
+    """Refuse a branch that has a goal's commits without its edits, since the goal would count as applied."""
+    view = changes.workspace
+    if view is None or not (changes.latest.ended and changes.not_carried):
+        return
+    pending = {(view.name, change.number) for change in changes.own}
+    if any((goal.workspace, goal.change) in pending for goal in lacking_goals(changes.latest)):
+        command = f"convoy apply {changes.latest.job_id[:SHORT_ID]}"
+        remedy = f"Then apply it again. To give that work up instead: {command}"
+        raise BadInput("result", f"work was {changes.not_carried}", remedy)
+
+
+async def _check_received(fleet: Fleet, changes: JobChanges, directory: Path) -> None:
+    """Refuse to call a job applied to this branch if only the record of another branch says so."""
+    named = await prepare_changes(fleet, changes, directory, is_named=True)
+    if not (named.plan.is_applied or named.is_undone):
+        reason = f"{named.branch} lacks the latest job, which was applied to its own branch before"
+        remedy = f"To get it here too: convoy apply {changes.latest.job_id[:SHORT_ID]}"
+        raise BadInput("result", reason, remedy)
+
+
+async def _prepare_job(fleet: Fleet, job: JobState, directory: Path, squash: bool) -> PendingApply:
+    """Plan the merge of a job. Once it is applied, its retries and follow-ups are in another workspace."""
+    inbox = await record_applied(fleet, job)
+    pending = await prepare_apply(fleet, job, directory, squash=squash)
+    assert pending.changes.workspace is not None, "the job has changes"
+    elsewhere = [
+        goal
+        for goal in (inbox.to_apply if inbox else ())
+        if goal.workspace != pending.changes.workspace.name
+        and goal.jobs[-1].submitted_at > pending.changes.latest.submitted_at
+        and any(member.job_id == job.job_id for member in goal.jobs)
+    ]
+    if elsewhere and pending.plan.is_applied:
+        return await _prepare_job(fleet, elsewhere[-1].jobs[-1], directory, squash)
+    return replace(pending, later_work=_describe_later_work(elsewhere))
+
+
+def _describe_later_work(goals: Sequence[InboxGoal]) -> tuple[str, ...]:
+    return tuple(
+        f"Later work on “{goal.title}” is not included: convoy apply {goal.jobs[-1].job_id[:SHORT_ID]}"
+        for goal in goals
+        if goal.awaits_apply
+    )
+
+
+async def _prepare_again(fleet: Fleet, job: JobState, state: TaskState, directory: Path) -> PendingApply:
+    """Plan one commit with all that was ever applied of a goal."""
+    inbox = await read_inbox_of(fleet, job, directory)
+    goal = next((one for one in inbox.history if one.goal_id == state.task.goal_id), None) if inbox else None
+    applied = inbox.applied_changes(state.task.goal_id) if inbox else []
+    if goal is None or not applied:
+        reason = (
+            f"{state.task.goal_id[:SHORT_ID]!r} is a goal that was never applied, and comes only with its job"
+        )
+        remedy = f"Drop other goals with `convoy undo GOAL`, then: convoy apply {job.job_id[:SHORT_ID]}"
+        raise BadInput("job", reason, remedy)
+    last = applied[-1][0]
+    pending = await prepare_changes(fleet, JobChanges(goal.jobs, last.view, last.changes), directory)
+    repo = pending.target.repo
+    kept = [(ledger, change) for ledger, change in applied if ledger.kept_paths(change)]
+    commits = [commit for part in kept or applied if (commit := _commit_of(repo, *part)) is not None]
+    if len(commits) < len(kept or applied):
+        remedy = f"Get its patch: convoy diff {goal.goal_id[:SHORT_ID]}"
+        raise BadInput("job", f"the commits of “{goal.title}” are gone", remedy)
+    if not kept:
+        command = f"git cherry-pick {' '.join(str(commit.id)[:12] for commit in commits)}"
+        raise BadInput("job", f"“{goal.title}” was undone", f"To get it after all: {command}")
+    commits = [
+        without_files(repo, commit, {file.path for file in change.files} - ledger.kept_paths(change))
+        for commit, (ledger, change) in zip(commits, kept, strict=True)
+    ]
+    plan = ApplyPlan(pending.plan.commit, None, commits, commits, (), must_pick=True)
+    return replace(pending, plan=plan, notes=(), later_work=_describe_later_work([goal]), title=goal.title)
+
+
+def _commit_of(repo: pygit2.Repository, ledger: ResultLedger, change: Change) -> pygit2.Commit | None:
+    view = ledger.view
+    if view.published is None or view.published.commit not in repo:
+        return None
+    for commit in walk(repo, view.published.commit, [view.base.commit]):
+        if len(commit.parent_ids) == 1 and change_of(view.name, commit) == change.number:
+            return commit
+    return None
+
+
+def apply_together(parts: Sequence[PendingApply], options: ApplyOptions) -> Applied:
+    """Apply all parts of a result, or none. Each is checked on top of those before it, also by their checks.
+
+    Without the check, the first conflict is left to the user, and the parts after it stay pending.
+
+    Raises:
+        BadInput, Unavailable: as for `PendingApply.apply`.
+    """
+    if len(parts) == 1:
+        return parts[0].apply(options)
+    target = parts[0].target
+    options = replace(options, leaves_conflicts=options.leaves_conflicts and options.check is None)
+    done = []
+    with target.writing_once():
+        for part in parts:
+            try:
+                done.append(replace(part, target=target).apply(options))
+            except BadInput as error:
+                if error.field != "result":
+                    raise
+                commands = _commands_for(parts)
+                remedy = f"Nothing was changed. These jobs are separate, so apply them in turn: {commands}"
+                raise BadInput(error.field, error.reason, remedy) from error
+            if done[-1].conflicts:
+                break
+            if check := options.check:
+                options = replace(options, check=replace(check, earlier=(*check.earlier, part.changes)))
+    notes = list(dict.fromkeys(note for one in done for note in one.notes))
+    if waiting := parts[len(done) :]:
+        notes.append(f"More of the result is pending. After your commit, run: {_commands_for(waiting)}")
+    *earlier, last = [one for one in done if one.outcome is not ApplyOutcome.ALREADY_APPLIED] or done
+    return replace(
+        last,
+        summary=". ".join(one.summary for one in (*earlier, last)),
+        notes=tuple(notes),
+        other_jobs=(
+            *(job_id for one in earlier for job_id in (one.job_id, *one.other_jobs)),
+            *last.other_jobs,
+        ),
+    )
+
+
+def _commands_for(parts: Sequence[PendingApply]) -> str:
+    return ", ".join(f"convoy apply {part.changes.latest.job_id[:SHORT_ID]}" for part in parts)

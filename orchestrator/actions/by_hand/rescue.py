@@ -1,0 +1,97 @@
+"""Proposes the draft of a failed or cancelled task in the name of a person."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+import msgspec
+
+from codeconvoy.orchestrator.actions.by_hand.resolve import ANSWER_SECONDS
+from codeconvoy.orchestrator.actions.publishing.own_rounds import has_gate, wait_for_answer
+from codeconvoy.orchestrator.actions.publishing.publish import publish
+from codeconvoy.orchestrator.fleet.client_records import user_name
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.tasks.drafts import conflicted_paths, protected_edits, read_draft
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.schemas.proposals import GIT_HEAD, Terms
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.votes import PERSON
+from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
+
+
+@dataclass(frozen=True, slots=True)
+class Rescued:
+    """The result of `rescue`."""
+
+    task_id: str
+    """The task id of the person's proposal, which belongs to no job."""
+    answer: Answer
+    published: str
+    """Where the result is, or why it is not published; empty if the draft has not landed."""
+    missing: Mapping[str, str] = field(default_factory=dict)
+    """Files that the agent has edited and the proposal lacks, with the reason."""
+
+
+async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
+    """Propose the draft of a task that has failed or was cancelled, in the name of the user.
+
+    Raises:
+        BadInput: the task has not failed, or its draft can't be proposed.
+        Unavailable: there is no answer in time.
+    """
+    task = state.task
+    if state.status not in (TaskStatus.FAILED, TaskStatus.CANCELLED):
+        remedy = "`convoy task show TASK --diff` shows its draft"
+        raise BadInput("TASK", f"task {task.task_id} is {state.status}, not failed or cancelled", remedy)
+    draft, left_out = await read_draft(fleet, state)
+    if excess := excess_of(draft):
+        raise BadInput("TASK", f"its edits are too large: {excess}", patch_hint(task.task_id))
+    if not draft.edits:
+        raise BadInput("TASK", f"task {task.task_id} has left no edits", "Run it again with `convoy retry`")
+    if paths := protected_edits(task, draft):
+        reason = f"its edits change {first_names(paths, 10)}, which its job protects"
+        raise BadInput("TASK", reason, patch_hint(task.task_id))
+    if undecided := conflicted_paths(draft):
+        remedy = f"Let its agent resolve them with `convoy retry`. {patch_hint(task.task_id)}"
+        raise BadInput("TASK", f"its edits have open conflicts in {first_names(undecided, 10)}", remedy)
+    if any(file.path == GIT_HEAD for file in left_out):
+        reason = "its edits were made on an older commit or a base branch, and would undo later work"
+        raise BadInput("TASK", reason, patch_hint(task.task_id))
+    user = user_name()
+    writer = fleet.writer(f"client/{user_name()}")
+    overlaps = draft.result.overlaps if isinstance(draft.result, Worked) else ()
+    proposed = msgspec.structs.replace(
+        draft,
+        reads=(),
+        earlier=(),
+        terms=Terms(
+            may_be_slow=True,
+            strategies=(Strategy.THREE_WAY,),
+            goal=task.goal,
+            is_gated=await has_gate(fleet, task.workspace),
+            protect=task.terms.protect,
+        ),
+        result=Worked(overlaps=overlaps),
+        agent_id=user,
+        role=PERSON,
+        summary=f"{draft.summary or task.goal.strip().partition(chr(10))[0]} (rescued by {user})",
+        usage=None,
+    )
+    # Its job may have ended, so it belongs to none.
+    task_id = task.rescue_id
+    known = await fleet.workspaces().round(task.workspace, task_id)
+    # A draft that has failed the check may pass on a later head.
+    round_ = max(1, known.number)
+    if known.answer and known.answer.check_output:
+        round_ = max(1, known.number + 1)
+    await writer.append(writer.of_round(task.workspace, "", task_id, round_, proposed))
+    answer = await wait_for_answer(fleet, task.workspace, task_id, round_, ANSWER_SECONDS)
+    if answer is None:
+        reason = f"no answer after {ANSWER_SECONDS:.0f} s"
+        raise Unavailable("detector", reason, "The proposal is on the log: see `convoy log FILE`")
+    landed = answer.kind is AnswerKind.LANDED
+    published = await publish(fleet, task.workspace, answer.change) if landed else ""
+    return Rescued(task_id, answer, published, {file.path: file.reason for file in left_out})

@@ -1,0 +1,271 @@
+"""Opens a job's result or a task's draft in a worktree, and makes the user's edits there the task's draft."""
+
+import asyncio
+import os
+import shlex
+from dataclasses import dataclass
+from pathlib import Path
+
+import pygit2
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree
+from codeconvoy.orchestrator.actions.project.worktrees import Worktree, WorktreeVersion
+from codeconvoy.orchestrator.fleet.client_records import user_name
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import find_root
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.results.job_result import read_job_changes
+from codeconvoy.orchestrator.views.results.result_commit import result_commit
+from codeconvoy.orchestrator.views.tasks.drafts import STOP_SECONDS, protected_edits
+from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.events import Mode
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.paths import is_normal
+from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed, StoredResult
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.agents.size_limits import excess_of
+from codeconvoy.workers.checkouts.checkouts import file_change, has_landed
+from codeconvoy.workers.coding.programs.conversations import conversation_for_user
+from codeconvoy.workers.git.pruned import open_base
+from codeconvoy.workers.git.source import FETCH, Local, locate
+from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.redact import find_tokens
+from codeconvoy.workers.result.identity import read_followed
+from codeconvoy.workers.runtime.projection.task_records import latest_draft
+from codeconvoy.workers.snapshots.snapshots import Snapshots
+from codeconvoy.workers.snapshots.update import with_edits
+
+_NAMED = 10
+_NO_SANDBOX = "There is no sandbox: your own hooks and git filters may call a script that agents have changed"
+
+
+@dataclass(frozen=True, slots=True)
+class Opened:
+    """A worktree with the result of a job, or with the draft of a task."""
+
+    job_id: str
+    """The job's id."""
+    task_id: str
+    """The task whose draft it has; empty for the result of the job."""
+    path: Path
+    """The worktree's directory."""
+    command: str
+    """The shell command that continues the agent's conversation there; empty if there is none."""
+    held_back: tuple[str, ...]
+    """The hooks and settings that agents have changed. The worktree has them as they were before."""
+    notes: tuple[str, ...]
+    """Sentences about what the worktree lacks."""
+    goal_id: str = ""
+    """The id of the task's goal; empty for the result of the job."""
+
+
+async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opened:
+    """Open what `convoy apply` would merge. `here` is in a clone, for a job on a remote repository.
+
+    Raises:
+        BadInput: the job has published nothing, or its repository is not on this machine.
+    """
+    changes = await read_job_changes(fleet, job)
+    short = changes.jobs[0].job_id[:SHORT_ID]
+    if changes.workspace is None or not changes.own:
+        raise BadInput("job", f"nothing of {short} is ready", f"Open one of its tasks: convoy tasks {short}")
+    base = changes.workspace.base
+    worktree = Worktree.of_job(data, changes.jobs[0].job_id)
+
+    def write() -> Opened:
+        source = open_base(base, fleet.cache)
+        repository = _find_repository(base, here)
+        commit, notes = result_commit(changes, source)
+        _fetch(repository, source.repo.path, commit)
+        version = WorktreeVersion(base.commit, commit, commit)
+        held_back, more = _open(worktree, repository, version)
+        return Opened(job.job_id, "", worktree.path, "", held_back, (*changes.notes, *notes, *more))
+
+    return await asyncio.to_thread(write)
+
+
+async def open_task(fleet: Fleet, state: TaskState, data: Path, here: Path) -> Opened:
+    """Open the draft of a task that is not running, and give its conversation to the user's own program."""
+    task = state.task
+    worktree = Worktree.of_task(data, state.task)
+    stored, draft = await _read_draft(fleet, state)
+    repository, version = await _import_draft(fleet, stored.proposal.workspace, draft, here)
+    held_back, notes = await asyncio.to_thread(_open, worktree, repository, version)
+    if paths := [file.path for file in stored.left_out]:
+        remedy = f"convoy task show {task.goal_id[:SHORT_ID]} --diff"
+        notes += (
+            f"The worktree lacks edits that can't be kept, in {first_names(paths, _NAMED)}. See: {remedy}",
+        )
+    command = await asyncio.to_thread(_install_conversation, stored, worktree.path, task.directory)
+    if command:
+        notes += (_NO_SANDBOX,)
+    return Opened(task.job_id, task.task_id, worktree.path, command, held_back, notes, task.goal_id)
+
+
+async def hand_back(fleet: Fleet, state: TaskState, worktree: Worktree) -> None:
+    """Store the files of a worktree as the draft of a task that is not running.
+
+    Its next round proposes that draft, and runs the agent only if it finds a fault.
+
+    Raises:
+        BadInput: the edits can't land, or conflict with the agent's.
+    """
+    task = state.task
+    user = user_name()
+    stored, draft = await _read_draft(fleet, state)
+    workspace = stored.proposal.workspace
+    _, version = await _import_draft(fleet, workspace, draft, worktree.path)
+    edited = await asyncio.to_thread(worktree.commit)
+    merged = await asyncio.to_thread(worktree.merge_edits, edited, version)
+    edits = await asyncio.to_thread(_read_edits, worktree.path, version, merged)
+    for index, edit in enumerate(edits):
+        versions = await fleet.workspaces().versions(workspace, edit.path)
+        offset = next((file.offset for file in reversed(versions) if file.entry == edit.base), IN_GIT)
+        edits[index] = replace(edit, found_at=offset)
+    # The user has taken over what they asked of the agent. The retry itself adds a message in two cases.
+    delivered = task.last_message
+    if state.question is not None or state.status is TaskStatus.DONE:
+        delivered += 1
+    result = draft.result if isinstance(draft.result, Worked) else Worked()
+    draft = replace(
+        draft,
+        edits=tuple(edits),
+        began=draft.snapshot,
+        notices=(),
+        result=replace(result, delivered=delivered),
+    )
+    if excess := excess_of(draft):
+        raise BadInput("worktree", f"its edits are too large: {excess}", "Remove or ignore generated files")
+    if paths := protected_edits(task, draft):
+        reason = f"its edits change {first_names(paths, _NAMED)}, which the job protects"
+        raise BadInput("worktree", reason, f"Restore these files in {worktree.path}")
+    writer = fleet.writer(f"client/{user}")
+    record = writer.of_round(workspace, task.job_id, task.task_id, stored.proposal.round, draft)
+    session = stored.session and replace(stored.session, known=())
+    by_hand = replace(stored, proposal=record, session=session, objection="", edited_by=user, began_at=0)
+    await writer.store_draft(by_hand)
+    await asyncio.to_thread(worktree.mark_saved, edited)
+
+
+async def _read_draft(fleet: Fleet, state: TaskState) -> tuple[StoredResult, Proposed]:
+    """Return a task's draft. If it has landed, or there is none, that is the newest snapshot without edits.
+
+    Raises:
+        Unavailable: its agent still runs, so the stored draft may lack its last edits.
+    """
+    task = state.task
+    workspaces = fleet.workspaces()
+    activities = fleet.activities()
+    await activities.wait_until_ended([task.task_id], STOP_SECONDS)
+    if await activities.read([task.task_id]):
+        raise Unavailable("agent", f"it has not stopped within {STOP_SECONDS:.0f} s", "Try again in a moment")
+    stored = await latest_draft(fleet.records(), task)
+    round_ = task.round
+    if state.status is TaskStatus.DONE:
+        round_ += 1  # a round that has not landed
+    if stored is not None and isinstance(draft := stored.proposal.payload, Proposed):
+        record = stored.proposal
+        is_finished = state.status is TaskStatus.DONE and not stored.edited_by
+        if not (
+            is_finished or has_landed(record, await workspaces.changes(record.workspace, draft.snapshot))
+        ):
+            return replace(stored, proposal=replace(record, round=round_)), draft
+    newest = (await workspaces.snapshot(task.workspace, (), max(task.after, state.change))).number
+    message = f"Edit by hand: {subject_of(task)}" if state.status is TaskStatus.DONE else ""
+    draft = Proposed(snapshot=newest, terms=task.terms, result=Worked(), role=task.role, message=message)
+    record = fleet.writer("client").of_round(task.workspace, task.job_id, task.task_id, round_, draft)
+    session = stored.session if stored else None
+    return StoredResult(proposal=record, is_draft=True, session=session), draft
+
+
+async def _import_draft(
+    fleet: Fleet, workspace: str, draft: Proposed, here: Path
+) -> tuple[Path, WorktreeVersion]:
+    """Write a draft and its snapshot as commits to the user's repository, and return that with them."""
+    view = await read_followed(fleet.workspaces(), workspace)
+    if view is None:
+        raise BadInput("TASK", f"its workspace {workspace!r} is gone", "Start a new job")
+    snapshot = await Snapshots(fleet.files()).read(workspace, draft.snapshot)
+
+    def write() -> tuple[Path, WorktreeVersion]:
+        repository = _find_repository(view.base, here)
+        head = snapshot.commit()
+        edited = with_edits(snapshot, [file_change(edit, snapshot) for edit in draft.edits])
+        commit = edited.commit(head, subject="Draft on snapshot")
+        _fetch(repository, snapshot.history.store.repo.path, commit)
+        return repository, WorktreeVersion(snapshot.history.heads[0], head, commit)
+
+    return await asyncio.to_thread(write)
+
+
+def _find_repository(base: Base, here: Path) -> Path:
+    if isinstance(location := locate(base.repository), Local) and location.path.is_dir():
+        return location.path
+    root = find_root(here.absolute())
+    if not (root / ".git").exists() or base.commit not in pygit2.Repository(str(root)):
+        remedy = f"Run this in an up-to-date clone of {base.repository}"
+        raise BadInput("repository", f"{root} lacks {base.commit[:12]}, on which the job builds", remedy)
+    return root
+
+
+def _fetch(repository: Path, source: str, commit: str) -> None:
+    if commit not in pygit2.Repository(str(repository)):
+        WorkingTree(repository, "repository").git("fetch", *FETCH, "--", source, commit)
+
+
+def _open(
+    worktree: Worktree, repository: Path, version: WorktreeVersion
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the files that are held back, and notes."""
+    held_back, is_current = worktree.open(repository, version)
+    notes = [] if is_current else ["The worktree has edits of yours, so it stays as it is"]
+    if held_back:
+        notes.append(
+            f"Changes of hooks and settings are held back: "
+            f"{first_names(held_back, _NAMED)}. See them there: git diff -R {version.files[:12]}"
+        )
+    return tuple(held_back), tuple(notes)
+
+
+def _install_conversation(stored: StoredResult, worktree: Path, folder: str) -> str:
+    """Write the session file, unless the user has it already. Return the command that resumes it."""
+    directory = (worktree / folder).resolve()
+    if not (directory.is_dir() and directory.is_relative_to(worktree)):
+        directory = worktree
+    session = stored.session
+    conversation = conversation_for_user(session, worktree, directory, os.environ) if session else None
+    if conversation is None:
+        return ""
+    try:
+        if not conversation.file.exists():
+            conversation.file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            conversation.file.touch(mode=0o600)
+            conversation.file.write_bytes(conversation.content)
+    except OSError as error:
+        reason = f"it can't be written: {error.strerror}"
+        raise BadInput(str(conversation.file), reason, f"Correct that. The draft is in {worktree}") from error
+    return f"cd {shlex.quote(str(directory))} && {shlex.join(conversation.argv)}"
+
+
+def _read_edits(worktree: Path, version: WorktreeVersion, commit: str) -> list[Edit]:
+    """Return the edits of a commit over a version's snapshot.
+
+    Raises:
+        BadInput: a file can't land, or has a new access token, which must not reach the log.
+    """
+    repo = pygit2.Repository(str(worktree))
+    edits = []
+    for path, sides in changed_files(repo, version.head, commit).items():
+        if not is_normal(path) or any(side and side.mode is Mode.SUBMODULE for side in sides):
+            raise BadInput("worktree", f"{path!a} is a submodule, or its name is not portable", "Restore it")
+        before, after = (repo[side.blob].read_raw() if side else None for side in sides)
+        if any(token not in (before or b"") for token in find_tokens(after or b"")):
+            raise BadInput(
+                "worktree", f"{path!r} holds an access token", "Remove it, or let git ignore the file"
+            )
+        edits.append(Edit(path=path, base=sides[0], result=sides[1], content=after))
+    return edits

@@ -1,0 +1,168 @@
+"""Sends a message or an answer to the agent of a task, or plans the follow-up if its job has ended.
+
+A rule is a message to all agents of a job.
+"""
+
+import dataclasses
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
+from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.fleet.client_records import user_name
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.job_file.task_commands import check_text
+from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_retry, latest_task, task_in
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TellCommand
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.steering.conversations import with_message
+from codeconvoy.schemas.job.steering.follow_up import follow_up
+from codeconvoy.schemas.job.steering.task_commands import takes_messages
+from codeconvoy.schemas.job.user_rules import check_rules
+from codeconvoy.schemas.job_facts import JobStatus, MessageSent
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.messages import new_rule
+from codeconvoy.workers.result.identity import BranchFinder
+from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
+
+
+async def tell(
+    fleet: Fleet,
+    wanted: str,
+    text: str,
+    *,
+    is_answer: bool = False,
+    usd: float | None = None,
+    seen: int | None = None,
+    question: int = 0,
+) -> Continuation:
+    """Send a text to the agent of a task, or of the latest task that continues it.
+
+    Args:
+        fleet: the connected fleet.
+        wanted: the task's id, or its first characters.
+        text: the message.
+        is_answer: the text answers the agent's open question.
+        usd: the budget of a follow-up; None: the job's again.
+        seen: the number of the last message that the user has seen. With it, a repeated call has no effect.
+        question: the number of the question that the user has read, if it must still be the open one.
+
+    Raises:
+        BadInput: the text is empty or too long, or the task can't take it.
+        Unavailable: no orchestrator answers.
+    """
+    jobs = await jobs_for_task(fleet.jobs(), wanted)
+    job, state = latest_task(jobs, task_in(jobs, wanted)[1].task.task_id)
+    task = state.task
+    if seen is not None and any(message.number > seen and message.text == text for message in task.messages):
+        return Continuation(job, state, is_repeated=True)
+    if question and (state.question is None or state.question.number != question):
+        raise BadInput("question", "it is not open any more", "Send a message to the agent instead")
+    command = _command_for(state, text, user_name(), is_answer=is_answer)
+    if not takes_messages(job):
+        if state.status.is_open and not job.ended:
+            return Continuation(job, state, is_ending=True)
+        spec = plan_follow_up(jobs, {task.task_id: text}, command.by, usd)
+        return Continuation(job, state, await plan_successor(fleet, job, spec))
+    assert job.spec is not None, "a job with tasks has a spec"
+    if usd not in (None, job.spec.budget.usd):
+        raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", "Leave it out")
+    key = "" if seen is None else ids.derived("message", task.task_id, seen, text)
+    return Continuation(job, state, taken_by=await send_command(fleet, command, key))
+
+
+async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
+    """Give a rule to the running and later agents of a job, or of its latest retry. Return that job.
+
+    Raises:
+        BadInput: the text is empty, the job's rules would be too long, or the job has ended.
+        Unavailable: no orchestrator answers.
+    """
+    check_text(text)
+    job = latest_retry(job, await family_of(fleet.jobs(), job))
+    if job.ended:
+        remedy = f'Continue it with the rule: convoy retry {job.job_id[:SHORT_ID]} --rule "…"'
+        if job.status is JobStatus.SUCCEEDED:
+            remedy = "Name a task to resume its agent"
+        raise BadInput("job", f"{job.job_id} has ended, so no agent would get the rule", remedy)
+    await send_command(fleet, RuleCommand(job_id=job.job_id, text=text, by=user_name()))
+    return job
+
+
+async def add_rules(fleet: Fleet, retry: Continuation, texts: Sequence[str]) -> Continuation:
+    """Add rules to a retry: to its new job before that starts, or else to the job that is still open.
+
+    Raises:
+        BadInput: a text is empty, the rules would be too long, or the job has succeeded.
+        Unavailable: no orchestrator answers.
+    """
+    if (spec := retry.successor) is None:
+        for text in texts:
+            await add_rule(fleet, retry.job, text)
+        return retry
+    for text in texts:
+        check_text(text)
+    rules = tuple(dict.fromkeys((*spec.retry.rules, *texts)))
+    check_rules(map(new_rule, rules))
+    return dataclasses.replace(retry, successor=replace(spec, retry=replace(spec.retry, rules=rules)))
+
+
+def _command_for(
+    state: TaskState, text: str, by: str, *, is_answer: bool = False
+) -> TellCommand | AnswerCommand:
+    """Return the command that sends a text to a task.
+
+    Raises:
+        BadInput: the text is empty or too long, or the task can't take it.
+    """
+    check_text(text)
+    job_id = state.task.job_id
+    task_id = state.task.task_id
+    question = 0
+    if is_answer:
+        question = state.question.number if state.question else 1
+    with_message(state, MessageSent(task_id=task_id, text=text, by=by, question=question))
+    if is_answer:
+        return AnswerCommand(job_id=job_id, task_id=task_id, text=text, by=by, question=question)
+    return TellCommand(job_id=job_id, task_id=task_id, text=text, by=by)
+
+
+def plan_follow_up(
+    jobs: Sequence[JobState], texts: Mapping[str, str], by: str, usd: float | None = None
+) -> JobSpec:
+    """Return one job in which each of some finished tasks gets a message, in its stored conversation.
+
+    Args:
+        jobs: the jobs of these tasks with their families, and the open jobs.
+        texts: the message for each task id. The new job has the settings of the latest of their jobs.
+        by: the sender's name.
+        usd: the new job's budget; None: the same amount again.
+
+    Raises:
+        BadInput: a task is unknown, still running, or can't take its message.
+    """
+    states: dict[str, TaskState] = {}
+    sources: list[JobState] = []
+    for task_id, text in texts.items():
+        check_text(text)
+        job, state = latest_task(jobs, task_id)
+        if takes_messages(job) or state.status.is_open:
+            raise BadInput(
+                "TASK", f"job {job.job_id} has not ended", f"Wait for it: convoy watch {job.job_id}"
+            )
+        sent = MessageSent(task_id=state.task.task_id, text=text, by=by)
+        states[sent.task_id] = with_message(states.get(sent.task_id, state), sent)
+        sources.append(job)
+    if len(set(map(BranchFinder().repository_of, sources))) != 1:
+        raise BadInput("TASK", "a follow-up needs tasks of exactly one repository", "Start one for each")
+    recipients = list(states.values())
+    latest = max(sources, key=lambda job: job.submitted_at)
+    spec = follow_up(latest, recipients, len(continuing_jobs(jobs, recipients)), jobs)
+    if usd is None:
+        return spec
+    return replace(spec, budget=replace(spec.budget, usd=usd))

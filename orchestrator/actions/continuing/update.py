@@ -1,0 +1,169 @@
+"""Plans an update: the job without goals that brings a result up to the tip of the user's branch."""
+
+import asyncio
+from collections.abc import Sequence
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.applying.deleted_branch import deleted_branch_advice
+from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
+from codeconvoy.orchestrator.actions.project.current_settings import held_to
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.lookup import current_job
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.branch.carrying import has_all_goals
+from codeconvoy.schemas.job.cost import on_account_of
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_tasks
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
+from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.result.identity import read_followed, redirect
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.result.lifetime import why_surplus
+from codeconvoy.workers.result.observing import ResultBranch, observe
+from codeconvoy.workers.result.passes import passed_commits
+from codeconvoy.workers.runtime.projection.job_search import jobs_around
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+
+
+async def update(
+    fleet: Fleet, job: JobState, usd: float | None = None, *, follows_user: bool = True
+) -> Continuation:
+    """Plan the update of the result that holds a job's work.
+
+    There is no successor if the result is up to date, or if an update of it is running.
+
+    Args:
+        fleet: the connected fleet.
+        job: any job of that result.
+        usd: the budget for authors whose changes no longer fit; None: that of the result's last job.
+        follows_user: whether a fetch uses the git settings of this process's user.
+
+    Raises:
+        BadInput: the job has no result, its result was deleted, or its repository or its ref is gone.
+    """
+    jobs = await jobs_around(fleet.jobs(), job)
+    job = current_job(job, jobs)
+    inbox = await record_applied(fleet, job)
+    name = job.spec.workspace if job.spec and job.imported and not job.spec.setup else ""
+    is_advised = False
+    if inbox is not None:
+        name = inbox.newest_workspace(name)
+        is_advised = any(inbox.newest_workspace(goal.workspace) == name for goal in inbox.to_update)
+    view = await read_followed(fleet.workspaces(), name) if name else None
+    if view is None:
+        short = job.job_id[:SHORT_ID]
+        raise BadInput(
+            "job", f"{short} has no result to update", f"See what became of it: convoy watch {short}"
+        )
+    on_result = [other for other in jobs if _has_worked_on(other, view)] or [job]
+    if running := next((other for other in on_result if not other.ended), None):
+        # An update that is under way is joined. After a crash, that gives it workers again.
+        is_joined = running.spec is not None and running.spec.retry.is_update and running.ends_as is None
+        return Continuation(running, is_ending=not is_joined)
+    latest = on_result[0]
+    if advice := await asyncio.to_thread(deleted_branch_advice, view, latest.job_id):
+        raise BadInput("ref", f"the result follows {view.base.ref}, which was deleted", advice)
+    planned = plan_update(view, on_result, jobs)
+    spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd, follows_user=follows_user)
+    # `convoy apply` advises an update only for a commit that has not passed these checks.
+    commit = view.published.commit if view.published else ""
+    has_passed = not spec.check or commit in passed_commits(view, on_result, spec)
+    has_passed = has_passed and _has_passed_elsewhere(view, latest, spec)
+    ledger = ResultLedger(view, await fleet.workspaces().changes(view.name))
+    may_move = _is_replaceable(latest, jobs)
+    is_complete = has_all_goals(latest) and not is_advised
+    if is_complete and await asyncio.to_thread(
+        _is_up_to_date, ledger, fleet.cache, may_move=may_move, has_passed=has_passed
+    ):
+        return Continuation(latest)
+    return Continuation(latest, successor=spec)
+
+
+def _has_passed_elsewhere(view: WorkspaceView, latest: JobState, spec: JobSpec) -> bool:
+    """Return whether a result's latest job has passed the present checks of its other directories."""
+    if latest.imported is None or latest.status is not JobStatus.SUCCEEDED:
+        return not spec.retry.other_checks
+    passed = (view.base.gate or latest.imported).other_checks
+    return all(check in passed for check in spec.retry.other_checks)
+
+
+def _is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:
+    """Return whether the work of a job may move to another workspace, since the user has named none."""
+    return job.spec is not None and not (job.spec.branch or with_free_choice(job, job.spec, jobs).workspace)
+
+
+def _has_worked_on(job: JobState, view: WorkspaceView) -> bool:
+    spec = job.spec
+    return (
+        spec is not None
+        and spec.workspace == view.name
+        and job.imported is not None
+        and not spec.changes_nothing
+    )
+
+
+def _giver_of_settings(on_result: Sequence[JobState]) -> JobState:
+    """Return the latest job that is no follow-up, which may have had only the rest of a budget."""
+    return next((one for one in on_result if one.spec and not one.spec.retry.follow_up), on_result[0])
+
+
+def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequence[JobState]) -> JobSpec:
+    """Return the update of a workspace, with the settings of its jobs, of which the latest comes first."""
+    job = _giver_of_settings(on_result)
+    assert job.spec is not None, "the job has worked on the result"
+    # If two users ask at the same moment, the work is still paid for once.
+    updates = [other.job_id for other in jobs if other.spec and other.spec.retry.is_update and other.ended]
+    key = ids.derived("update", view.name, on_result[0].job_id, *updates[:1])
+    spec = with_tasks(job.spec, (), Retry(follow_up=key, rules=job.rule_texts, is_update=True))
+    escalate = spec.escalate if job.spec.mode is JobMode.GOALS else ""
+    spec = replace(redirect(on_account_of(job, spec), view.base), ref=view.base.ref, escalate=escalate)
+    spec = held_to(spec, view.base, on_result)
+    spec = replace(spec, gate=True)  # only a gate finds the goal that is at fault
+    link = view.published.pull_request if view.published else None
+    if link is not None and link.commit:
+        return replace(spec, pull_request=link.settings)
+    return with_free_choice(job, spec, jobs)
+
+
+def _is_up_to_date(ledger: ResultLedger, cache: Path, *, may_move: bool, has_passed: bool) -> bool:
+    """Return whether a whole result is on its branch, and was applied or has passed with the ref's tip.
+
+    Raises:
+        BadInput: the user has deleted the result, so an update would succeed without its goals.
+    """
+    view = ledger.view
+    published = view.published
+    if published is None or published.change < view.changes or published.pull_request is not None:
+        return False  # only the git worker reads the base of a pull request
+    source = open_source(view.base.repository, view.base.ref, cache)
+    tip = branch_tip(source, view.base.branch) or published.commit
+    if tip != published.commit or tip not in source.repo:
+        return False
+    seen = observe(source.repo, ResultBranch.of(source.repo, view, tip), source.commit)
+    if seen.is_exhausted or not published.change:
+        return True
+    if is_deleted(view, source):
+        reason = f"its result branch {view.base.branch} was deleted"
+        raise BadInput("job", reason, "To get it back: convoy publish JOB")
+    if may_move and why_surplus(ResultLedger(view, ledger.changes, seen), is_update=True):
+        return False
+    # After a reset, the result contains the ref's tip, and also the commits that the ref has dropped.
+    return has_passed and contains(source.repo, tip, source.commit) and not seen.has_foreign
+
+
+def is_deleted(view: WorkspaceView, source: Source) -> bool:
+    """Return whether the user has deleted the branches on which a result was published."""
+    published = view.published
+    if published is None or not (published.change or published.red_branch):
+        return False
+    branches = filter(None, (view.base.branch, published.red_branch))
+    return all(branch_tip(source, branch) is None for branch in branches)

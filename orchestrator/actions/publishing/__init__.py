@@ -1,0 +1,1 @@
+"""Changes a result branch outside of any job: publishes it, or takes work back."""

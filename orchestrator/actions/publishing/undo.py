@@ -1,0 +1,218 @@
+"""Takes back a job or a goal: a task for the git worker, which belongs to no job, and a publication."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from difflib import get_close_matches
+
+from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
+from codeconvoy.orchestrator.actions.publishing.own_rounds import run_task
+from codeconvoy.orchestrator.actions.publishing.publish import known_pull_request, publish
+from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
+from codeconvoy.orchestrator.views.lookup import current_job, latest_task
+from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
+from codeconvoy.orchestrator.views.results.job_result import read_goal_changes, read_job_changes
+from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
+from codeconvoy.orchestrator.views.results.undone import UNDONE
+from codeconvoy.orchestrator.views.titles import goal_title, quoted_titles
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job_facts import TaskDropped
+from codeconvoy.schemas.paths import normalise
+from codeconvoy.schemas.proposals import ProposalRecord, Proposed
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import RevertWork
+from codeconvoy.schemas.topics import partition_of
+from codeconvoy.workers.result.goals import authors_of_changes
+from codeconvoy.workers.runtime.projection.job_search import jobs_around, jobs_for_task
+from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+DROP_SECONDS = 30.0
+
+
+@dataclass(frozen=True, slots=True)
+class Undone:
+    """The result of `undo`."""
+
+    change: int
+    """The last change of the workspace after the undo."""
+    summary: str
+    published: str
+    """Where the result is, or why it is not published."""
+    job: JobState
+    is_reverted: bool = True
+    """False if a stopped goal was dropped that had no change to take back."""
+
+
+async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskState | None = None) -> Undone:
+    """Take a job's changes of these files back, of all files if none are named.
+
+    With a task's `state`, only those of its goal, and the rest of the job may still be running. A goal that
+    has stopped is also dropped, unless files are named.
+
+    Raises:
+        BadInput: the work has not ended, has not changed one of the files, or can't be taken back.
+        Unavailable: no git worker has answered in time.
+    """
+    if state is None and not paths and await _has_only_stopped(fleet, job):
+        await _drop(fleet, job, [member for member in job.tasks.values() if member.status.is_unfinished])
+        summary = f"Dropped follow-up {job.job_id[:SHORT_ID]}. The earlier work of its goals stays"
+        return Undone(job.change, summary, "", job, is_reverted=False)
+    if state is None:
+        return await _undo_job(fleet, job, paths)
+    changes = await read_goal_changes(fleet, job, state)
+    short = state.task.goal_id[:SHORT_ID]
+    last_job, last = latest_task(await jobs_for_task(fleet.jobs(), state.task.task_id), state.task.task_id)
+    members = [member for member in last_job.tasks.values() if member.unit == last.unit]
+    if any(member.status.is_open for member in (*changes.goal, *members)):
+        reason = f"the goal of {short} is still in progress"
+        raise BadInput("TASK", reason, f"Stop it first: convoy cancel {short}")
+    unfinished = [member for member in members if member.status.is_unfinished and not paths]
+    if changes.own:
+        job_ids = {member.task.job_id for member in changes.goal}
+        owner = [member for member in changes.jobs if member.job_id in job_ids][-1]
+        tasks = tuple(dict.fromkeys(change.task_id for change in changes.own))
+        undone = await _revert(fleet, owner, paths, tasks)
+        if not paths and await _has_other_applied_work(fleet, owner, state.task.goal_id, tasks):
+            stays = "what you had applied before its follow-up stays: use `git revert` for that"
+            undone = replace(undone, summary=f"{undone.summary}; {stays}")
+    elif unfinished:
+        title = quoted_titles([goal_title(state.task)])
+        summary = f"Dropped goal {title}. To continue it after all: convoy retry {short}"
+        undone = Undone(last_job.change, summary, "", last_job, is_reverted=False)
+    else:
+        raise BadInput("TASK", f"{short} has changed nothing", "`convoy apply` brings nothing of it anyway")
+    await _drop(fleet, last_job, unfinished)
+    return undone
+
+
+async def _has_other_applied_work(fleet: Fleet, job: JobState, goal_id: str, tasks: Sequence[str]) -> bool:
+    inbox = await read_inbox_of(fleet, job)
+    applied = inbox.applied_changes(goal_id) if inbox else []
+    return any(change.task_id not in tasks and ledger.kept_paths(change) for ledger, change in applied)
+
+
+async def _undo_job(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undone:
+    """Take back a job's own changes where they are now. The goals that it has only carried stay."""
+    jobs = await jobs_around(fleet.jobs(), job)
+    holder = current_job(job, jobs)
+    if not (job.ended and holder.spec and holder.following.wave):
+        return await _revert(fleet, job, paths)
+    tasks = (state.task for other in jobs for state in other.tasks.values())
+    own = [task for task in tasks if task.origin_job_id == job.job_id]
+    names = {name for task in own for name in (task.task_id, task.rescue_id)}
+    changes = await fleet.workspaces().changes(holder.spec.workspace)
+    if not (landed := [change.task_id for change in changes if change.task_id in names]):
+        reason = f"the work of {job.job_id[:SHORT_ID]} is now a part of other jobs' goals"
+        raise BadInput(
+            "job", reason, 'Undo one of those: convoy undo GOAL. Or ask its agent: convoy tell GOAL "…"'
+        )
+    return await _revert(fleet, holder, paths, tuple(dict.fromkeys(landed)))
+
+
+async def _drop(fleet: Fleet, job: JobState, states: Sequence[TaskState]) -> None:
+    """Mark tasks as given up, and wait until the next command would see that."""
+    for state in states:
+        task = state.task
+        fact = TaskDropped(task_id=task.task_id, round=task.round, by=user_name())
+        await write_fact(fleet, job.job_id, fact, f"{task.task_id}/{task.round}")
+
+    async def marked_job() -> JobState | None:
+        now = await fleet.jobs().job(job.job_id) or job
+        if all(now.tasks[state.task.task_id].is_dropped for state in states):
+            return now
+        return None
+
+    if await wait_for(marked_job, DROP_SECONDS) is None:
+        reason = f"it has not shown the goal as dropped within {DROP_SECONDS:.0f} s"
+        raise Unavailable("projection", reason, "See `convoy status`, and check that `convoy projector` runs")
+
+
+async def _has_only_stopped(fleet: Fleet, job: JobState) -> bool:
+    """Return whether a job is a stopped follow-up that has landed nothing, not even a rescued draft."""
+    if job.spec is None or not is_fruitless_follow_up(job):
+        return False
+    rescues = {member.task.rescue_id for member in job.tasks.values()}
+    changes = await fleet.workspaces().changes(job.spec.workspace, job.since)
+    return not any(change.task_id in rescues for change in changes)
+
+
+async def _revert(fleet: Fleet, job: JobState, paths: tuple[str, ...], tasks: tuple[str, ...] = ()) -> Undone:
+    """Take back the changes of these tasks, or else of the whole job."""
+    if job.spec is None or not (job.ended or tasks):
+        raise BadInput(
+            "job", f"{job.job_id} is {job.status}", "Wait for its end, or `convoy cancel` it first"
+        )
+    workspace = job.spec.workspace
+    paths = tuple(normalise(path, "--file") for path in paths)
+    if paths:
+        await fleet.workspaces().snapshot(workspace, (), after=job.change)
+    changes = await fleet.workspaces().changes(workspace)
+    drafts = set() if tasks else {member.task.rescue_id for member in job.tasks.values()}
+    rescues = tuple(change.task_id for change in changes if change.task_id in drafts)
+    reason = f"undone by {user_name()}"
+    work = RevertWork(job_id=job.job_id, paths=paths, reason=reason, tasks=tasks, rescues=rescues)
+    _check_changed(work, changes)
+    log = LogReader(fleet.bus.reader(), fleet.codec, fleet.topics)
+    begin = (await log.ends(fleet.topics.proposals))[partition_of(workspace, fleet.topics.partitions)]
+    await record_applied(fleet, job)
+    authors = authors_of_changes([job])
+    titles = quoted_titles(goal_title(authors[name].task) for name in tasks if name in authors)
+    task_id, answer = await run_task(fleet, workspace, work, job.change, goal=titles)
+    subject = "TASK" if tasks else "job"
+    if (refusal := answer.refusal) is not None:
+        raise BadInput(subject, f"its changes stay: {refusal.reason}", refusal.remedy)
+    if output := last_lines(answer.check_output, MAX_QUOTE_CHARS):
+        reason = f"its changes stay, because the check fails without them:\n{output}"
+        raise BadInput(
+            subject, reason, "Undo the work that needs them first, or use `git revert` on the branch"
+        )
+    if answer.kind is not AnswerKind.LANDED:
+        raise BadInput(subject, f"its changes stay: {answer.reason}", "Undo single files: --file PATH")
+    proposed = await _proposed(log, workspace, task_id, begin)
+    if not proposed.edits and isinstance(proposed.result, Worked) and proposed.result.stayed:
+        raise BadInput("job", proposed.summary, "Undo the later jobs first, or edit the files")
+    if not job.ended and (await fleet.jobs().job(job.job_id) or job).ends_as is None:
+        published = "the job goes on, and publishes its branch without these changes"
+    else:
+        pull_request = await known_pull_request(fleet, job)
+        published = await publish(fleet, workspace, answer.change, pull_request, skips_ref=True)
+    if job.ended and job.spec.check and not job.has_gate:
+        published += "; the rest is unchecked, since the job has no gate"
+    summary = proposed.summary
+    for other in () if tasks or paths else await _relatives_with_changes(fleet, job):
+        summary += f"; job {other} of the same work keeps its changes: convoy undo {other}"
+    return Undone(answer.change, summary, published, job)
+
+
+async def _relatives_with_changes(fleet: Fleet, job: JobState) -> list[str]:
+    """Return the short ids of the other jobs that `diff` and `apply` count as one with this job."""
+    views = await read_job_views(fleet, (await read_job_changes(fleet, job)).jobs)
+    kept = (view.job for view in views if view.job.tally.changes and view.status != UNDONE)
+    return [other.job_id[:SHORT_ID] for other in kept if other.job_id != job.job_id]
+
+
+def _check_changed(work: RevertWork, changes: Sequence[Change]) -> None:
+    """Refuse a named file that the job or the goal has not changed."""
+    own = (change for change in changes if work.covers(change.job_id, change.task_id))
+    changed = {file.path for change in own for file in change.files}
+    for path in work.paths:
+        if path not in changed:
+            near = get_close_matches(path, changed, 1) or sorted(changed)[:1]
+            remedy = f"It has changed {near[0]}, for example" if near else "It has changed no file"
+            subject = "goal" if work.tasks else "job"
+            raise BadInput("--file", f"the {subject} has not changed {path!a}", remedy)
+
+
+async def _proposed(log: LogReader, workspace: str, task_id: str, start: int) -> Proposed:
+    """Return the git worker's proposal. Without edits it makes no change, and is only on the log."""
+    async for _, record in log.of_key(log.topics.proposals, workspace, ProposalRecord, start):
+        if record.task_id == task_id and isinstance(record.payload, Proposed):
+            return record.payload
+    raise Unavailable("log", f"the proposal of task {task_id} is gone", "See `convoy log FILE`")

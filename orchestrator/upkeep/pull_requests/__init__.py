@@ -1,0 +1,1 @@
+"""Looks after open pull requests, by the decisions of `schemas.pull_request.life`, and ends them."""

@@ -1,0 +1,160 @@
+"""Connects the visits to pull requests with a fleet's logs, with git, and with the forge."""
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from functools import cached_property
+from typing import Any
+
+from cachetools import LRUCache
+from msgspec.structs import replace
+from typing_extensions import override
+
+from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
+from codeconvoy.orchestrator.actions.pull_requests.fixes import plan_fix, plan_merge, read_work
+from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
+from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
+from codeconvoy.orchestrator.service.submissions import submitted_job
+from codeconvoy.orchestrator.upkeep.pull_requests.polls import PolledFleet
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput, TooManyJobs
+from codeconvoy.schemas.job_facts import PullReported, Submission
+from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
+from codeconvoy.schemas.pull_records import PullReport
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.workers.git.forge.connect import open_forge, require_host
+from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.result.identity import read_followed
+from codeconvoy.workers.runtime.bus.protocol import Producer
+from codeconvoy.workers.runtime.projection.protocol import Jobs, Workspaces
+from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
+
+SOURCE = "upkeep"
+_CACHED_ANSWERS = 2_000
+
+
+class FleetPullWork(PolledFleet):
+    """The `PolledFleet` of a git worker. `environment` names forges, and holds their tokens."""
+
+    def __init__(self, fleet: Fleet, environment: Mapping[str, str]) -> None:
+        self._fleet = fleet
+        self._environment = environment
+        self._answers = LRUCache[str, Any](_CACHED_ANSWERS)
+
+    @cached_property
+    def _jobs(self) -> Jobs:
+        return self._fleet.jobs()
+
+    @cached_property
+    def _workspaces(self) -> Workspaces:
+        return self._fleet.workspaces()
+
+    @cached_property
+    def _log(self) -> LogReader:
+        return reader_of(self._fleet)
+
+    @cached_property
+    def _producer(self) -> Producer:
+        return self._fleet.bus.producer(SOURCE)
+
+    @cached_property
+    def _ends(self) -> LogEnds:
+        return self._fleet.job_log_ends(self._fleet.bus.reader())
+
+    @override
+    async def open_records(self) -> Sequence[PullRecord]:
+        return [record for record in (await self._jobs.open_pull_requests()).values() if record.link.number]
+
+    @override
+    async def current(self, workspace: str) -> PullRecord | None:
+        return (await self._jobs.pull_requests([workspace], await self._ends.of_all())).get(workspace)
+
+    @override
+    @asynccontextmanager
+    async def forge_of(self, record: PullRecord) -> AsyncIterator[Forge]:
+        url = record.link.repository
+        host = await asyncio.to_thread(require_host, url, self._environment)
+        async with open_forge(host, url, self._answers) as forge:
+            yield forge
+
+    @override
+    async def write(self, record: PullRecord, report: PullReport) -> None:
+        facts = self._fleet.facts(SOURCE)
+        fact = PullReported(report=report, workspace=record.workspace)
+        await self._producer.write(
+            [
+                facts.outgoing(
+                    job.job_id,
+                    ids.derived(SOURCE, job.job_id, record.workspace, report.number),
+                    fact,
+                    report.at,
+                )
+                for job in record.receivers_of(report)
+            ]
+        )
+
+    @override
+    async def tips(self, record: PullRecord) -> ServerTips:
+        fleet = self._fleet
+        if (view := await read_followed(self._workspaces, record.workspace)) is None:
+            raise BadInput(
+                "pull_request", f"its workspace {record.workspace!a} is gone", "See `convoy doctor`"
+            )
+        fleet.settings.bounds.places.check_repository(view.base.repository)
+        return await asyncio.to_thread(
+            fetch_tips,
+            view.base,
+            record.link.settings,
+            fleet.cache,
+            self._environment,
+            follows_user=fleet.settings.identity.follows_user,
+        )
+
+    @override
+    async def reply_to(self, record: PullRecord, item: Feedback, sent: SentFeedback) -> str:
+        work = await read_work(self._fleet, record.workspace)
+        return work.reply_to(item, record.attempts[sent.key].job_id, sent.task_id)
+
+    @override
+    async def start_fix(self, record: PullRecord, items: Sequence[Feedback], usd: float) -> None:
+        assert record.upkeep is not None, "only an upkeep starts jobs"
+        work = await read_work(self._fleet, record.workspace)
+        await self._start(
+            record, await plan_fix(self._fleet, self._log, work, items, record.upkeep.by or SOURCE, usd)
+        )
+
+    @override
+    async def start_update(self, record: PullRecord, cause: tuple[str, ...], usd: float) -> None:
+        spec = await plan_merge(self._fleet, await read_work(self._fleet, record.workspace), usd)
+        await self._start(record, replace(spec, retry=replace(spec.retry, cause=cause)))
+
+    async def _start(self, record: PullRecord, spec: JobSpec) -> None:
+        upkeep = record.upkeep
+        assert upkeep is not None, "only an upkeep starts jobs"
+        assert spec.pull_request is not None, "the job is for a pull request"
+        check_ci_allowed(record.ci, allows_ci=self._fleet.settings.allow_ci)
+        latest = await self.current(record.workspace)
+        if latest is None or latest.revision != record.revision:
+            return  # a user has acted while the forge was read, so the next visit decides again
+        bounds = self._fleet.settings.bounds
+        bounds.check(spec)
+        if spec.group is None and not bounds.has_room(await self._jobs.open_jobs(spec.owner)):
+            raise TooManyJobs(spec.owner)
+        spec = replace(
+            record.with_rest(upkeep, spec),
+            pull_request=replace(
+                spec.pull_request,
+                base=record.link.settings.base,
+                allow_ci_changes=upkeep.allow_ci_changes,
+                ci=record.ci,
+            ),
+        )
+        key = spec.retry.follow_up.encode()
+        job_id = ids.job_id(key, 0, 0)
+        now = self._fleet.now()
+        submitted = submitted_job(job_id, spec, Submission(key=key), now).payload
+        await self._producer.write(
+            [self._fleet.facts(SOURCE).outgoing(job_id, ids.derived(SOURCE, job_id), submitted, now)]
+        )

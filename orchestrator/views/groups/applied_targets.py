@@ -1,0 +1,26 @@
+"""Finds the targets of a group that the user has merged with git, which no log shows yet."""
+
+from collections.abc import Mapping
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.results.inbox import read_inboxes
+from codeconvoy.schemas.group.life import plan_group
+from codeconvoy.schemas.group.record import JobGroup
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.workers.runtime.projection.job_search import latest_first
+
+
+async def read_applied_targets(fleet: Fleet, group: JobGroup, pulls: Mapping[str, PullRecord]) -> set[str]:
+    """Return the targets that are ready by their records, and whose branches have all of their work."""
+    steps = plan_group(group, pulls)
+    ready = {
+        name: target
+        for name, target in group.targets.items()
+        if steps[name].state == "ready" and not target.latest.wants_pull
+    }
+    if not ready:
+        return set()
+    jobs = await fleet.jobs().load([job.job_id for target in ready.values() for job in target.attempt])
+    inboxes = await read_inboxes(fleet, latest_first(jobs))
+    applied = {name for inbox in inboxes for name in inbox.applied_workspaces}
+    return {name for name, target in ready.items() if target.workspace in applied}

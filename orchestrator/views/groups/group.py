@@ -1,0 +1,220 @@
+"""The table of a group, for the terminal, JSON and the board."""
+
+import os
+import shlex
+from collections import Counter
+from collections.abc import Collection, Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.presence import running_workers
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, short_line
+from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, status_of
+from codeconvoy.orchestrator.views.tasks.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn, plan_group
+from codeconvoy.schemas.group.record import GroupTarget, JobGroup
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_updates import PullOutcome
+from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.record import PullRecord
+
+UNUSABLE = "unusable"
+_APPLIED = TargetStep("applied", WhoseTurn.NOBODY, is_success=True)
+
+
+class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
+    """One target. The fields are the keys of its JSON."""
+
+    target: str
+    name: str
+    state: str
+    reason: str = ""
+    job_id: str = ""
+    problems: int | None = None
+    spent_usd: float = 0.0
+    branch: str = ""
+    pull_request: str = ""
+    pull_status: PullStatus | None = None
+    branch_problems: int | None = None
+    turn: WhoseTurn = WhoseTurn.USER
+    failure: str = ""
+
+
+class GroupView(msgspec.Struct, frozen=True, kw_only=True):
+    """A group. The fields are the keys of its JSON."""
+
+    group: str
+    owner: str
+    spent_usd: float
+    budget_usd: float
+    is_working: bool
+    """A target works or is about to. Otherwise nothing happens until a person or CI acts."""
+    next: str
+    warning: str
+    targets: list[TargetRow]
+    is_finished: bool = False
+    """All is done that was asked for. With a pilot, the other targets are meant to wait."""
+    merged: int = 0
+    problems: int | None = None
+
+    @property
+    def summary(self) -> str:
+        counts = ", ".join(f"{n} {state}" for state, n in Counter(row.state for row in self.targets).items())
+        budget = f" of {dollars(self.budget_usd)}" if self.budget_usd else ""
+        left = "" if self.problems is None else f"; {counted(self.problems, 'problem')} left on the bases"
+        return f"{counts}{left}; {dollars(self.spent_usd)}{budget} spent"
+
+    @property
+    def shared_failures(self) -> dict[str, list[TargetRow]]:
+        """The rows that have failed like another one, by their `failure`."""
+        alike: dict[str, list[TargetRow]] = {}
+        for row in self.targets:
+            alike.setdefault(row.failure, []).append(row)
+        return {failure: rows for failure, rows in alike.items() if failure and len(rows) > 1}
+
+
+def view_group(
+    group: JobGroup,
+    pulls: Mapping[str, PullRecord],
+    unusable: Mapping[str, str] | None = None,
+    applied: Collection[str] = (),
+) -> GroupView:
+    """Return a group's table.
+
+    `unusable` has the reasons why a command could start no job for a target. The `applied` targets were
+    merged with git.
+    """
+    steps = plan_group(group, pulls) | dict.fromkeys(applied, _APPLIED)
+    statuses = {url: status_of(record) for url, record in pulls.items()}
+    unusable = {**group.unusable, **(unusable or {})}
+    names = short_names({*group.targets, *unusable})
+    rows = {
+        target: TargetRow(target=target, name=names[target], state=UNUSABLE, reason=reason)
+        for target, reason in unusable.items()
+    }
+    for name, target in group.targets.items():
+        pull_url = target.pull.url if target.pull else ""
+        step = steps[name]
+        reason = step.reason or _untested(target, step)
+        if step.state == "closed":
+            reason = f"for a new pull request: {_retry_command(group, names[name])}"
+        rows[name] = TargetRow(
+            target=name,
+            name=names[name],
+            state=step.state,
+            turn=step.turn,
+            failure="" if name in unusable else step.failure,
+            reason=unusable.get(name, reason),
+            job_id=target.current.job_id,
+            problems=_problems_on_base(target, step),
+            branch_problems=target.branch_problems,
+            spent_usd=target.usd,
+            branch=next((job.branch for job in reversed(target.jobs) if job.branch), ""),
+            pull_request=pull_url,
+            pull_status=statuses.get(pull_url),
+        )
+    is_working = any(step.is_busy for step in steps.values())
+    next_command = "" if is_working else _next_command(group, steps, names)
+    counts = [row.problems for row in rows.values() if row.problems is not None and row.state != "dropped"]
+    unread = (pull for pull in statuses.values() if pull.stage is PullStage.UNKNOWN and pull.reported_at)
+    return GroupView(
+        group=group.spec.name,
+        owner=group.owner,
+        spent_usd=group.ledger.total.usd,
+        budget_usd=group.spec.usd,
+        is_working=is_working,
+        next=next_command,
+        warning=next((f"the state of {pull.url} can't be read: {pull.detail}" for pull in unread), ""),
+        targets=[rows[name] for name in sorted(rows)],
+        is_finished=rows.keys() == steps.keys() and all(step.is_success for step in steps.values()),
+        merged=len([step for step in steps.values() if step.state == "merged"]),
+        problems=sum(counts) if counts else None,
+    )
+
+
+def _untested(target: GroupTarget, step: TargetStep) -> str:
+    """Return what a setup may leave untested, while the user decides about the work that it passed."""
+    setup = target.last_setup
+    if setup and setup.has_settings and setup.note and step.state in ("ready", "published", "open"):
+        return setup.note
+    return ""
+
+
+def _problems_on_base(target: GroupTarget, step: TargetStep) -> int | None:
+    if not step.is_done:
+        return target.base_problems
+    is_count_owed = target.has_changes and not step.is_success
+    return None if is_count_owed else target.branch_problems
+
+
+def awaits_ci(record: PullRecord, now: int) -> bool:
+    """Return whether the fleet is still getting CI's verdict. A silent forge has as long as CI has."""
+    if record.ci is None or record.upkeep is None:
+        return False
+    if (outcome := PullOutcome.of(record.report)) is not None:
+        return outcome is PullOutcome.WAITING_FOR_CI
+    since = max(record.last_report.at, *(job.ended_at for job in record.jobs))
+    return now < since + 1000 * record.ci.deadline_seconds
+
+
+def reached_bound_key(fleet: Fleet, owner: str) -> str:
+    """Return the key that has CONVOY_MAX_OPEN_JOBS while that holds jobs back. A client lacks the setting."""
+    return f"{{{fleet.redis_prefix}:reached-bound}}:{owner}"
+
+
+async def with_delays(fleet: Fleet, view: GroupView) -> GroupView:
+    """Add what the targets at work wait for. That reads their whole jobs."""
+    at_work = (row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state != "waiting")
+    jobs = [job for job in await fleet.jobs().load([row.job_id for row in at_work]) if not job.ended]
+    running = await running_workers(fleet, {role for job in jobs for role in awaited_roles(job)})
+    delays = {job.job_id: _delay_of(job, running, fleet.now()) for job in jobs}
+    if most := await fleet.redis.get(reached_bound_key(fleet, view.owner)):
+        reason = f"its owner has reached CONVOY_MAX_OPEN_JOBS, which is {int(most)}. See: convoy jobs"
+        due = (row for row in view.targets if row.turn is WhoseTurn.FLEET and row.state == "waiting")
+        waiting = (*(row.job_id for row in due), *(job.job_id for job in jobs if job.waits_for_group))
+        delays |= dict.fromkeys(waiting, reason)
+    rows = [replace(row, reason=delays.get(row.job_id) or row.reason) for row in view.targets]
+    return replace(view, targets=rows)
+
+
+def _delay_of(job: JobState, running_roles: Collection[str], now: int) -> str:
+    if pause := job.pause_reason(now):
+        return pause
+    observed = Observations(absent_roles=awaited_roles(job).difference(running_roles))
+    for wait in filter(None, (wait_of(job, state, observed) for state in job.tasks.values())):
+        if wait.phase is Phase.PERSON or wait.cause in (WaitCause.WORKER, WaitCause.OUTAGE):
+            return f"{short_line(wait.reason)}. See: convoy watch {job.job_id[:SHORT_ID]}"
+    return ""
+
+
+def short_names(targets: Collection[str]) -> dict[str, str]:
+    """Return each target without the folders that it shares with the others of its kind: paths or URLs."""
+    names: dict[str, str] = {}
+    for is_path in (True, False):
+        alike = [target for target in targets if target.startswith("/") is is_path]
+        start = os.path.commonprefix(alike).rfind("/") + 1  # noqa: RUF071 - commonpath would alter URLs
+        names |= {target: target[start:] for target in alike}
+    return names
+
+
+def _next_command(group: JobGroup, steps: Mapping[str, TargetStep], names: Mapping[str, str]) -> str:
+    name = group.spec.name
+    limits = {step.limit for step in steps.values()}
+    if Limit.PILOT in limits:
+        return f"convoy approve {name}"
+    # A retry does not renew the budget of a group.
+    has_run_out = any(step.state == JobStatus.BUDGET_EXHAUSTED for step in steps.values())
+    if Limit.BUDGET in limits or (has_run_out and group.spec.usd):
+        return f"convoy retry {name} --budget DOLLARS"
+    if any(step.needs_retry for step in steps.values()):
+        return f"convoy retry {name}"
+    closed = (target for target, step in steps.items() if step.state == "closed")
+    return next((_retry_command(group, names[target]) for target in closed), "")
+
+
+def _retry_command(group: JobGroup, row: str) -> str:
+    return shlex.join(("convoy", "retry", f"{group.spec.name}:{row}"))

@@ -1,0 +1,1 @@
+"""One job: its progress, goals, gate, campaign and cost, also as plain values."""

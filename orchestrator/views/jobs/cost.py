@@ -1,0 +1,63 @@
+"""Describes what a job and its model calls have cost. `schemas/job/cost.py` decides that."""
+
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.schemas.budget import NANO, CapUse, cap_uses, dollars, limits_money, of_budget
+from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.job.cost import has_ledger
+from codeconvoy.schemas.job.state import JobState
+
+
+def budget_parts(job: JobState) -> list[CapUse | str]:
+    """Describe the spent part of a job's budget, and what calls in flight may cost; empty if it has none."""
+    if job.spec is None or not has_ledger(job):
+        return []
+    ledger = job.ledger
+    parts: list[CapUse | str] = [*cap_uses(ledger.spent, job.spec.budget)]
+    if ledger.spent.nano_usd and not limits_money(job.spec.budget):
+        parts.append(dollars(ledger.spent.usd))
+    if assumed := sum(ledger.assumed.values()):
+        parts.append(f"{dollars(assumed / NANO)} of it assumed")
+    if ledger.open:
+        open_usd = (ledger.total.nano_usd - ledger.spent.nano_usd) / NANO
+        amount = dollars(open_usd) if open_usd else "more"
+        parts.append(f"{amount} assumed for {counted(len(ledger.open), 'unfinished call')}")
+    return parts
+
+
+def cost_line(view: JobView) -> str:
+    """Describe what a job has cost, for its summary; empty if it has no budget and no cost."""
+    if line := ", ".join(map(str, budget_parts(view.job))):
+        return f"{line}, in {counted(view.job.ledger.calls, 'call')}"
+    if usd := view.usd:
+        return f"{dollars(usd)}, without a budget"
+    return ""
+
+
+def spending(view: JobView) -> str:
+    """Describe what a job has spent so far, such as `$3.76 of $20`; empty if nothing is known."""
+    job = view.job
+    if job.spec is None or not has_ledger(job):
+        if usd := view.usd:
+            return cents(usd)
+        return ""
+    if not job.spec.budget.usd:
+        caps = of_budget(job.ledger.spent, job.spec.budget)
+        usd = job.ledger.spent.usd
+        if usd and not limits_money(job.spec.budget):
+            return f"{caps}, {cents(usd)}"
+        return caps
+    return f"{cents(job.ledger.spent.usd)} of {dollars(job.spec.budget.usd).removesuffix('.00')}"
+
+
+def cents(usd: float) -> str:
+    """Format money in whole cents, so that amounts line up."""
+    if 0 < usd < 0.005:
+        return "<$0.01"
+    return f"${usd:,.2f}"
+
+
+def cost_of(usage: Usage) -> str:
+    """Describe the cost of a call: only in tokens if it was free, or its price is unknown."""
+    money = f"${usage.cost_usd:.4f}, " if usage.cost_usd else ""
+    return f"{money}{usage.tokens_in} tokens in ({usage.tokens_cached} cached), {usage.tokens_out} out"

@@ -1,0 +1,439 @@
+"""The goals of a job, each with one state and one reason. Reviews, merges and checks are states of a goal.
+
+In a job on files, each file is a goal.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import NamedTuple
+
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.undone import PARTLY_UNDONE, UNDONE
+from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, describe_step
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
+from codeconvoy.orchestrator.views.tasks.waiting import NO_WORKER_YET, Wait, WaitCause, describe_loop
+from codeconvoy.orchestrator.views.titles import first_line, short_goal
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.findings import silenced_label
+from codeconvoy.schemas.job.branch.carrying import own_units
+from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, Unit
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.reasons import TakenOver, short_form
+
+NOT_PUBLISHED = "finished, but not on the result branch"
+
+
+class GoalState(StrEnum):
+    """The state of a goal. The order is that of urgency: a short list shows the first ones."""
+
+    NEEDS_YOU = "needs you"
+    """It waits for a person."""
+    FAILED = "failed"
+    """It has failed."""
+    SENT_BACK = "sent back"
+    """Its agent works on it again."""
+    WORKING = "working"
+    """Its agent is at work."""
+    LANDING = "landing"
+    """Its agent has finished, and the change is being tested, reviewed, merged or checked."""
+    STOPPED = "stopped"
+    """It was cancelled or skipped."""
+    UNDONE = "undone"
+    """It had landed, and `convoy undo` has taken its changes back."""
+    LANDED = "landed"
+    """Its changes have landed."""
+    DONE = "done"
+    """It has succeeded without changing a file."""
+    WAITING = "waiting"
+    """Its agent has not started."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether work on the goal is still to come."""
+        return not self.is_done and self not in (GoalState.FAILED, GoalState.STOPPED, GoalState.UNDONE)
+
+    @property
+    def is_done(self) -> bool:
+        """Whether the goal has succeeded, with or without a change."""
+        return self in (GoalState.LANDED, GoalState.DONE)
+
+
+class ResultState(StrEnum):
+    """What a goal means for the user's branch. The order is that of urgency."""
+
+    NEEDS_YOU = "needs_you"
+    """It waits for an answer or a decision."""
+    CONFLICTS = "conflicts"
+    """Its changes conflict with the user's branch."""
+    STOPPED = "stopped"
+    """It has failed, was stopped, or is kept off the result branch."""
+    WORKING = "working"
+    """Its agent is at work or still to start, or its change is being checked."""
+    READY = "ready"
+    """Its changes are in the result, and the user's branch lacks them."""
+    APPLIED = "applied"
+    """The user's branch has its changes, or its pull request was merged."""
+    DONE = "done"
+    """It has succeeded without changing a file."""
+    DROPPED = "dropped"
+    """The user has undone it, given it up, or deleted its result branch."""
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the user still has to wait for the goal, or to do something about it."""
+        return self not in (ResultState.APPLIED, ResultState.DONE, ResultState.DROPPED)
+
+    @property
+    def label(self) -> str:
+        if self is ResultState.CONFLICTS:
+            return "in conflict"
+        return self.replace("_", " ")
+
+
+_RESULT_STATES = {
+    GoalState.NEEDS_YOU: ResultState.NEEDS_YOU,
+    GoalState.FAILED: ResultState.STOPPED,
+    GoalState.STOPPED: ResultState.STOPPED,
+    GoalState.UNDONE: ResultState.DROPPED,
+    GoalState.LANDED: ResultState.READY,
+    GoalState.DONE: ResultState.DONE,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class GoalView:
+    """A goal at one moment. Its texts are one line each, and are not escaped."""
+
+    title: str
+    state: GoalState
+    reason: str
+    """A phrase for programs that includes the state, such as `landed, 2 files`. People get `phrase`."""
+    role: str = ""
+    """The role of its first author."""
+    authors: Sequence[TaskView] = ()
+    """The tasks that edit for it; none until the job has created them."""
+    helpers: Sequence[TaskView] = ()
+    """The tasks that review, test or revert the authors' work, oldest first."""
+    detail: str = ""
+    """The `reason` without the state, for a place that shows the state by itself."""
+    standing: tuple[ResultState, str] | None = None
+    """Overrides `result` and `phrase`, if the user's branch or decision has outdated `state`."""
+
+    @property
+    def result(self) -> ResultState:
+        if self.standing:
+            return self.standing[0]
+        return _RESULT_STATES.get(self.state, ResultState.WORKING)
+
+    @property
+    def phrase(self) -> str:
+        """The state in words for people, such as `ready, 2 files` or `sent back: test_tax fails`."""
+        if self.standing is not None:
+            return self.standing[1]
+        if self.state is GoalState.LANDED:
+            return f"{ResultState.READY}, {self.detail}"
+        return self.reason
+
+    @property
+    def label(self) -> str:
+        """The state in a word or two for people."""
+        if self.standing is not None or self.state is GoalState.LANDED:
+            return self.result.label
+        if self.state is GoalState.LANDING:
+            return "being checked"
+        return self.state.value
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether only a pause of its job keeps its agent from working."""
+        return self.state is GoalState.WORKING and any(task.pause and not task.wait for task in self.authors)
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether the goal waits for the user to continue it, or to drop it. That takes a task."""
+        return bool(self.authors) and self.result is ResultState.STOPPED and not self.state.is_done
+
+    @property
+    def is_carried(self) -> bool:
+        """Whether its tasks only carry earlier work onto the user's branch."""
+        return bool(self.authors) and self.authors[0].state.task.carried is not None
+
+    def standing_as(self, result: ResultState, phrase: str = "") -> "GoalView":
+        return replace(self, standing=(result, phrase or result.label))
+
+    @property
+    def goal_id(self) -> str:
+        """The id that is printed, and that stays the same in later jobs; empty if there is no task yet."""
+        if self.authors:
+            return self.authors[0].state.task.goal_id
+        return ""
+
+    @property
+    def task_id(self) -> str:
+        """The goal's task in this job; empty if there is none yet."""
+        if self.authors:
+            return self.authors[0].state.task.task_id
+        return ""
+
+    @property
+    def usd(self) -> float:
+        return sum(task.usd for task in (*self.authors, *self.helpers))
+
+
+class _Standing(NamedTuple):
+    state: GoalState
+    detail: str = ""
+    separator: str | None = None
+    """Joins the state and the detail; None if the detail implies the state."""
+
+    def view(
+        self, title: str, role: str, authors: Sequence[TaskView] = (), helpers: Sequence[TaskView] = ()
+    ) -> GoalView:
+        reason = self.detail or self.state.value
+        if self.detail and self.separator is not None:
+            reason = f"{self.state}{self.separator}{self.detail}"
+        return GoalView(title, self.state, reason, role, authors, helpers, self.detail)
+
+
+_NEEDS_YOU = {
+    WaitCause.ANSWER: "asks you",
+    WaitCause.VOTE: "waits for your decision",
+    WaitCause.RESOLUTION: "has a conflict for you",
+}
+# By the label of a helper's work.
+_HELPING = {
+    "review": "in review by {roles}",
+    "arbitration": "{roles} decides a split vote",
+    "test": "{roles} writes tests",
+    "tests": "being tested",
+    "run": "being tested",
+    "revert": "being taken back",
+}
+
+
+def goals_of(view: JobView, *, with_uncarried: bool = True) -> list[GoalView]:
+    """Return a job's own goals, and those of earlier jobs that it carries onto the user's branch.
+
+    `with_uncarried` includes the earlier goals that a running job has not begun to carry.
+    """
+    job = view.job
+    of_unit: dict[str, list[TaskView]] = {}
+    for task in view.tasks:
+        of_unit.setdefault(task.state.unit, []).append(task)
+    goals: dict[str, GoalView] = {}
+    for unit_id, unit in job.units.items():
+        goal = _after_drop(_after_undo(_goal(unit, of_unit.get(unit_id, []))))
+        if goal.is_carried and goal.state.is_done and not goal.authors[0].state.task.continues:
+            continue  # a person's commit on the result branch
+        key = goal.goal_id or unit_id
+        goals[key] = _joined(goals[key], goal) if key in goals else goal
+    uncarried = uncarried_goals(job, goals.keys())
+    if with_uncarried:
+        goals |= uncarried
+    if own_units(job):
+        return list(goals.values())
+    carried = {*goals, *uncarried}
+    return [*goals.values(), *_announced(job, carried)]
+
+
+def uncarried_goals(job: JobState, shown: Collection[str]) -> dict[str, GoalView]:
+    """Return the goals that a running job has yet to carry, by id, without those that are `shown` already."""
+    if job.ends_as is not None:
+        return {}
+    waiting = _Standing(GoalState.WAITING, "waits to be carried onto your branch")
+    goals: dict[str, GoalView] = {}
+    for change in job.following.pending:
+        if change.continues and change.goal_key not in shown:  # a person's commit continues nothing
+            author = change.author
+            title = author.path or first_line(author.goal)
+            goals.setdefault(change.goal_key, waiting.view(title, author.role))
+    return goals
+
+
+def supersedes(later: GoalView, earlier: GoalView) -> bool:
+    """Return whether the later part of a goal decides its state.
+
+    Carrying a goal successfully does not replace the state of a stopped follow-up.
+    """
+    if not (later.is_carried and later.state.is_done):
+        return True
+    if not earlier.state.is_done:
+        return earlier.is_carried
+    return any(task.state.task.role != GIT_ROLE for task in later.authors)
+
+
+def _joined(earlier: GoalView, later: GoalView) -> GoalView:
+    """Return one goal for two units of a job: it may carry a goal, and also continue it."""
+    shown, other = (later, earlier) if supersedes(later, earlier) else (earlier, later)
+    return replace(shown, helpers=(*other.authors, *other.helpers, *shown.helpers))
+
+
+def progress(goals: Sequence[GoalView]) -> str:
+    """Count goals, such as `2 of 5 ready, 1 applied`. Every front end counts by this function."""
+    counts = Counter(goal.result for goal in goals)
+    dropped = counts.pop(ResultState.DROPPED, 0)
+    if not counts:
+        if dropped:
+            return f"{dropped} dropped"
+        return ""
+    reached = [state for state in (ResultState.READY, ResultState.APPLIED, ResultState.DONE) if counts[state]]
+    first = reached[0] if reached else ResultState.READY
+    others = [state for state in (*reached[1:], ResultState.CONFLICTS) if counts[state]]
+    parts = [f"{counts[state]} {state.label}" for state in others]
+    return ", ".join((f"{counts[first]} of {counts.total()} {first.label}", *parts))
+
+
+def _after_drop(goal: GoalView) -> GoalView:
+    is_given_up = any(task.state.is_dropped for task in (*goal.authors, *goal.helpers))
+    if is_given_up and goal.result is ResultState.STOPPED:
+        return goal.standing_as(ResultState.DROPPED)
+    return goal
+
+
+def _after_undo(goal: GoalView) -> GoalView:
+    if goal.state.is_open:
+        return goal
+    # A task without changes of its own may have had its draft rescued.
+    statuses = {task.undone_status for task in goal.authors if task.state.changed or task.undone_status}
+    if not any(statuses):
+        return goal
+    if statuses == {UNDONE}:
+        return replace(goal, state=GoalState.UNDONE, reason=UNDONE, detail="")
+    return replace(goal, reason=f"{goal.state}, {PARTLY_UNDONE}", detail=PARTLY_UNDONE)
+
+
+def _announced(job: JobState, shown: Collection[str]) -> list[GoalView]:
+    """Return the goals that have no task yet, without those whose ids are `shown` already."""
+    if job.spec is None:
+        return []
+    carried = {task.index for task in job.spec.retry.tasks if task.continues and task.continues[-1] in shown}
+    standing = _Standing(GoalState.STOPPED, "not started") if job.ends_as else _Standing(GoalState.WAITING)
+    if job.planned is not None and job.spec.plan_only:
+        standing = _Standing(GoalState.DONE, "planned")
+    return [
+        standing.view(task.path or first_line(task.goal or job.spec.goal), task.role)
+        for index, task in enumerate(job.planned.tasks if job.planned else job.spec.tasks)
+        if index not in carried
+    ]
+
+
+def _goal(unit: Unit, tasks: Sequence[TaskView]) -> GoalView:
+    author_ids = unit.authors or (unit.tester,)
+    authors = [task for task in tasks if task.state.task.task_id in author_ids]
+    helpers = [task for task in tasks if task.state.task.task_id not in author_ids]
+    first = authors[0].state.task if authors else None
+    first_goal = first.goal if first else ""
+    title = f"Tests for {unit.path}" if unit.is_test else unit.path or first_line(first_goal)
+    is_open = any(task.state.status.is_open for task in tasks)
+    standing = _open_standing(authors, helpers) if is_open else _final_standing(unit, authors)
+    if first is not None and (carried := first.carried) is not None:
+        return standing.view(carried.author.path or title, carried.author.role, authors, helpers)
+    return standing.view(title, first.role if first else "", authors, helpers)
+
+
+def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> _Standing:
+    for task in (*authors, *helpers):
+        if task.wait is not None and task.wait.cause in _NEEDS_YOU:
+            return _Standing(GoalState.NEEDS_YOU, _NEEDS_YOU[task.wait.cause])
+    if helping := [task for task in helpers if task.state.status.is_open]:
+        return _Standing(GoalState.LANDING, _describe_help(helping))
+    author = next(task for task in authors if task.state.status.is_open)
+    wait = author.wait
+    state = author.state
+    if state.task.carried is not None and state.task.role == GIT_ROLE:
+        return _Standing(GoalState.LANDING, "being carried onto your branch")
+    if check := author.observed.checks.get(state.task.task_id):
+        return _Standing(GoalState.LANDING, check)
+    if wait is not None and not (wait.reason == NO_WORKER_YET and state.reason):
+        return _waiting_standing(author, wait)
+    return _working_standing(author)
+
+
+def _working_standing(author: TaskView) -> _Standing:
+    state = author.state
+    if author.activity and author.activity.repeats:
+        return _Standing(GoalState.WORKING, describe_loop(author.activity))
+    if author.activity and author.activity.fault:
+        return _Standing(GoalState.SENT_BACK, first_line(author.activity.fault), ": ")
+    if isinstance(state.why, TakenOver):
+        return _Standing(GoalState.SENT_BACK, f"{state.task.role} takes over: {short_form(state.why)}")
+    if state.task.is_confirmation:
+        return _Standing(GoalState.WORKING, "reading how it was merged with other work")
+    if state.strategy is Strategy.REWORK:
+        return _Standing(GoalState.SENT_BACK, "it conflicts with other work", ": ")
+    if state.reason:
+        if any(trouble.reason == state.reason for trouble in state.troubles):
+            return _Standing(GoalState.SENT_BACK, f"trying again: {short_form(state.why)}")
+        return _Standing(GoalState.SENT_BACK, short_form(state.why), ": ")
+    current_step = author.activity.step if author.activity else ""
+    return _Standing(GoalState.WORKING, describe_step(current_step))
+
+
+def _describe_help(helping: Sequence[TaskView]) -> str:
+    for task in helping:
+        if task.wait is not None and task.wait.cause in (WaitCause.OUTAGE, WaitCause.MODEL):
+            return f"{task.state.task.role} is delayed: {short_form(task.wait.reason)}"
+    roles = ", ".join(dict.fromkeys(task.state.task.role for task in helping))
+    return _HELPING.get(kind_of(helping[0].state.task.work).label, "with {roles}").format(roles=roles)
+
+
+def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
+    match wait.cause:
+        case WaitCause.GATE:
+            return _Standing(GoalState.LANDING, "waits for the check")
+        case WaitCause.MERGE:
+            return _Standing(GoalState.LANDING, "being merged" if task.state.merge else "accepted")
+        case WaitCause.REVIEW:
+            return _Standing(GoalState.LANDING, "in review")
+        case WaitCause.OUTAGE | WaitCause.MODEL:
+            return _Standing(GoalState.WORKING, f"delayed: {short_form(wait.reason)}")
+        case WaitCause.STOP:
+            is_voided = task.state.status is TaskStatus.VOIDED
+            return _Standing(GoalState.WORKING, "being stopped" if is_voided else wait.reason)
+        case _:
+            return _Standing(GoalState.WAITING, wait.reason)
+
+
+def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
+    unfinished = next((task for task in authors if task.state.status is not TaskStatus.DONE), None)
+    if unit.stage is not Stage.DONE and unfinished is not None:
+        status = unfinished.state.status
+        reason = short_form(unfinished.state.why or unfinished.trouble)
+        if status is TaskStatus.FAILED:
+            return _Standing(GoalState.FAILED, reason, ": ")
+        if unfinished.state.is_stopped:
+            return _Standing(GoalState.STOPPED, first_line(unfinished.state.reason))
+        if status is TaskStatus.SKIPPED:
+            return _Standing(GoalState.STOPPED, f"skipped: {reason}")
+        return _Standing(GoalState.STOPPED, reason, ": ")
+    if unit.stage is Stage.FAILED:
+        return _Standing(GoalState.FAILED, short_form(unit.reason), ": ")
+    if unit.stage not in (Stage.DONE, Stage.GENERATE):
+        return _Standing(GoalState.STOPPED, "before its reviews and tests had ended", " ")
+    if not (changed := {path for task in authors for path in task.state.changed}):
+        answer = next((describe_answer(task.answer) for task in authors if task.answer), "")
+        phrase = f"answered: {answer}" if answer else "nothing to change"
+        return _Standing(GoalState.DONE, phrase)
+    return _Standing(GoalState.LANDED, _describe_landing(authors, len(changed)), ", ")
+
+
+def _describe_landing(authors: Sequence[TaskView], files: int) -> str:
+    if any(task.state.weakened_tests for task in authors):
+        return "with weakened tests"
+    if findings := [finding for task in authors for finding in task.state.weakened]:
+        return f"with {silenced_label(findings)} problems"
+    merged = next((task for task in authors if task.history.was_merged), None)
+    # Among the many tasks of files or of a campaign, the other side is not worth a search.
+    if merged is None or merged.state.task.path or merged.state.task.terms.quota:
+        return counted(files, "file") + ("" if merged is None else ", merged")
+    own = merged.state
+    earlier = (
+        other
+        for other in merged.job.tasks.values()
+        if other.change < own.change and not set(other.changed).isdisjoint(own.changed)
+    )
+    other = max(earlier, key=lambda one: one.change, default=None)
+    return f"merged with {other.name or short_goal(other.task.goal) if other else 'other work'}"

@@ -1,0 +1,182 @@
+"""A job as plain values, for programs and for agents that have handed work to the fleet."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
+from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
+from codeconvoy.orchestrator.views.titles import describe_overlap, job_title, short_goal, subject_of
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.job_facts import JobStatus
+
+
+@dataclass(frozen=True, slots=True)
+class GoalReport:
+    """One goal of a job."""
+
+    task_id: str
+    """The id that `tell`, `cancel` and `retry` take; empty until the job has created the task."""
+    title: str
+    state: GoalState
+    reason: str
+    """A phrase that includes the state, such as `landed, 2 files`."""
+    answer: str
+    """The agent's final message, if that answers the goal or explains why nothing was edited."""
+    goal_id: str = ""
+    """The id that the goal keeps through retries, follow-ups and updates. All methods take it, too."""
+
+
+@dataclass(frozen=True, slots=True)
+class OpenQuestion:
+    """A question of an agent that has no answer."""
+
+    task_id: str
+    number: int
+    """Counts the task's questions from 1."""
+    text: str
+    preamble: str
+    """The end of the agent's message before the question."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobReport:
+    """A job at one moment. Its texts may come from agents, and are not escaped."""
+
+    job_id: str
+    title: str
+    status: JobStatus
+    has_ended: bool
+    reason: str
+    """Why the job has ended or is paused."""
+    branch: str
+    """The branch that gets the job's work; empty until its workspace is chosen."""
+    usd: float
+    """The cost so far, in dollars."""
+    files: tuple[str, ...]
+    """The files that its agents have changed."""
+    goals: tuple[GoalReport, ...]
+    questions: tuple[OpenQuestion, ...]
+    """The agents' questions that have no answer."""
+    decisions: tuple[OpenDecision, ...]
+    """The split votes that wait for a person."""
+    conflicts: tuple[str, ...]
+    """The ids of the tasks whose conflicts wait for a person."""
+    campaign: CampaignView | None
+    """The progress of a campaign; None for other jobs."""
+    warnings: tuple[str, ...]
+    """Weakened tests, altered work of others, a check that failed from the start, and causes of delays."""
+    undone: str = ""
+    """`undone` or `partly undone` if `convoy undo` has taken back changes of the job."""
+    ceiling: str = ""
+    """The operator's setting at whose limit the job has ended, if any. No budget lifts that."""
+    pull_status: PullStatus | None = None
+    """What its pull request waits for. If CI is the last check, `status` does not include CI's verdict."""
+    dropped_output: tuple[str, ...] = ()
+    """The ignored paths whose new or changed files were not kept. Most are caches and build output."""
+
+    @property
+    def has_succeeded(self) -> bool:
+        """Whether the job has ended, and all of its work is on its branch."""
+        return self.status is JobStatus.SUCCEEDED
+
+    @property
+    def requests(self) -> frozenset[str]:
+        """A name for each thing that waits for a person: a question, a vote, a conflict, or the pilot."""
+        has_pilot = self.campaign is not None and self.campaign.pilot is Pilot.WAITING
+        pilot_keys = [f"pilot {self.job_id}"] if has_pilot else []
+        return frozenset(
+            (
+                *(f"question {question.task_id} {question.number}" for question in self.questions),
+                *(f"vote {decision.task_id}" for decision in self.decisions),
+                *(f"conflict {task_id}" for task_id in self.conflicts),
+                *pilot_keys,
+            )
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class JobEvent:
+    """A change of one goal, or of a job's status, requests or count of problems. `str` gives one line."""
+
+    job: JobReport
+    goal: GoalReport | None = None
+    """The goal that has changed; None if the event is about the whole job."""
+
+    def __str__(self) -> str:
+        if self.goal is not None:
+            return f"{short_goal(self.goal.title)}: {self.goal.reason}"
+        job = self.job
+        campaign = self.job.campaign
+        count = f", {campaign.left} problems left" if campaign and campaign.is_counted else ""
+        return (
+            f"job {job.status}{count}"
+            + (", needs you" if job.requests else "")
+            + (f": {job.reason}" if job.reason else "")
+            + (f"; pull request: {job.pull_status.phrase}" if job.pull_status else "")
+        )
+
+
+def report_of(view: JobView, now: int) -> JobReport:
+    """Return the report of a job. `now` is in milliseconds since the epoch."""
+    job = view.job
+    undo_status = view.undone.status if view.undone else ""
+    return JobReport(
+        job_id=job.job_id,
+        title=job_title(job),
+        status=job.status,
+        has_ended=job.ended,
+        reason=job.reason or job.pause_reason(now),
+        branch=view.branch,
+        usd=job_cost(job, job.usd),
+        files=tuple(sorted(set().union(*view.files_changed.values()))),
+        goals=tuple(map(_goal_report, goals_of(view))),
+        questions=tuple(
+            OpenQuestion(task_id, question.number, question.text, question.preamble)
+            for task_id, question in view.questions.items()
+        ),
+        decisions=tuple(view.decisions),
+        conflicts=tuple(task_id for task_id, state in job.tasks.items() if awaits_resolution(state)),
+        campaign=view.campaign,
+        dropped_output=tuple(view.dropped_output),
+        warnings=tuple(_warnings(view)),
+        undone=undo_status,
+        ceiling=job.closing.ceiling,
+        pull_status=view.pull_status,
+    )
+
+
+def events_between(before: JobReport | None, after: JobReport) -> Iterator[JobEvent]:
+    """Yield what has changed between two reports of a job. The job's own event comes last."""
+    known = set(before.goals if before else ())
+    yield from (JobEvent(after, goal) for goal in after.goals if goal.task_id and goal not in known)
+    if before is None or (str(JobEvent(before)), before.requests) != (str(JobEvent(after)), after.requests):
+        yield JobEvent(after)
+
+
+def _goal_report(goal: GoalView) -> GoalReport:
+    answer = next((task.answer for task in goal.authors if task.answer), "")
+    return GoalReport(goal.task_id, goal.title, goal.state, goal.reason, answer, goal.goal_id)
+
+
+def _warnings(view: JobView) -> Iterator[str]:
+    for state in view.weakening_tasks:
+        findings = "; ".join(describe_findings(state.weakened_tests))
+        yield f"“{subject_of(state.task)}” has weakened tests: {findings}"
+    for state, overlap in view.overlaps:
+        if overlap.is_undone:
+            yield f"“{subject_of(state.task)}” has altered the work of others in {describe_overlap(overlap)}"
+    if (preflight := preflight_of(view.job)) is not None and not preflight.passed:
+        yield f"preflight: {preflight.reason}"
+    for task_id, paths in view.ignored_files.items():
+        yield f"git ignores {first_names(paths, 10)}: only the draft of task {task_id} has these files"
+    yield from view.warnings
+    if view.job.status is not JobStatus.SUCCEEDED:
+        yield from map(str, view.troubles)

@@ -1,0 +1,339 @@
+"""A job, as every front end shows it: its progress, what is on its branch, and why the rest is not."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.presence import running_workers
+from codeconvoy.orchestrator.views.jobs.campaign import CampaignView, campaign_of, finder_warnings
+from codeconvoy.orchestrator.views.jobs.gate import read_workspace, with_usual_time
+from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision, open_decisions
+from codeconvoy.orchestrator.views.pull_requests.pull_status import (
+    PullStatus,
+    asks_for_ci,
+    read_job_pulls,
+    status_of,
+)
+from codeconvoy.orchestrator.views.results.left_work import job_commands
+from codeconvoy.orchestrator.views.results.undone import UNDONE, UndoneFiles, shown_status, undone_files
+from codeconvoy.orchestrator.views.tasks.task_view import TaskView
+from codeconvoy.orchestrator.views.tasks.timeline import TaskHistory, Timeline
+from codeconvoy.orchestrator.views.tasks.waiting import (
+    NOTHING_OBSERVED,
+    Observations,
+    RoleTrouble,
+    awaited_roles,
+    standstill,
+    troubles_of,
+)
+from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.findings import CheckFinding
+from codeconvoy.schemas.job.branch.reverts import files_taken_back
+from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.reviews.written_tests import KeptTests, kept_tests
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.results import Overlap, Published, PullRequestLink, Worked
+from codeconvoy.workers.runtime.projection.archive_reader import read_each
+from codeconvoy.workers.runtime.projection.undoes import is_undo
+
+
+@dataclass(frozen=True, slots=True)
+class JobView:
+    """A job at one moment. It does no IO: `read_job_view` reads what the job's state lacks."""
+
+    job: JobState
+    observed: Observations = NOTHING_OBSERVED
+    timeline: Timeline | None = None
+    """The history of its tasks, which takes a read of the job's whole log."""
+    undone: UndoneFiles | None = None
+    """What `convoy undo` has taken back."""
+    pull: PullRecord | None = None
+    """The record of its workspace's pull request, once it has ended."""
+
+    @property
+    def status(self) -> str:
+        return shown_status(self.job, self.undone, self.pull)
+
+    @property
+    def undone_tasks(self) -> Mapping[str, str]:
+        """`undone` or `partly undone`, for each task whose changes `convoy undo` has taken back."""
+        if self.undone:
+            return self.undone.tasks
+        return {}
+
+    def task(self, state: TaskState, began: int = 0) -> TaskView:
+        history = self.timeline.tasks.get(state.task.task_id) if self.timeline else None
+        return TaskView(self.job, state, self.observed, history or TaskHistory(), began, self.undone)
+
+    @property
+    def tasks(self) -> Iterator[TaskView]:
+        return map(self.task, self.job.tasks.values())
+
+    @property
+    def has_whole_history(self) -> bool:
+        """Whether the timeline has all facts of the job."""
+        return self.timeline is not None and self.timeline.job.facts >= self.job.facts
+
+    def elapsed_seconds(self, now: int) -> float:
+        """Return the time from the submission to the job's end, or else to `now` (milliseconds)."""
+        job = self.job
+        return max(0, (job.updated_at if job.ended else now) - job.submitted_at) / 1000
+
+    @property
+    def usd(self) -> float:
+        """The dollars that the job has cost. Without a budget, only its timeline has those of past rounds."""
+        return job_cost(self.job, sum(task.usd for task in self.tasks))
+
+    @property
+    def branch(self) -> str:
+        """The branch that gets the job's work; empty until its workspace is chosen."""
+        job = self.job
+        if job.spec is not None and job.spec.setup:
+            return ""
+        if job.published is not None and job.published.branch:
+            return job.published.branch
+        return self.observed.branch
+
+    @property
+    def published(self) -> Published | None:
+        """The latest publication; None if it had no changes, since then no branch is written."""
+        published = self.job.published
+        if published is not None and published.commits:
+            return published
+        return None
+
+    @property
+    def unit_counts(self) -> dict[str, int]:
+        counts = Counter(unit.stage for unit in self.job.units.values())
+        return {stage.value: counts[stage] for stage in Stage if counts[stage]}
+
+    @property
+    def task_counts(self) -> dict[str, dict[str, int]]:
+        roles: dict[str, Counter[str]] = {}
+        for state in self.job.tasks.values():
+            roles.setdefault(state.task.role, Counter())[state.status.value] += 1
+        return {
+            role: {s.value: counts[s] for s in TaskStatus if counts[s]}
+            for role, counts in sorted(roles.items())
+        }
+
+    @property
+    def campaign(self) -> CampaignView | None:
+        return campaign_of(self.job)
+
+    # What the job waits for
+
+    @property
+    def standstill(self) -> str:
+        """The reason to give if the job makes no progress."""
+        return standstill(self.job, self.observed)
+
+    @property
+    def troubles(self) -> list[RoleTrouble]:
+        """The causes that delay tasks, or made them fail."""
+        return troubles_of(self.job)
+
+    @property
+    def conflicts(self) -> dict[str, Strategy]:
+        """The strategy that is resolving each open conflict, by the subject of its task."""
+        strategies = {}
+        for state in self.job.tasks.values():
+            if state.status is TaskStatus.MERGING and state.merge is not None:
+                strategies[subject_of(state.task)] = state.merge.merge.strategy
+            elif state.status.is_open and state.strategy is not None:
+                strategies[subject_of(state.task)] = state.strategy
+        return strategies
+
+    @property
+    def questions(self) -> dict[str, AgentQuestion]:
+        """The questions that have no answer, by task id."""
+        return {
+            task_id: state.open_question for task_id, state in self.job.tasks.items() if state.open_question
+        }
+
+    @property
+    def decisions(self) -> list[OpenDecision]:
+        return open_decisions(self.job)
+
+    # What the job has done
+
+    @property
+    def files_changed(self) -> dict[str, set[str]]:
+        """The files that the authors of each role have changed, without those that were taken back."""
+        taken_back = self._taken_back()
+        by_role: dict[str, set[str]] = {}
+        for task_id, state in self.job.tasks.items():
+            kept = set(state.changed) - taken_back.get(task_id, set())
+            if kept and kind_of(state.task.work).takes_messages:
+                by_role.setdefault(state.task.role, set()).update(kept)
+        return dict(sorted(by_role.items()))
+
+    @property
+    def new_files(self) -> list[str]:
+        results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
+        created = {path for result in results for path in result.new_files}
+        return sorted(created & set().union(*self.files_changed.values()))
+
+    @property
+    def dropped_output(self) -> list[str]:
+        """The ignored folders and files that were taken for output, so that no draft holds them."""
+        results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
+        return list(dict.fromkeys(path for result in results for path in result.dropped_output))
+
+    @property
+    def ignored_files(self) -> dict[str, tuple[str, ...]]:
+        """The files that coding agents have written and git ignores, by the task whose draft holds them."""
+        return {
+            task_id: state.result.ignored_files
+            for task_id, state in self.job.tasks.items()
+            if isinstance(state.result, Worked) and state.result.ignored_files
+        }
+
+    @property
+    def files_approved(self) -> tuple[int, int]:
+        changed = set().union(*self.files_changed.values())
+        units = [unit for unit in self.job.units.values() if not unit.is_test and unit.path in changed]
+        return sum(1 for unit in units if unit.reviewed >= 0), len(units)
+
+    @property
+    def tests(self) -> KeptTests:
+        return kept_tests(self.job.units.values())
+
+    @property
+    def overlaps(self) -> list[tuple[TaskState, Overlap]]:
+        """The concurrent work that its agents have undone after a notice, or that was restored."""
+        return [(state, overlap) for state in self.job.tasks.values() for overlap in state.overlaps]
+
+    @property
+    def weakening_tasks(self) -> list[TaskState]:
+        """The tasks that have weakened tests or the check, unless all their edits were taken back."""
+        return [state for state in self._not_taken_back() if self.weakened_by(state)]
+
+    @property
+    def changed_tests(self) -> list[str]:
+        """The tests that were adapted to the code. They are not findings."""
+        return list(dict.fromkeys(name for state in self._not_taken_back() for name in state.changed_tests))
+
+    def _taken_back(self) -> dict[str, set[str]]:
+        taken_back = files_taken_back(self.job)
+        for task_id, status in self.undone_tasks.items():
+            if self.undone and (state := self.job.tasks.get(task_id)):
+                kept = () if status == UNDONE else self.undone.left
+                taken_back.setdefault(task_id, set()).update(set(state.changed).difference(kept))
+        return taken_back
+
+    def _not_taken_back(self) -> list[TaskState]:
+        taken_back = self._taken_back()
+        return [
+            state
+            for task_id, state in sorted(self.job.tasks.items(), key=lambda item: item[1].number)
+            if not (task_id in taken_back and taken_back[task_id] >= set(state.changed))
+        ]
+
+    def weakened_by(self, state: TaskState) -> tuple[CheckFinding, ...]:
+        """Return a task's findings, except those that the view of a campaign names apart."""
+        if self.job.spec and self.job.spec.until:
+            return state.weakened_tests
+        return state.weakened
+
+    @property
+    def warnings(self) -> list[str]:
+        """A campaign's warnings, and the requests that finished agents' sandboxes have refused."""
+        results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
+        refused = dict.fromkeys(warning for result in results for warning in result.warnings)
+        return [*finder_warnings(self.job), *refused]
+
+    @property
+    def pull_request(self) -> PullRequestLink | None:
+        """The pull request of a job that has ended; None if it has none."""
+        job = self.job
+        if job.spec is None or job.spec.pull_request is None or job.published is None or not job.ended:
+            return None
+        return job.published.pull_request
+
+    @property
+    def pull_status(self) -> PullStatus | None:
+        return status_of(self.pull) if self.pull else None
+
+    @property
+    def ci_note(self) -> str:
+        """The checks that judge the published work, if CI is the last one."""
+        if self.job.spec is None or self.published is None or not asks_for_ci(self.job):
+            return ""
+        if self.job.spec.check:
+            return "a local check ran first, and CI is the last check"
+        return "no local check ran, so CI is the only check"
+
+    # What the job has left
+
+    @property
+    def left_in_queue(self) -> list[TaskState]:
+        return [
+            state
+            for state in self.job.tasks.values()
+            if state.status is TaskStatus.CANCELLED and state.queued
+        ]
+
+    @property
+    def next_commands(self) -> dict[str, str]:
+        """The commands that continue or publish the work of a job that has ended, by a label."""
+        return dict(job_commands(self.job))
+
+
+async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None = None) -> JobView:
+    of_agents = [
+        task_id
+        for task_id, state in job.tasks.items()
+        if state.status.is_open and not kind_of(state.task.work).role
+    ]
+    workspace = await read_workspace(fleet.workspaces(), job)
+    gate = with_usual_time(workspace.gate, job) if workspace is not None and job.has_gate else None
+    branch = workspace.base.branch if workspace is not None else ""
+    observed = Observations(
+        activities=await fleet.activities().read(of_agents),
+        gate=gate,
+        branch=branch,
+        now=fleet.now(),
+        coding_roles={name for name, role in fleet.roles.items() if not role.needs_path},
+    )
+    # A live view is read several times a second, and an undo is one of the changes that the job lacks.
+    may_be_undone = workspace is not None and workspace.changes - job.since > job.tally.changes
+    undone = (await read_job_views(fleet, [job]))[0].undone if may_be_undone else None
+    pulls = await read_job_pulls(fleet.jobs(), [job])
+    return JobView(job, observed, timeline, undone, pulls.get(job.job_id))
+
+
+async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView]:
+    """Return views for a list of jobs. They show what was undone, but not what agents are doing."""
+    by_workspace: dict[str, list[JobState]] = {}
+    for job in jobs:
+        may_be_rescued = job.status is not JobStatus.SUCCEEDED
+        if job.spec is not None and (job.tally.changes or may_be_rescued):
+            by_workspace.setdefault(job.spec.workspace, []).append(job)
+    undone: dict[str, UndoneFiles | None] = {}
+    reader, ordered = await fleet.workspaces().locate(list(by_workspace))
+
+    async def read(workspace: str) -> None:
+        members = by_workspace[workspace]
+        with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
+            changes = await reader.changes(workspace, min(job.since for job in members))
+            if any(map(is_undo, changes)):
+                undone.update({job.job_id: undone_files(job, changes) for job in members})
+
+    await read_each(read, ordered)
+    pulls = await read_job_pulls(fleet.jobs(), jobs)
+    return [JobView(job, undone=undone.get(job.job_id), pull=pulls.get(job.job_id)) for job in jobs]
+
+
+async def with_absent_roles(fleet: Fleet, view: JobView) -> JobView:
+    awaited = awaited_roles(view.job)
+    absent = awaited - set(await running_workers(fleet, awaited))
+    return replace(view, observed=replace(view.observed, absent_roles=absent))

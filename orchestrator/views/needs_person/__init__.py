@@ -1,0 +1,1 @@
+"""The questions, split votes and conflicts that wait for a person."""

@@ -1,0 +1,110 @@
+"""Describes both sides of a conflict that waits for a person."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from difflib import unified_diff
+from enum import StrEnum
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.views.needs_person.conflicts import OpenConflict
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.proposals import NOT_QUEUED, ProposalRecord, Proposed
+from codeconvoy.workers.merge.three_way import Clash, MergedTree
+from codeconvoy.workers.merge.validate import objections
+from codeconvoy.workers.source_code.charset import as_utf_8
+from codeconvoy.workers.tasks.merge_work.sides import MergeSides, read_sides
+
+
+class Side(StrEnum):
+    """One of the two sides of a conflict: the workspace's, or the author's."""
+
+    OURS = "ours"
+    THEIRS = "theirs"
+
+
+@dataclass(frozen=True, slots=True)
+class LoadedConflict:
+    """A conflict with all that its resolution needs."""
+
+    conflict: OpenConflict
+    proposed: Proposed
+    sides: MergeSides
+    merged: MergedTree
+    """The part of git's merge that a merge task accepts. The other files clash."""
+
+
+async def load_conflict(log: LogReader, fleet: Fleet, conflict: OpenConflict) -> LoadedConflict:
+    """Read a conflict, and merge what git can.
+
+    Raises:
+        Unavailable: its proposal is not on the log any more.
+    """
+    if conflict.proposal >= 0:
+        record = await fleet.records().proposal(conflict.workspace, conflict.proposal)
+    else:
+        record = await _latest_proposal(log, conflict)
+    if record is None or not isinstance(record.payload, Proposed):
+        raise Unavailable("log", f"the proposal of task {conflict.task_id} is gone", "Do the task again")
+    proposed = record.payload
+    sides = await read_sides(fleet.files(), conflict.workspace, proposed, after=conflict.change)
+    return LoadedConflict(conflict, proposed, sides, await asyncio.to_thread(checked_merge, sides))
+
+
+def checked_merge(sides: MergeSides) -> MergedTree:
+    """Return git's merge, in which a file that a merge task refuses clashes, too."""
+    merged = sides.merge()
+    refused = {
+        file.path: Clash(file.path, "; ".join(against), file.sides, merged.files[file.path].mode)
+        for file in merged.merged
+        if (against := objections(file.path, file.content, file.sides))
+    }
+    return MergedTree(
+        {path: entry for path, entry in merged.files.items() if path not in refused},
+        tuple(file for file in merged.merged if file.path not in refused),
+        (*merged.clashes, *refused.values()),
+    )
+
+
+async def _latest_proposal(log: LogReader, conflict: OpenConflict) -> ProposalRecord | None:
+    latest = None
+    async for _, record in log.of_key(log.topics.proposals, conflict.workspace, ProposalRecord):
+        payload = record.payload
+        if (
+            record.task_id == conflict.task_id
+            and isinstance(payload, Proposed)
+            and payload.merge is None
+            and payload.dequeues == NOT_QUEUED
+        ):
+            latest = record
+    return latest
+
+
+def purpose_of(opened: LoadedConflict) -> str:
+    """Return a proposal's summary in one line, or else its goal: many coding agents report none."""
+    return (opened.proposed.summary or opened.proposed.terms.goal.strip()).partition("\n")[0]
+
+
+def deleted_by(opened: LoadedConflict, clash: Clash) -> Side | None:
+    """Return the side that has deleted a file which the other one has changed."""
+    if clash.sides is not None:  # it may have another name there
+        return None
+    is_ours = clash.path in opened.sides.ours
+    is_theirs = clash.path in opened.sides.theirs
+    if is_ours == is_theirs:
+        return None
+    if is_ours:
+        return Side.THEIRS
+    return Side.OURS
+
+
+def side_diffs(clash: Clash, context: int = 1) -> Iterator[tuple[Side, Sequence[str]]]:
+    if clash.sides is not None:
+        yield Side.OURS, _diff(clash.sides.base, clash.sides.ours, context)
+        yield Side.THEIRS, _diff(clash.sides.base, clash.sides.theirs, context)
+
+
+def _diff(before: bytes | None, after: bytes | None, context: int) -> Sequence[str]:
+    old, new = (as_utf_8(side or b"").decode("utf-8", "replace").splitlines() for side in (before, after))
+    return list(unified_diff(old, new, lineterm="", n=context))[2:]

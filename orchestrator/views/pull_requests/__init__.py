@@ -1,0 +1,1 @@
+"""The description of a pull request, and what it waits for."""

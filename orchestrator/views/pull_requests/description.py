@@ -1,0 +1,265 @@
+"""Describes the jobs of a workspace for its pull request: goals, reviews, check and cost."""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.undone import PARTLY_UNDONE, UNDONE, undone_files
+from codeconvoy.orchestrator.views.titles import first_line
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.job.cost import has_ledger, job_cost
+from codeconvoy.schemas.job.reviews.voting import ballots_of
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import CiSpec, JobSpec
+from codeconvoy.schemas.results import Checked, Effect, Published
+from codeconvoy.workers.git.forge.markdown import block, inline
+from codeconvoy.workers.git.references import defuse
+from codeconvoy.workers.git.trailers import one_line
+from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.task_records import task_ids
+
+MAX_LIST_CHARS = 15_000
+"""The most characters in each list. GitHub accepts 65,536 for the whole text."""
+_LINE_CHARS = 300
+_FINDING_CHARS = 600
+_TITLE_CHARS = 100
+_OUTPUT_CHARS = 3_000
+
+
+@dataclass(frozen=True)
+class WorkspaceReport:
+    """The work that a pull request holds."""
+
+    jobs: Sequence[JobState]
+    """The oldest first. The last one decides whether the pull request is a draft."""
+    published: Published
+    landed: Collection[str]
+    """The tasks that have changed a file which is in the pull request's diff."""
+    changes: Sequence[Change] = ()
+    """The published changes of the workspace."""
+
+    @property
+    def is_draft(self) -> bool:
+        """Whether the last job has not succeeded, or has only continued a part of unfinished work."""
+        last = self.jobs[-1]
+        if not _has_done_its_work(last) or self.published.withheld:
+            return True
+        if not last.ended and _checks(last) and not self.published.checked_commit:
+            return True  # people have put something on the branch since the check
+        return bool(_spec_of(last).retry.follow_up) and not all(
+            goal.state.is_done or goal.state is GoalState.UNDONE for goal in self._goals
+        )
+
+    def title(self) -> str:
+        lines = [goal.title for goal in self._goals if self._has_landed(goal)]
+        if (first := _spec_of(self.jobs[0])).planner:
+            lines = [first_line(first.goal)]
+        title, *others = dict.fromkeys(lines or [self.published.branch])
+        return defuse(one_line(title, _TITLE_CHARS)) + (f" (and {len(others)} more)" if others else "")
+
+    def sections(self) -> dict[str, str]:
+        check = f"{self._last_check()}{self._check()}"
+        return {
+            "goals": f"### Goals\n\n{_listed(list(self._goal_lines()))}",
+            "issues": "\n".join(f"Closes #{number}" for number in self._resolved_issues()),
+            "reviews": f"### Reviews\n\n{_listed(self._review_lines()) or 'No agent has reviewed the work.'}",
+            "check": f"### Check\n\n{check}{self._weakened()}{self._changed_tests()}",
+            "cost": f"### Cost\n\n{self._cost()}",
+        }
+
+    @cached_property
+    def _goals(self) -> list[GoalView]:
+        """Each goal once, with the authors of all jobs that have continued it."""
+        goals: dict[str, GoalView] = {}
+        origins: dict[object, str] = {}
+        for job in self.jobs:
+            spec = _spec_of(job)
+            for goal in _listed_goals(JobView(job, undone=undone_files(job, self.changes))):
+                task = goal.authors[0].state.task
+                # A retry does not name the earlier task if that has left no work.
+                subject = (spec.until, spec.goal) if spec.until else (task.role, task.path, task.goal)
+                names = (*task_ids(task), subject) if spec.retry.job or spec.until else task_ids(task)
+                origin = next((origins[name] for name in names if name in origins), task.task_id)
+                origins[task.task_id] = origin
+                origins[subject] = origin
+                if (before := goals.get(origin)) is not None:
+                    # A failed follow-up does not undo the work that was done before.
+                    is_kept = before.state.is_done and not (spec.until or task.carried)
+                    latest = before if is_kept else goal
+                    authors = (*before.authors, *goal.authors)
+                    goal = replace(before, state=latest.state, reason=latest.reason, authors=authors)
+                goals[origin] = goal
+        return list(goals.values())
+
+    def _has_landed(self, goal: GoalView) -> bool:
+        return any(author.state.task.task_id in self.landed for author in goal.authors)
+
+    def _goal_lines(self) -> Iterator[str]:
+        for goal in self._goals:
+            path = goal.authors[0].state.task.path
+            subject = inline(f"{path}: {goal.title}" if path else goal.title, _LINE_CHARS)
+            if goal.state is GoalState.UNDONE:
+                outcome = f": {goal.reason}"
+            elif not goal.state.is_done:
+                outcome = f": not done, {inline(goal.reason, _LINE_CHARS)}"
+            elif goal.detail == PARTLY_UNDONE:
+                outcome = f": {PARTLY_UNDONE}"
+            else:
+                outcome = "" if self._has_landed(goal) else ": no change"
+            yield f"- [{' ' if outcome else 'x'}] {subject} ({inline(goal.role, _LINE_CHARS)}){outcome}"
+
+    def _resolved_issues(self) -> list[int]:
+        resolved = set[int]()
+        for job in self.jobs:
+            spec = _spec_of(job)
+            own = [goal for goal in self._goals if goal.authors[0].job is job]
+            # A follow-up has the links of the job that it continues, but no goals of its own.
+            for link in spec.pull_request.closes if spec.pull_request else ():
+                needed = [goal for goal in own if link.task in ("", goal.authors[0].state.name)]
+                if any(map(self._has_landed, needed)) and all(map(_is_complete, needed)):
+                    resolved.add(link.issue)
+        return sorted(resolved)
+
+    def _review_lines(self) -> list[str]:
+        return [
+            f"- {inline(state.task.path or first_line(state.task.goal), _TITLE_CHARS)}: "
+            + inline(str(ballot), _LINE_CHARS)
+            for job in self.jobs
+            for state in _in_order(job)
+            for ballot in ballots_of([state])
+        ]
+
+    @property
+    def _ci(self) -> CiSpec | None:
+        link = self.published.pull_request
+        return link.settings.ci if link else None
+
+    def _last_check(self) -> str:
+        if self._ci is None:
+            return ""
+        required = f" Required: {inline(', '.join(self._ci.checks), _LINE_CHARS)}." if self._ci.checks else ""
+        return f"CI is the last check.{required}\n\n"
+
+    def _check(self) -> str:
+        check = "local check" if self._ci else "check"
+        for job in reversed(self.jobs):
+            for command, result in reversed(_checks(job)):
+                when = "" if job is self.jobs[-1] else ", before the latest job"
+                outcome = "passed" if result.passed else f"failed with exit status {result.exit_code}"
+                parts = [f"The {check} {outcome if result.executed else 'could not run'}{when}."]
+                if result.is_ref_red and result.effect is not Effect.WORSE:
+                    parts.append(f"The base fails by itself: {inline(result.reason, _FINDING_CHARS)}")
+                parts += [block(command, _OUTPUT_CHARS)] if command else []
+                if not result.passed and result.detail.strip():
+                    parts.append(block(last_lines(result.detail, _OUTPUT_CHARS), _OUTPUT_CHARS))
+                return "\n\n".join(parts)
+        has_check = any(_spec_of(job).check for job in self.jobs)
+        if has_check:
+            return f"The job ended before its last {check}."
+        return f"No {check} is set."
+
+    def _changed_tests(self) -> str:
+        states = (state for job in self.jobs for state in _in_order(job) if state.task.task_id in self.landed)
+        lines = [f"- {inline(name, _FINDING_CHARS)}" for state in states for name in state.changed_tests]
+        if lines:
+            return f"\n\nTests that changed with the code:\n\n{_listed(lines)}"
+        return ""
+
+    def _weakened(self) -> str:
+        """Name the weakened tests right below the check's result, which they qualify."""
+        states = (state for job in self.jobs for state in _in_order(job) if state.task.task_id in self.landed)
+        lines = [
+            f"- {inline(line, _FINDING_CHARS)}"
+            for state in states
+            for line in describe_findings(state.weakened)
+        ]
+        if any(job.campaign.curve for job in self.jobs):
+            what = "tests, the check or a finder"
+        else:
+            what = "tests or the check"
+        if lines:
+            return f"\n\n**The work weakens {what}:**\n\n{_listed(lines)}"
+        return ""
+
+    def _cost(self) -> str:
+        exact = [job for job in self.jobs if has_ledger(job)]
+        usd = sum(job_cost(job, job.usd) for job in self.jobs)
+        jobs = f"{len(self.jobs)} job{'s' if len(self.jobs) > 1 else ''}"
+        if not usd:
+            return f"No cost was reported in {jobs}."
+        return f"{'At least ' if len(exact) < len(self.jobs) else ''}{dollars(usd)} in {jobs}."
+
+
+def _spec_of(job: JobState) -> JobSpec:
+    assert job.spec is not None, "a job of a workspace has a spec"
+    return job.spec
+
+
+def _is_complete(goal: GoalView) -> bool:
+    return goal.state.is_done and goal.detail != PARTLY_UNDONE
+
+
+def _has_done_its_work(job: JobState) -> bool:
+    has_begun = job.units or job.campaign.curve or _spec_of(job).retry.is_update
+    if job.ends_as not in (JobStatus.SUCCEEDED, JobStatus.FAILED) or not has_begun:
+        return False
+    results = [state.result for state in _in_order(job) if _is_final_check(state)]
+    has_passed = all(isinstance(result, Checked) and result.passed for result in results[-1:])
+    if job.campaign.curve:  # the problems of its failed tasks have gone to others
+        return has_passed and not job.campaign.left
+    return has_passed and all(unit.stage is Stage.DONE for unit in job.units.values())
+
+
+def _is_final_check(state: TaskState) -> bool:
+    kind = kind_of(state.task.work)
+    return kind.result is Checked and kind.follows_close
+
+
+def _in_order(job: JobState) -> list[TaskState]:
+    return sorted(job.tasks.values(), key=lambda state: state.number)
+
+
+def _listed_goals(view: JobView) -> list[GoalView]:
+    """Return a goal for each author, since a follow-up may continue one alone. A campaign is one goal."""
+    goals = [
+        replace(goal, title=first_line(task.goal), role=task.role, authors=(author,))
+        for goal in goals_of(view)
+        for author in goal.authors
+        if kind_of((task := author.state.task).work).takes_messages
+    ]
+    if (campaign := view.campaign) is None:
+        return goals
+    if not (goals and campaign.is_counted):
+        return []
+    state = GoalState.STOPPED if campaign.left else GoalState.LANDED
+    title = first_line(_spec_of(view.job).goal)
+    reason = campaign.progress
+    if view.status == UNDONE:
+        state = GoalState.UNDONE
+        reason = UNDONE
+    authors = [goal.authors[0] for goal in goals]
+    detail = view.undone.status if view.undone else ""
+    return [GoalView(title, state, reason, goals[0].role, authors, detail=detail)]
+
+
+def _checks(job: JobState) -> list[tuple[str, Checked]]:
+    return [
+        (state.task.command, state.result)
+        for state in _in_order(job)
+        if _is_final_check(state) and isinstance(state.result, Checked)
+    ]
+
+
+def _listed(lines: Sequence[str]) -> str:
+    size = 0
+    for number, line in enumerate(lines):
+        size += len(line) + 1
+        if size > MAX_LIST_CHARS:
+            return "\n".join((*lines[:number], f"- and {len(lines) - number:,} more"))
+    return "\n".join(lines)

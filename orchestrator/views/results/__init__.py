@@ -1,0 +1,1 @@
+"""The result of a branch or a job: its goals, its commit, and how much of it the user has."""

@@ -1,0 +1,482 @@
+"""The one result of each branch and owner: its goals, and the command that comes next.
+
+`convoy status`, `jobs`, `diff`, the review, the board and MCP all show this view.
+"""
+
+import asyncio
+import shlex
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cache, cached_property
+from pathlib import Path
+from typing import Any
+
+from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.jobs.as_json import goal_json
+from codeconvoy.orchestrator.views.jobs.goals import (
+    GoalView,
+    ResultState,
+    goals_of,
+    progress,
+    uncarried_goals,
+)
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view
+from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.owners import result_owners
+from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, read_job_pulls
+from codeconvoy.orchestrator.views.results.left_work import before_retry, has_work_left
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal, follow_goals
+from codeconvoy.orchestrator.views.results.undone import UNDONE, undone_files
+from codeconvoy.orchestrator.views.results.user_branch import (
+    UserBranch,
+    UserRepository,
+    jobs_in_view,
+    repository_around,
+)
+from codeconvoy.orchestrator.views.titles import first_line, reason_of
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.branch.carrying import lacking_goals
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.result.carrying import carried_files
+from codeconvoy.workers.result.edited_copies import describe_presumed
+from codeconvoy.workers.result.goals import authors_of_changes
+from codeconvoy.workers.result.identity import BranchFinder
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.runtime.projection.archive_reader import read_each
+from codeconvoy.workers.runtime.projection.job_search import jobs_around
+from codeconvoy.workers.runtime.projection.protocol import Change
+
+
+@dataclass(frozen=True)
+class BranchInbox:
+    """The result of one branch at one moment. Its texts are not escaped."""
+
+    repository: str
+    branch: str
+    is_current: bool
+    """The result is the user's, for the branch that is checked out, so commands without an id mean it."""
+    is_local: bool
+    views: Sequence[JobView]
+    """All jobs for the branch, oldest first."""
+    history: Sequence[InboxGoal]
+    """All goals of these jobs."""
+    workspaces: Mapping[str, ResultLedger]
+    has_workers: bool = True
+    """False if the caller knows that no fleet works on open jobs."""
+    needs_switch: bool = False
+    """Another branch is checked out in the repository, so `convoy apply` would change that one."""
+    owner: str = ""
+    is_own: bool = True
+    """The result is the user's, or has no owner while the user has none for the branch."""
+    other_worktree: Path | None = None
+    """The worktree that has the branch checked out, if the user is in another one of the repository."""
+    is_branch_gone: bool = False
+
+    @property
+    def is_idle(self) -> bool:
+        return bool(self.open_views) and not self.has_workers
+
+    @property
+    def job(self) -> JobState:
+        """The latest job."""
+        return self.views[-1].job
+
+    @cached_property
+    def goals(self) -> Sequence[InboxGoal]:
+        """The goals that are pending, and the others that have shared the latest workspace."""
+        latest = self.job.spec.workspace if self.job.spec else ""
+
+        def is_recent(goal: InboxGoal) -> bool:
+            return goal.workspace == latest or goal.jobs[-1] is self.job
+
+        return [
+            goal for goal in self.history if goal.state.is_pending or goal.awaits_apply or is_recent(goal)
+        ]
+
+    @property
+    def kept_goals(self) -> list[InboxGoal]:
+        """The goals to show: those that the user has dropped are not advertised."""
+        return [goal for goal in self.goals if goal.state is not ResultState.DROPPED]
+
+    @property
+    def presumptions(self) -> list[str]:
+        """A sentence for each goal that is presumed applied, in the latest workspace or the one before."""
+        if (ledger := self._workspace) is None:
+            return []
+        recent = (ledger.view.name, ledger.view.base.follows)
+        goals = (goal for goal in self.history if goal.is_presumed and goal.workspace in recent)
+        return [describe_presumed(goal.title, goal.goal_id[:SHORT_ID]) for goal in goals]
+
+    @property
+    def progress(self) -> str:
+        return progress([goal.view for goal in self.goals])
+
+    @property
+    def is_pending(self) -> bool:
+        return bool(self.next_command or self.to_apply or self.open_pulls)
+
+    def goals_of_job(self, job_id: str) -> list[GoalView]:
+        """Return the goals of one job as they are now, after later jobs and on the user's branch."""
+        return self._goals_by_job.get(job_id, [])
+
+    @cached_property
+    def _goals_by_job(self) -> Mapping[str, list[GoalView]]:
+        by_job: dict[str, list[GoalView]] = {}
+        for goal in self.history:
+            for job in goal.jobs:
+                by_job.setdefault(job.job_id, []).append(goal.view)
+        for view in self.open_views:
+            goals = by_job.setdefault(view.job.job_id, [])
+            goals += uncarried_goals(view.job, {goal.goal_id for goal in goals}).values()
+        return by_job
+
+    @property
+    def open_views(self) -> list[JobView]:
+        return [view for view in self.views if not view.job.ended]
+
+    @cached_property
+    def to_apply(self) -> Sequence[InboxGoal]:
+        return [goal for goal in self.goals if goal.awaits_apply]
+
+    @cached_property
+    def result_job(self) -> JobState:
+        """The job that stands for the result: the latest one that is open or has work to apply."""
+        waiting = {goal.jobs[-1].job_id for goal in self.to_apply}
+        jobs = [view.job for view in reversed(self.views)]
+        return next((job for job in jobs if not job.ended or job.job_id in waiting), self.job)
+
+    @property
+    def _workspace(self) -> ResultLedger | None:
+        job = self.result_job
+        holders = (goal.workspace for goal in self.to_apply if goal.jobs[-1] is job)
+        own_workspace = job.spec.workspace if job.spec else ""
+        return self.workspaces.get(next(holders, own_workspace))
+
+    @property
+    def result_branch(self) -> str:
+        if self._workspace:
+            return self._workspace.view.base.branch
+        return ""
+
+    @property
+    def holding_branches(self) -> list[str]:
+        """The branches with work to apply, or else the result branch. Each named workspace has its own."""
+        names = dict.fromkeys(goal.workspace for goal in self.to_apply)
+        branches = [self.workspaces[name].view.base.branch for name in names if name in self.workspaces]
+        return branches or [self.result_branch]
+
+    @property
+    def pull_request(self) -> PullRequestLink | None:
+        published = self._workspace.view.published if self._workspace else None
+        link = published.pull_request if published else None
+        if link is not None and link.url:
+            return link
+        return None
+
+    @cached_property
+    def pulls(self) -> Sequence[PullStatus]:
+        """The pull requests that have not ended, and those of the goals that are shown."""
+        shown = {goal.workspace for goal in self.goals}
+        statuses = {view.pull.workspace: view.pull_status for view in self.views if view.pull}
+        return [
+            pull for name, pull in statuses.items() if pull and (name in shown or not pull.stage.has_ended)
+        ]
+
+    @property
+    def open_pulls(self) -> list[PullStatus]:
+        return [pull for pull in self.pulls if not pull.stage.has_ended]
+
+    @cached_property
+    def problem(self) -> str:
+        """Why the latest job has not succeeded, if none of its goals shows that."""
+        view = self.views[-1]
+        job = view.job
+        if not job.ended or not has_work_left(job) or view.status == UNDONE:
+            return ""
+        goals = [goal for goal in self.goals if goal.jobs[-1] is job and goal.goal_id]
+        is_campaign = job.spec is not None and bool(job.spec.until)
+        if not is_campaign and not all(goal.view.state.is_done for goal in goals):
+            return ""
+        if goals and not is_campaign and not any(goal.state.is_pending for goal in goals):
+            return ""
+        return f"Job {job.job_id[:SHORT_ID]} {job.status.replace('_', ' ')}: {first_line(reason_of(job, ''))}"
+
+    @cached_property
+    def next_command(self) -> str:
+        """The one command that takes the result a step further; empty if nothing is left to do."""
+        if command := self._request_command():
+            return command
+        if self.open_views:
+            latest = self.open_views[-1].job
+            if latest.waits_for_group and (group := latest.membership.group):
+                return f"convoy status {group.name}"
+            return f"convoy {'retry' if self.is_idle else 'watch'} {latest.job_id[:SHORT_ID]}"
+        if (job := self._job_to_continue) is not None:
+            return self._continue(job)
+        return self._apply_command()
+
+    @property
+    def before_next(self) -> str:
+        """What the user must do before `next_command` can help; empty if nothing."""
+        if self.open_views or self._request_command() or (job := self._job_to_continue) is None:
+            return ""
+        return before_retry(job)
+
+    @property
+    def _job_to_continue(self) -> JobState | None:
+        stopped = [goal for goal in self.goals if goal.state is ResultState.STOPPED]
+        has_stopped = bool(self.problem) or any(goal.job is self.job for goal in stopped)
+        if has_stopped and self.job.refusal is None:  # a refused job has left nothing to continue
+            return self.job
+        # A goal that has stopped in an earlier job does not hold back the work that came after it.
+        if stopped and not self._apply_command():
+            return stopped[-1].job
+        return None
+
+    def _continue(self, job: JobState) -> str:
+        """Return the command that continues an ended job. If it has finished, only its branch lacks work."""
+        short = job.job_id[:SHORT_ID]
+        has_unstarted = any(goal.job is job and not goal.goal_id for goal in self.goals)
+        if lacking_goals(job) and not has_unstarted:  # an update would not start them
+            if self.is_current:
+                return "convoy update"
+            return f"convoy update {short}"
+        return next(iter(JobView(job).next_commands.values()), f"convoy publish {short}")
+
+    def _request_command(self) -> str:
+        for goal in self.goals:
+            for task in goal.view.authors if goal.state is ResultState.NEEDS_YOU else ():
+                if task.state.open_question:
+                    return f'convoy answer {task.state.task.goal_id[:SHORT_ID]} "…"'
+                if awaits_resolution(task.state):
+                    return f"convoy conflicts show {task.state.task.goal_id[:SHORT_ID]}"
+        for view in self.open_views:
+            if view.decisions:
+                return f"convoy task show {view.decisions[0].task_id[:SHORT_ID]} --diff"
+            if view.job.campaign.pilot is Pilot.WAITING:
+                return f"convoy approve {view.job.job_id[:SHORT_ID]}"
+        return ""
+
+    def _apply_command(self) -> str:
+        if not self.to_apply:
+            return ""
+        short = self.result_job.job_id[:SHORT_ID]
+        if self.to_update:
+            if self.is_current:
+                return "convoy update"
+            return f"convoy update {self.job_to_update.job_id[:SHORT_ID]}"
+        if self.pull_request is not None:  # it is merged on its forge
+            return ""
+        if not self.is_local:
+            return f"convoy diff {short}"
+        if self.other_worktree is not None:
+            return f"cd {shlex.quote(str(self.other_worktree))}"
+        if self.needs_switch:
+            return f"git switch {shlex.quote(self.branch)}"
+        by_hand = " --no-check" if any(goal.has_conflict for goal in self.to_apply) else ""
+        if self.is_current:
+            return f"convoy apply{by_hand}"
+        return f"convoy apply {short}{by_hand}"
+
+    @cached_property
+    def to_update(self) -> Sequence[InboxGoal]:
+        """The goals that can't be applied before an update: they conflict, or are still to be carried."""
+        return [goal for goal in self.to_apply if self._needs_update(goal)]
+
+    @property
+    def job_to_update(self) -> JobState:
+        if self.to_update:
+            return self.to_update[0].jobs[-1]
+        return self.result_job
+
+    def _needs_update(self, goal: InboxGoal) -> bool:
+        base = self.workspaces[goal.workspace].view.base if goal.workspace in self.workspaces else None
+        if base is None or goal.is_to_take_out or base.ref == base.commit:  # a commit never moves
+            return False
+        return goal.has_conflict or self.newest_workspace(goal.workspace) != goal.workspace
+
+    def newest_workspace(self, name: str) -> str:
+        """Return the workspace into which the pending work of another one is carried, or else that one."""
+        for ledger in self.workspaces.values():
+            if ledger.view.base.carried_by and ledger.view.base.follows == name:
+                name = ledger.view.name
+        return name
+
+    @cached_property
+    def applied_workspaces(self) -> set[str]:
+        """The workspaces whose work is all on the user's branch."""
+        return {
+            name for name, ledger in self.workspaces.items() if ledger.applied_paths and not ledger.pending
+        }
+
+    def applied_changes(self, goal_id: str) -> list[tuple[ResultLedger, Change]]:
+        """Return all changes of a goal that were ever applied, the oldest first."""
+        authors = authors_of_changes(view.job for view in self.views)
+        task_ids = {task_id for task_id, author in authors.items() if author.task.goal_id == goal_id}
+        applied = [
+            (ledger, change)
+            for ledger in self.workspaces.values()
+            for change in ledger.changes
+            if change.task_id in task_ids and not change.commit and ledger.is_applied(change)
+        ]
+        # git may find a change both where it was made and where it was carried to. Only the last counts.
+        carried = carried_files(authors[task_id] for task_id in task_ids)
+        last_versions = [
+            (ledger, change)
+            for ledger, change in applied
+            if not all((ledger.view.name, change.number, file.path) in carried for file in change.files)
+        ]
+        return last_versions or applied
+
+    def pending_jobs(self, workspace: str) -> list[JobState]:
+        """Return the jobs of a workspace that are open, or have worked on a goal that waits for `apply`."""
+        waiting = {job.job_id for goal in self.to_apply for job in goal.jobs}
+        jobs = (view.job for view in self.views if view.job.spec and view.job.spec.workspace == workspace)
+        return [job for job in jobs if job.job_id in waiting or not job.ended]
+
+
+def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
+    return {
+        "repository": inbox.repository,
+        "branch": inbox.branch,
+        "owner": inbox.owner,
+        "result_branch": inbox.result_branch,
+        "goals": [goal_json(goal.view) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
+        "pull_requests": inbox.pulls,
+        "problem": inbox.problem,
+        "next": inbox.next_command,
+        "before_next": inbox.before_next,
+    }
+
+
+async def read_inbox(fleet: Fleet, directory: Path) -> BranchInbox | None:
+    """Return the result of the branch that is checked out in a directory; None if it has had no job."""
+    inboxes = await read_inboxes(fleet, await jobs_in_view(fleet.jobs(), directory), directory)
+    return next((inbox for inbox in inboxes if inbox.is_current), None)
+
+
+async def read_inbox_of(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
+    """Return the result that a job is part of; None if it was refused, or only plans."""
+    finder = BranchFinder()
+    repository = finder.repository_of(job)
+    around = await jobs_around(fleet.jobs(), job)
+    jobs = [other for other in around if finder.repository_of(other) == repository]
+    return by_job(await read_inboxes(fleet, jobs, directory)).get(job.job_id)
+
+
+def by_job(inboxes: Sequence[BranchInbox]) -> Mapping[str, BranchInbox]:
+    return {view.job.job_id: inbox for inbox in inboxes for view in inbox.views}
+
+
+def goals_now(view: JobView, inbox: BranchInbox | None) -> list[GoalView]:
+    """Return the goals of a job: as they are in its result, if that is known."""
+    known = inbox.goals_of_job(view.job.job_id) if inbox else []
+    return known or goals_of(view)
+
+
+def main_inbox(inboxes: Sequence[BranchInbox]) -> BranchInbox | None:
+    """Return the result that a command without an id means: the current branch's, or else the latest."""
+    own = [inbox for inbox in inboxes if inbox.is_own]
+    return next((inbox for inbox in own if inbox.is_current), next(iter(own), None))
+
+
+async def read_inboxes(
+    fleet: Fleet, jobs: Sequence[JobState], directory: Path | None = None
+) -> list[BranchInbox]:
+    """Return the results of the branches that some jobs work for. That of the first job comes first.
+
+    Args:
+        fleet: the connected fleet.
+        jobs: the jobs, the latest first.
+        directory: where the user is. Default: in the repository of each job.
+    """
+    specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.changes_nothing]
+    workspaces = await _read_workspaces(fleet, [name for job, _ in specs for name in _workspace_names(job)])
+    finder = BranchFinder()
+    pulls = await read_job_pulls(fleet.jobs(), jobs)
+    open_repository = cache(UserRepository)
+    branch_of = cache(UserRepository.branch_of)
+    here = repository_around(directory) if directory else None
+    by_branch: dict[UserBranch, list[JobView]] = {}
+    for job, spec in specs:
+        workspace = workspaces.get(spec.workspace) if job.imported else None
+        worktree, ref = finder.place_of(job, workspace.view.base if workspace else None)
+        view = replace(await _read_view(fleet, job, workspace), pull=pulls.get(job.job_id))
+        by_branch.setdefault(branch_of(open_repository(worktree), ref), []).append(view)
+
+    bases = {name: workspace.view.base for name, workspace in workspaces.items()}
+    inboxes = []
+    for branch, views in by_branch.items():
+        owners = result_owners([view.job for view in views], bases)
+        meant = current_owner() if current_owner() in owners.values() else ""
+        for owner in dict.fromkeys(owners.values()):
+            owned = [view for view in reversed(views) if owners[view.job.job_id] == owner]
+            inbox = await asyncio.to_thread(_assemble, branch, owned, workspaces, here)
+            is_own = owner == meant
+            inboxes.append(replace(inbox, owner=owner, is_own=is_own, is_current=is_own and inbox.is_current))
+    return sorted(inboxes, key=lambda inbox: -inbox.job.submitted_at)
+
+
+def _assemble(
+    branch: UserBranch,
+    views: Sequence[JobView],
+    known: Mapping[str, ResultLedger],
+    here: UserRepository | None,
+) -> BranchInbox:
+    """Compare the workspaces of a branch's jobs with the branch, and follow their goals."""
+    repository = UserRepository(branch.repository)
+    names = dict.fromkeys(name for view in views for name in _workspace_names(view.job) if name in known)
+    observed = repository.observe(branch, [known[name].view for name in names])
+    workspaces = {name: replace(known[name], seen=seen) for name, seen in zip(names, observed, strict=True)}
+    history = follow_goals(views, workspaces, branch.name)
+    worktree = repository.identity.worktree_on(branch.name)
+    is_checked_out = worktree is not None or branch == repository.current_branch()
+    is_current = is_checked_out if here is None else branch == here.current_branch()
+    is_elsewhere = here is not None and here.identity.name == branch.repository and not is_current
+    return BranchInbox(
+        repository=str(worktree or branch.repository),
+        branch=branch.name,
+        is_current=repository.is_local and is_current,
+        is_local=repository.is_local,
+        views=views,
+        history=history,
+        workspaces=workspaces,
+        needs_switch=not is_checked_out and repository.has_branch(branch.name),
+        other_worktree=worktree if is_elsewhere else None,
+        is_branch_gone=repository.has_lost(branch.name),
+    )
+
+
+def _workspace_names(job: JobState) -> list[str]:
+    """Return the workspaces that a job has worked in, the present one last."""
+    if job.spec is None or job.imported is None:
+        return []
+    earlier = dict.fromkeys(state.task.workspace for state in job.tasks.values() if state.unit)
+    return [*earlier, job.spec.workspace]
+
+
+async def _read_workspaces(fleet: Fleet, names: Sequence[str]) -> Mapping[str, ResultLedger]:
+    reader, ordered = await fleet.workspaces().locate([*dict.fromkeys(names)])
+    finder = BranchFinder()
+
+    async def read(name: str) -> ResultLedger | None:
+        with suppress(Unavailable):  # jobs can be listed while the projection of workspaces is rebuilt
+            if (view := await reader.view(name)) is not None:
+                return ResultLedger(finder.follow(view), await reader.changes(name))
+        return None
+
+    return {result.view.name: result for result in await read_each(read, ordered) if result}
+
+
+async def _read_view(fleet: Fleet, job: JobState, workspace: ResultLedger | None) -> JobView:
+    if not job.ended:
+        with suppress(Unavailable):
+            return await read_job_view(fleet, job)
+    if workspace is None:
+        return JobView(job)
+    return JobView(job, undone=undone_files(job, workspace.changes))

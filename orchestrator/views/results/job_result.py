@@ -1,0 +1,332 @@
+"""The result of a job: its own changes among those of its workspace, and their diff.
+
+A job, its retries and its follow-ups count as one piece of work while they share a workspace.
+"""
+
+import asyncio
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.views.history.history import writers_of
+from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, related_jobs
+from codeconvoy.orchestrator.views.results.left_work import finishing_job, has_work_left
+from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
+from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.branch.carrying import describe_lacking
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.workers.git.contents import read_contents
+from codeconvoy.workers.merge.object_store import object_store
+from codeconvoy.workers.result.goals import latest_tasks
+from codeconvoy.workers.result.identity import read_followed
+from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
+from codeconvoy.workers.runtime.projection.task_records import task_ids
+from codeconvoy.workers.runtime.projection.undoes import is_undo, undone_by_path
+from codeconvoy.workers.tasks.git_work.revert import Version, own_steps, reverted
+
+PARTLY_UNDONE_NOTE = "A part of the job was undone"
+WHOLLY_UNDONE_NOTE = "The job was undone"
+NAMED = 5
+"""The most files or jobs that a note lists."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobChanges:
+    """The changes of a workspace, and which of them are a job's."""
+
+    jobs: Sequence[JobState]
+    """The job, with its retries and follow-ups in the same workspace, oldest first."""
+    workspace: WorkspaceView | None = None
+    """None if the job has not begun."""
+    changes: Sequence[Change] = ()
+    """All changes of the workspace."""
+    goal: Sequence[TaskState] = ()
+    """If one goal is meant, its tasks in all of the jobs."""
+    joined: Sequence[JobState] = ()
+    """If a branch's whole result is meant, those of the jobs that are not related to the latest one."""
+    applied: AppliedChanges | None = None
+    """If a branch's whole result is meant, the changes that are no longer a part of it."""
+    origins: Sequence[JobState] = ()
+    """For `apply`, the jobs whose goals are pending in the workspace or were carried into it."""
+    attempts: Sequence[JobState] = ()
+    """The job with its retries and follow-ups in all workspaces."""
+    neighbours: Sequence[JobState] = ()
+    """For `apply`, all jobs of the workspace, the latest first."""
+
+    @property
+    def latest(self) -> JobState:
+        return self.jobs[-1]
+
+    @property
+    def undoes(self) -> Mapping[int, str]:
+        """The job that each change of `convoy undo` takes back, by the change's number."""
+        return {change.number: change.reverts for change in self.changes if is_undo(change)}
+
+    @property
+    def own(self) -> list[Change]:
+        """The changes of the jobs, with their rescued drafts and what `convoy undo` has made of them.
+
+        For a goal, the undoes are left out, since they may also be those of other goals.
+        """
+        if self.goal:
+            names = {name for state in self.goal for name in (state.task.task_id, state.task.rescue_id)}
+            return [change for change in self.changes if change.task_id in names]
+        job_ids = {job.job_id for job in self.jobs}
+        rescued = {state.task.rescue_id for job in self.jobs for state in job.tasks.values()}
+        return [
+            change
+            for change in self.changes
+            if not change.commit  # a person's commit is taken in under the id of the job that finds it
+            and ((change.job_id or change.reverts) in job_ids or change.task_id in rescued)
+            and change.number not in (self.applied or NOTHING_APPLIED)
+        ]
+
+    @property
+    def notes(self) -> list[str]:
+        """The reasons why the branch lacks a part of what the job was asked for."""
+        job = self.latest
+        short = self.latest.job_id[:SHORT_ID]
+        if not job.ended:
+            return [f"Job {short} is still {job.status}, so more may follow"]
+        unfinished = ((job.job_id[:SHORT_ID], job.status) for job in self._unfinished())
+        notes = [
+            f"Job {job_id} has not finished its work ({end}): convoy retry {job_id}"
+            for job_id, end in unfinished
+        ]
+        if lacking := self.not_carried:
+            notes.insert(0, f"Work was {lacking}")
+        published = self.workspace.published.change if self.workspace and self.workspace.published else 0
+        if withheld := sum(1 for change in self.own if change.number > published):
+            notes.append(f"The result branch lacks {counted(withheld, 'change')}: convoy publish {short}")
+        return notes
+
+    @property
+    def not_carried(self) -> str:
+        """A phrase on the kept goals that are still in an older result; empty if there are none."""
+        if has_work_left(self.latest):
+            return describe_lacking(Step(self.latest))
+        return ""
+
+    def _unfinished(self) -> Iterator[JobState]:
+        """Yield the jobs that have not succeeded, unless later ones have taken over all that they left."""
+        retried = {job.spec.retry.job for job in self.jobs if job.spec}
+        latest = latest_tasks(self.jobs)
+        for job in self.jobs:
+            authors = (
+                task_id
+                for unit in job.units.values()
+                if unit.stage is not Stage.DONE
+                for task_id in unit.authors
+            )
+            has_rest = job is self.latest or any(latest[task_id][0] is job for task_id in authors)
+            is_left = has_rest and has_work_left(job) and job.job_id not in retried
+            if is_left and finishing_job(job, self.attempts) is None:
+                yield job
+
+
+@dataclass(frozen=True, slots=True)
+class JobDiff:
+    """What a job has changed, without the work of other jobs and of people."""
+
+    job: JobState
+    """The last of the jobs that have made the changes."""
+    patch: bytes
+    """The changes as `git diff` prints them."""
+    files: tuple[str, ...]
+    is_undone: bool
+    """Whether `convoy undo` has taken all of the changes back."""
+    notes: tuple[str, ...]
+    """Sentences for the user on anything that the patch lacks, or includes in addition."""
+    extras: tuple[str, ...] = ()
+    """A phrase for each piece of other work that `convoy apply` would bring with the patch."""
+    other_jobs: tuple[str, ...] = ()
+    """The ids of the jobs that the `extras` are from."""
+    drafts: tuple[DraftDiff, ...] = ()
+    """The edits that agents have made, and that have not landed."""
+    task_id: str = ""
+    """A task of the goal, if the diff is that of one goal."""
+
+
+class _FileSides(NamedTuple):
+    before: Version
+    after: Version
+    is_mixed: bool = False
+    """`after` also holds work of others that can't be separated."""
+
+
+async def read_job_changes(fleet: Fleet, job: JobState) -> JobChanges:
+    """Return the changes of a job. If it has none, and was retried in another workspace, those of the retry.
+
+    If its work was carried onto the user's branch, they are the changes of the job that has done so.
+
+    Raises:
+        Unavailable: the projection is too far behind.
+    """
+    jobs = await family_of(fleet.jobs(), job)
+    changes = await _read_changes(fleet, current_job(job, jobs), jobs)
+    retry = latest_retry(changes.latest, jobs)
+    if changes.own or retry is changes.latest:
+        return changes
+    return await _read_changes(fleet, retry, jobs)
+
+
+async def read_goal_changes(fleet: Fleet, job: JobState, state: TaskState) -> JobChanges:
+    """Return the changes of a task's goal, in the last workspace that has any.
+
+    Raises:
+        BadInput: the task works for the whole job.
+        Unavailable: the projection is too far behind.
+    """
+    if not state.unit:
+        remedy = f"Give the id on a goal's line, or that of the job: {job.job_id[:SHORT_ID]}"
+        raise BadInput("TASK", f"task {state.task.task_id[:SHORT_ID]} belongs to no goal", remedy)
+    jobs = await family_of(fleet.jobs(), job)
+    names = {
+        name for other in job.tasks.values() if other.unit == state.unit for name in task_ids(other.task)
+    }
+
+    def goal_in(member: JobState) -> list[TaskState]:
+        units = {other.unit for other in member.tasks.values() if not names.isdisjoint(task_ids(other.task))}
+        return [other for other in member.tasks.values() if other.unit in units]
+
+    async def read(member: JobState) -> JobChanges:
+        changes = await _read_changes(fleet, member, jobs)
+        return replace(changes, goal=[other for relative in changes.jobs for other in goal_in(relative)])
+
+    holder = current_job(job, jobs, state.task.goal_id)
+    later = (other for other in jobs if other.submitted_at > holder.submitted_at and goal_in(other))
+    for member in (*sorted(later, key=lambda other: other.submitted_at, reverse=True), holder):
+        if (changes := await read(member)).own:
+            return changes
+    last, _ = latest_tasks([*jobs, job])[state.task.task_id]
+    return await read(last)
+
+
+async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -> JobChanges:
+    workspaces = fleet.workspaces()
+    name = job.spec.workspace if job.spec else ""
+    if not name or await workspaces.view(name) is None:
+        return JobChanges([job])
+    related = related_jobs(job, jobs)
+    if job.spec is not None and job.spec.retry.is_update:  # it stands for the whole result
+        around = await jobs_around(fleet.jobs(), job)
+        earlier = (other for other in reversed(around) if other.submitted_at < job.submitted_at)
+        related = [*earlier, *(member for member in related if member.submitted_at >= job.submitted_at)]
+    family = [member for member in related if member.spec and member.spec.workspace == name]
+    await workspaces.snapshot(name, (), after=max(member.change for member in family))
+    return JobChanges(
+        family, await read_followed(workspaces, name), await workspaces.changes(name), attempts=jobs
+    )
+
+
+async def read_job_diff(fleet: Fleet, job: JobState, *, with_binary: bool = True) -> JobDiff:
+    """Return the diff of a job, which may still run. It is made from the log, so it needs no branch.
+
+    Raises:
+        BadInput, Unavailable: the repository is needed for the old content of a file, and can't be read.
+    """
+    return await diff_of(fleet, await read_job_changes(fleet, job), with_binary=with_binary)
+
+
+async def diff_of(fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = True) -> JobDiff:
+    """Do what `read_job_diff` does, for changes that are loaded already."""
+    own = job_changes.own
+    numbers = {change.number for change in own}
+    paths = sorted({file.path for change in own for file in change.files})
+    if job_changes.workspace:
+        versions = await _read_versions(fleet, job_changes.workspace, paths, numbers)
+    else:
+        versions = {}
+    undone = undone_by_path(job_changes.changes) if job_changes.goal else {}  # a job's undoes are its own
+    sides = await asyncio.to_thread(
+        lambda: {path: _sides(versions[path], numbers, undone.get(path, set())) for path in paths}
+    )
+    changed = {path: file for path, file in sides.items() if file.before.entry != file.after.entry}
+    if job_changes.goal:
+        was_undone = any(
+            change.number in undone.get(file.path, ()) for change in own for file in change.files
+        )
+        undone_part = "A part of the goal" if changed else "The goal"
+        notes = [f"{undone_part} was undone"] if was_undone else []
+    else:
+        was_undone = not numbers.isdisjoint(job_changes.undoes)
+        notes = list(job_changes.notes)
+        if was_undone:
+            notes.append(PARTLY_UNDONE_NOTE if changed else WHOLLY_UNDONE_NOTE)
+    if mixed := [path for path, file in changed.items() if file.is_mixed]:
+        notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
+    patch = await asyncio.to_thread(_patch, changed, with_binary)
+    return JobDiff(job_changes.latest, patch, tuple(changed), was_undone and not changed, tuple(notes))
+
+
+async def writer_of(
+    fleet: Fleet, job_changes: JobChanges, path: str, line: int
+) -> tuple[JobState, TaskState] | None:
+    """Return the author of a line in a job's diff, with its job.
+
+    For a line that none has written, or line 0, that is the last one that has changed the file.
+    """
+    authors = {
+        change.number: (job, state)
+        for change in job_changes.own
+        for job in job_changes.jobs
+        if any(file.path == path for file in change.files)
+        and (state := job.tasks.get(change.task_id)) is not None
+        and kind_of(state.task.work).takes_messages
+    }
+    if not authors or job_changes.workspace is None:
+        return None
+    numbers = {change.number for change in job_changes.own}
+    versions = (await _read_versions(fleet, job_changes.workspace, [path], numbers))[path]
+    writers = await asyncio.to_thread(writers_of, [file.content or b"" for file in versions])
+    change = versions[writers[line - 1]].change if 0 < line <= len(writers) else 0
+    return authors.get(change) or authors[max(authors)]
+
+
+async def _read_versions(
+    fleet: Fleet, view: WorkspaceView, paths: Sequence[str], own: Collection[int]
+) -> dict[str, list[SeenFile]]:
+    """Return the versions of each file, from the one before the first own change to the last own one."""
+    workspaces = fleet.workspaces()
+    wanted: list[SeenFile] = []
+    for path in paths:
+        versions = list(await workspaces.versions(view.name, path))
+        if versions[0].change in own:
+            versions.insert(0, SeenFile(path))
+        positions = [index for index, version in enumerate(versions) if version.change in own]
+        wanted += versions[positions[0] - 1 : positions[-1] + 1]
+    by_path: dict[str, list[SeenFile]] = {path: [] for path in paths}
+    for file in await read_contents(workspaces, view.name, wanted, view.base, fleet.cache):
+        by_path[file.path].append(file)
+    return by_path
+
+
+def _sides(versions: Sequence[SeenFile], own: set[int], undone: set[int]) -> _FileSides:
+    """Return a file without a job's changes, and with those of them that are not undone."""
+    kept = own - undone
+    versions = versions[: 1 + max((i for i, file in enumerate(versions) if file.change in kept), default=0)]
+    first, last = (Version(file.entry, file.content) for file in (versions[0], versions[-1]))
+    without = reverted(last, own_steps(versions, own, undone))
+    if without is None:
+        return _FileSides(first, last, is_mixed=True)
+    return _FileSides(without, last)
+
+
+def _patch(files: Mapping[str, _FileSides], with_binary: bool) -> bytes:
+    with object_store() as store:
+        trees = []
+        for side in (
+            {p: file.before for p, file in files.items()},
+            {p: file.after for p, file in files.items()},
+        ):
+            for version in side.values():
+                store.add(version.content or b"")
+            trees.append(store.tree({path: file.entry for path, file in side.items() if file.entry}))
+        return store.patch(trees[0], trees[1], with_binary=with_binary)

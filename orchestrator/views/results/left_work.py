@@ -1,0 +1,134 @@
+"""Finds the commands that get the work which an ended job has left behind."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.lookup import latest_retry
+from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.job.branch.carrying import has_all_goals
+from codeconvoy.schemas.job.branch.publication import last_check
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.results import Published
+from codeconvoy.workers.result.goals import latest_tasks
+
+MAX_DRAFTS = 5
+DRAFT_SECONDS = 30.0
+"""The time limit for stopped agents to store their drafts, and for reading them."""
+
+
+def has_work_left(job: JobState) -> bool:
+    """Return whether a retry of an ended job would do something that the user has not given up."""
+    is_campaign = job.spec is not None and bool(job.spec.until)  # its failed tasks' problems went to others
+    unfinished = {unit.unit_id for unit in job.units.values() if unit.stage is not Stage.DONE}
+    if is_campaign or not unfinished:
+        return job.status is not JobStatus.SUCCEEDED
+    return bool(unfinished - {state.unit for state in job.tasks.values() if state.is_dropped})
+
+
+def finishing_job(job: JobState, jobs: Sequence[JobState]) -> JobState | None:
+    """Return the job that has succeeded with the last of an ended job's work; None if some may be left."""
+    job = latest_retry(job, jobs)
+    if job.status is JobStatus.SUCCEEDED:
+        return job
+    if job.spec is None or job.spec.until or not has_all_goals(job):
+        return None
+    latest = latest_tasks(jobs)
+    finishers = []
+    for unit in (unit for unit in job.units.values() if unit.stage is not Stage.DONE):
+        for task_id in unit.authors or (unit.tester,):
+            if task_id not in latest:
+                return None
+            later, state = latest[task_id]
+            if later.units[state.unit].stage is Stage.DONE:
+                finishers.append(latest_retry(later, jobs))
+            elif not state.is_dropped:
+                return None
+    last = max(finishers, key=lambda finisher: finisher.submitted_at, default=job)
+    return last if last.status is JobStatus.SUCCEEDED else None
+
+
+def is_fruitless_follow_up(job: JobState) -> bool:
+    """Return whether a job has continued the goals of others, and has stopped without a change."""
+    states = [state for state in job.tasks.values() if state.unit and state.task.carried is None]
+    has_stopped = any(state.status.is_unfinished for state in states)
+    is_follow_up = job.spec is not None and bool(job.spec.retry.follow_up)
+    return is_follow_up and job.ended and has_stopped and not job.tally.changes
+
+
+def before_retry(job: JobState) -> str:
+    """Return what the user must do so that a retry does not end in the same way; empty if nothing."""
+    if job.closing.ceiling and has_work_left(job):
+        return f"have the fleet's operator raise {job.closing.ceiling}, or a retry ends there again"
+    return ""
+
+
+def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
+    """Yield a label and a command for each way to go on with an ended job as a whole."""
+    if not job.ended or job.spec is None or job.refusal is not None:
+        return
+    short = job.job_id[:SHORT_ID]
+    if (author := _author_to_repair(job)) is not None:
+        yield "repair", f'convoy tell {author.task.goal_id[:SHORT_ID]} "Make the check pass"'
+    if has_work_left(job):
+        needs_budget = job.status is JobStatus.BUDGET_EXHAUSTED and not job.closing.ceiling
+        budget = " --budget DOLLARS" if needs_budget else ""
+        yield "continue", f"convoy retry {short}{budget}"
+    publishing = [state for state in job.tasks.values() if kind_of(state.task.work).result is Published]
+    last = max(publishing, key=lambda state: state.number, default=None)
+    if job.tally.changes and (last is None or last.status is not TaskStatus.DONE):
+        yield "publish", f"convoy publish {short}"
+
+
+def _author_to_repair(job: JobState) -> TaskState | None:
+    """Return the last author of a retry if that retry has only repeated a failing check."""
+    retried = job.spec.retry.tasks if job.spec else ()
+    if job.status is not JobStatus.FAILED or not retried or not all(task.is_done for task in retried):
+        return None
+    if any(unit.stage is not Stage.DONE for unit in job.units.values()):
+        return None
+    if (checked := last_check(job)) is None or checked.passed or not checked.executed:
+        return None
+    authors = (job.tasks[task_id] for unit in job.units.values() if not unit.path for task_id in unit.authors)
+    return max(authors, key=lambda state: state.number, default=None)
+
+
+def may_have_draft(fleet: Fleet, state: TaskState) -> bool:
+    """Return whether a task is a coding agent's, and has ended without landing its edits."""
+    role = fleet.roles.get(state.task.role)
+    leaves_drafts = kind_of(state.task.work).takes_messages and (role is None or not role.needs_path)
+    return leaves_drafts and state.status in (TaskStatus.FAILED, TaskStatus.CANCELLED)
+
+
+async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, str]]:
+    """Return the first tasks that have left edits in a draft, each with the command that gets them.
+
+    Only coding agents leave drafts. If those can't be read now, `convoy retry` still finds them later.
+    """
+    stopped = [
+        state
+        for state in job.tasks.values()
+        if may_have_draft(fleet, state)
+        and not state.is_dropped
+        and not (state.is_blocked or state.queued)  # the gate's summary names the queued ones
+    ]
+    commands: list[tuple[TaskState, str]] = []
+    if not stopped or (job.campaign.curve and not job.campaign.left):
+        return commands
+    from codeconvoy.orchestrator.views.tasks.drafts import command_for_draft  # slow to import
+
+    with suppress(TimeoutError, ConvoyError, RedisError):
+        async with asyncio.timeout(DRAFT_SECONDS):
+            for state in stopped:
+                with suppress(BadInput):  # it has no draft
+                    if command := await command_for_draft(fleet, state):
+                        commands.append((state, command.format(task=state.task.goal_id[:SHORT_ID])))
+                if len(commands) == MAX_DRAFTS:
+                    break
+    return commands

@@ -1,0 +1,85 @@
+"""Finds out whether a user has taken back the changes of a job, or of some of its goals."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.undoes import is_undo, reverted_paths, takes_back
+
+UNDONE = "undone"
+PARTLY_UNDONE = "partly undone"
+
+
+@dataclass(frozen=True, slots=True)
+class UndoneFiles:
+    """What `convoy undo` has done to a job."""
+
+    change: Change
+    """The latest change that has taken files back."""
+    paths: Sequence[str]
+    left: Sequence[str]
+    """The files that still hold changes of the job."""
+    tasks: Mapping[str, str]
+    """The status of each task that has lost changes."""
+
+    @property
+    def status(self) -> str:
+        if self.left:
+            return PARTLY_UNDONE
+        return UNDONE
+
+
+def shown_status(job: JobState, undone: UndoneFiles | None, pull: PullRecord | None = None) -> str:
+    """Return the status that people are shown. An undo replaces that of a job that has ended."""
+    if undone and job.ended:
+        return undone.status
+    return status_with_ci(job, pull)
+
+
+def undone_files(job: JobState, changes: Sequence[Change]) -> UndoneFiles | None:
+    """Return what `convoy undo` has taken back of a job, given the changes since its start."""
+    if not (undoes := [change for change in changes if is_undo(change)]):
+        return None
+    rescued = {state.task.rescue_id: task_id for task_id, state in job.tasks.items()}
+    own = [
+        change
+        for change in changes
+        if (change.job_id == job.job_id or change.task_id in rescued) and not change.commit
+    ]
+    undoes = [undo for undo in undoes if any(takes_back(undo, change) for change in own)]
+    if not undoes:
+        return None
+    by_task: dict[str, list[Change]] = {}
+    for change in own:
+        by_task.setdefault(rescued.get(change.task_id, change.task_id), []).append(change)
+    changed = _changed_paths(own)
+    left = set[str]()
+    tasks = {}
+    reverted = [(undo, reverted_paths(undo, changes)) for undo in undoes]
+    for task_id, landed in by_task.items():
+        written = _changed_paths(landed) & changed
+        last = {file.path: change for change in landed for file in change.files}
+        kept = {
+            path
+            for path in written
+            if not any(path in paths and takes_back(undo, last[path]) for undo, paths in reverted)
+        }
+        left |= kept
+        if kept != written:
+            tasks[task_id] = PARTLY_UNDONE if kept else UNDONE
+    paths = sorted({file.path for undo in undoes for file in undo.files})
+    return UndoneFiles(undoes[-1], paths, sorted(left), tasks)
+
+
+def _changed_paths(changes: Sequence[Change]) -> set[str]:
+    """Return the files that differ after a series of changes."""
+    before: dict[str, Entry | None] = {}
+    after: dict[str, Entry | None] = {}
+    for file in (file for change in changes for file in change.files):
+        before.setdefault(file.path, file.before)
+        after[file.path] = file.after
+    return {path for path in before if before[path] != after[path]}

@@ -1,0 +1,96 @@
+"""Selects what `diff` and `apply` mean without an id: all goals that `status` lists as ready.
+
+Jobs on a detached `HEAD` and named workspaces stay apart, so a result has one part for each workspace.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox
+from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_job_changes
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.titles import quoted_titles
+from codeconvoy.workers.result.ledger import ResultLedger
+from codeconvoy.workers.runtime.projection.undoes import is_undo
+
+
+class ResultPart(NamedTuple):
+    """The pending work in one workspace."""
+
+    changes: JobChanges
+    goals: Sequence[InboxGoal] = ()
+
+
+class WholeResult(NamedTuple):
+    """The result of a branch."""
+
+    parts: Sequence[ResultPart]
+    """The oldest comes first. If nothing is pending, the only one is the latest job."""
+    not_carried: Sequence[InboxGoal] = ()
+    """The goals that no part has, since they are still in a workspace that was replaced."""
+    is_discarded: bool = False
+    """Nothing is pending, since the user has deleted or reset the result branch."""
+    is_of_other_branch: bool = False
+    """The branch has had no job, so the latest one of any branch stands in."""
+    presumptions: Sequence[str] = ()
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        if not self.not_carried:
+            return tuple(self.presumptions)
+        titles = quoted_titles(goal.title for goal in self.not_carried)
+        return (f"Not included until you run `convoy update`: {titles}", *self.presumptions)
+
+
+async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
+    """Return the result of the branch that is checked out in a directory, or else the latest job.
+
+    Raises:
+        BadInput: there is no job yet.
+        Unavailable: the projection is too far behind.
+    """
+    if (inbox := await read_inbox(fleet, directory)) is None:
+        changes = await read_job_changes(fleet, await find_job(fleet.jobs(), None))
+        return WholeResult([ResultPart(changes)], is_of_other_branch=True)
+    latest = await read_job_changes(fleet, inbox.result_job)
+    not_carried = [goal for goal in inbox.to_update if _is_replaced(inbox, goal.workspace)]
+    parts = []
+    for name, ledger in inbox.workspaces.items():
+        goals = [goal for goal in inbox.to_apply if goal.workspace == name]
+        if _is_replaced(inbox, name):
+            goals = [goal for goal in goals if goal.is_to_take_out]
+        if goals or any(not job.ended and job.imported for job in inbox.pending_jobs(name)):
+            parts.append(ResultPart(_changes_in(inbox, ledger, goals, latest), goals))
+    if latest.workspace and (known := inbox.workspaces.get(latest.workspace.name)):
+        latest = replace(latest, workspace=replace(latest.workspace, applied=known.applied))
+        if known.is_discarded and not parts:
+            return WholeResult([ResultPart(latest)], not_carried, is_discarded=True)
+    return WholeResult(parts or [ResultPart(latest)], not_carried, presumptions=inbox.presumptions)
+
+
+def _is_replaced(inbox: BranchInbox, workspace: str) -> bool:
+    return inbox.newest_workspace(workspace) != workspace
+
+
+def _changes_in(
+    inbox: BranchInbox, ledger: ResultLedger, goals: Sequence[InboxGoal], latest: JobChanges
+) -> JobChanges:
+    name = ledger.view.name
+    jobs = inbox.pending_jobs(name) or [job for goal in goals for job in goal.jobs]
+    joined = []
+    if latest.workspace is not None and latest.workspace.name == name:
+        related = {job.job_id for job in latest.jobs}
+        joined = [job for job in jobs if job.job_id not in related]
+        jobs = sorted((*joined, *latest.jobs), key=lambda job: job.submitted_at)
+    settled = ledger.applied
+    if _is_replaced(inbox, name):
+        undoes = {change.number for change in ledger.pending if is_undo(change)}
+        settled = settled.with_numbers(
+            change.number for change in ledger.changes if change.number not in undoes
+        )
+    attempts = [view.job for view in inbox.views]
+    return JobChanges(jobs, ledger.view, ledger.changes, joined=joined, applied=settled, attempts=attempts)

@@ -1,0 +1,1 @@
+"""One task: what it did when, why it waits, and the versions of its edits."""

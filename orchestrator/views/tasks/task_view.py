@@ -1,0 +1,143 @@
+"""A task, as every front end shows it."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+
+from codeconvoy.orchestrator.views.needs_person.decisions import votes_on
+from codeconvoy.orchestrator.views.results.undone import UndoneFiles
+from codeconvoy.orchestrator.views.tasks.timeline import PhaseSpan, RoundMark, TaskHistory
+from codeconvoy.orchestrator.views.tasks.waiting import (
+    NOTHING_OBSERVED,
+    Observations,
+    Phase,
+    Wait,
+    WaitCause,
+    trouble_of,
+    wait_of,
+)
+from codeconvoy.orchestrator.views.titles import first_line
+from codeconvoy.schemas.job.cost import has_ledger
+from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState, TaskState, TaskStatus
+from codeconvoy.schemas.results import Checked, Reviewed, Tested, Worked
+from codeconvoy.schemas.votes import Ballot
+from codeconvoy.workers.coding.turns.activities import Activity
+
+
+@dataclass(frozen=True)
+class TaskView:
+    """A task at one moment. `JobView.task` returns one with all that is known of its job."""
+
+    job: JobState
+    state: TaskState
+    observed: Observations = NOTHING_OBSERVED
+    history: TaskHistory = field(default_factory=TaskHistory)
+    """Empty unless the job's timeline was read."""
+    began: int = 0
+    """When its agent started the present round, in milliseconds since the epoch; 0 if that is unknown."""
+    undone: UndoneFiles | None = None
+    """What `convoy undo` has taken back of its job."""
+
+    @property
+    def undone_status(self) -> str:
+        """`undone` or `partly undone` if `convoy undo` has taken back its changes; else empty."""
+        if self.undone:
+            return self.undone.tasks.get(self.state.task.task_id, "")
+        return ""
+
+    @property
+    def activity(self) -> Activity | None:
+        return self.observed.activities.get(self.state.task.task_id)
+
+    @cached_property
+    def wait(self) -> Wait | None:
+        """Why the task waits; None if it is being worked on, or has ended."""
+        return wait_of(self.job, self.state, self.observed)
+
+    @property
+    def waiting(self) -> str:
+        """The reason of a wait that neither the task's status nor its trouble explains."""
+        if self.wait is not None and self.wait.cause in (WaitCause.NEEDS, WaitCause.GATE):
+            return self.wait.reason
+        if self.activity:
+            return self.activity.waiting
+        return ""
+
+    @property
+    def pause(self) -> str:
+        """Why its job is paused, if the task is an agent's and shows no sign of work; else empty."""
+        state = self.state
+        if state.status is not TaskStatus.DISPATCHED or state.task.role in SERVICE_ROLES or self.activity:
+            return ""
+        return self.job.pause_reason(self.observed.now or self.job.updated_at)
+
+    @property
+    def trouble(self) -> str:
+        return trouble_of(self.state)
+
+    @property
+    def status(self) -> str:
+        """The phase of an open task, or how it has ended, such as `landed`."""
+        return self._status_and_detail[0]
+
+    @property
+    def detail(self) -> str:
+        return first_line(self._status_and_detail[1])
+
+    @cached_property
+    def _status_and_detail(self) -> tuple[str, str]:
+        state = self.state
+        if self.wait is not None:
+            return self.wait.phase, self.wait.reason
+        if state.status.is_open:
+            return Phase.WORKING, self.activity.step if self.activity else ""
+        if self.undone_status:
+            return self.undone_status, ""
+        if state.status is not TaskStatus.DONE:
+            return state.status, state.reason or self.trouble
+        match state.result:
+            case Reviewed(approved=approved, comments=comments):
+                return "approved" if approved else "rejected", "".join(comments[:1])
+            case Checked(passed=passed, reason=reason):
+                return "passed" if passed else "not passed", "" if passed else reason
+            case Tested(outcome=outcome, cause=cause):
+                return "passed" if outcome == "passed" else "not passed", cause
+        if state.changed:
+            return "landed", f"change {state.change}"
+        return "done", self.answer
+
+    @property
+    def answer(self) -> str:
+        """Its coding agent's final message, if that answers the goal or explains why nothing was edited."""
+        if isinstance(self.state.result, Worked):
+            return self.state.result.summary
+        return ""
+
+    @property
+    def needs(self) -> tuple[str, ...]:
+        """The tasks that must be done first, by their ids in the job file."""
+        return tuple(self.job.tasks[task_id].name for task_id in self.state.needs)
+
+    @property
+    def votes(self) -> tuple[Ballot, ...]:
+        """All votes on an author's proposals, oldest first. A voter has those that it saw, and its own."""
+        return votes_on(self.job, self.state)
+
+    @property
+    def usd(self) -> float:
+        """The dollars that it has cost. Without a budget, its agent's report may be ahead of the log."""
+        reported = self.activity.cost_usd if self.activity and not has_ledger(self.job) else 0
+        return max(self.history.usd, reported)
+
+    @property
+    def marks(self) -> Sequence[RoundMark]:
+        return self.history.marks
+
+    @cached_property
+    def spans(self) -> Sequence[PhaseSpan]:
+        spans = self.history.spans
+        if not spans or (last := spans[-1]).end is not None or last.phase is not Phase.WORKING:
+            return spans
+        if self.wait is not None and self.wait.phase is Phase.WAITING and self.activity is None:
+            return [*spans[:-1], replace(last, phase=Phase.WAITING, why=self.wait.reason)]
+        return [*spans[:-1], *last.started_at(self.began)]

@@ -1,0 +1,148 @@
+"""Derives from the facts of a job what each task did when, and why it waited."""
+
+from collections import defaultdict
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+
+from codeconvoy.orchestrator.views.tasks.waiting import NO_WORKER_YET, Phase, wait_of
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.budget import NANO
+from codeconvoy.schemas.job.cost import has_ledger, round_cost
+from codeconvoy.schemas.job.fold import fold
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFact, RoundAnswered
+
+SHORTEST_WAIT_MS = 1_000
+"""A shorter time between the dispatch of a round and its start is not shown as a wait."""
+
+
+class MarkKind(StrEnum):
+    """How a round has ended."""
+
+    LANDED = "landed"
+    SENT_BACK = "sent back"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True)
+class PhaseSpan:
+    """A time in which a task was in one phase. Times are in milliseconds since the epoch."""
+
+    phase: Phase
+    why: str
+    round: int
+    start: int
+    end: int | None = None
+    """None: the task is still in this phase."""
+
+    def started_at(self, began: int) -> "tuple[PhaseSpan, ...]":
+        """Split a span of work into the wait for a worker and the work itself."""
+        if began - self.start < SHORTEST_WAIT_MS:
+            return (self,)
+        wait = replace(self, phase=Phase.WAITING, why=self.why or NO_WORKER_YET, end=began)
+        return wait, replace(self, why="", start=began)
+
+
+@dataclass(frozen=True, slots=True)
+class RoundMark:
+    """The end of a round that has landed a change, was sent back, or has failed."""
+
+    kind: MarkKind
+    at: int
+    text: str
+    change: int = 0
+
+
+@dataclass(slots=True)
+class TaskHistory:
+    """The phases, results and cost of one task."""
+
+    spans: list[PhaseSpan] = field(default_factory=list)
+    marks: list[RoundMark] = field(default_factory=list)
+    was_merged: bool = False
+    """One of its changes has landed through a merge with other work."""
+    usd: float = 0.0
+    """The cost of its ended calls. Without a budget, also what only its rounds have reported."""
+
+
+_NEW_TRY = (TaskStatus.DISPATCHED, TaskStatus.WAITING, TaskStatus.HUMAN)
+
+
+class Timeline:
+    """Folds the facts of one job, and keeps the history of each task. It reads no clock."""
+
+    def __init__(self, job_id: str) -> None:
+        self.job = JobState(job_id=job_id)
+        self.tasks: dict[str, TaskHistory] = {}
+        self._reported_usd: dict[str, float] = {}
+        self._booked_usd: defaultdict[str, float] = defaultdict(float)
+        """The cost of each task that is in the ledger, and that no answer has repeated yet."""
+        self._callers: dict[str, str] = {}
+        """The task of each open model call."""
+
+    def add(self, fact: JobFact) -> None:
+        before = self.job
+        self.job = fold(self.job, fact)[0]
+        if isinstance(fact.payload, CallBegun | CallEnded):
+            self._book_call(before, fact.payload)
+        for task_id, (old, new) in self.job.tasks.changed_since(before.tasks).items():
+            assert new is not None, "no task is ever removed"
+            history = self.tasks.setdefault(task_id, TaskHistory())
+            self._move(history, old, new)
+            answer = fact.payload
+            if isinstance(answer, RoundAnswered) and answer.task_id == task_id and old is not None:
+                self._note_answer(history, old, answer)
+
+    def _book_call(self, before: JobState, call: CallBegun | CallEnded) -> None:
+        """Give each task its part of the ledger, so that the parts add up to the job's cost."""
+        if isinstance(call, CallBegun):
+            self._callers[call.call_id] = call.task_id
+        elif (task_id := self._callers.pop(call.call_id, "")) in self.tasks:
+            usd = (self.job.ledger.spent.nano_usd - before.ledger.spent.nano_usd) / NANO
+            self.tasks[task_id].usd += usd
+            self._booked_usd[task_id] += usd
+
+    def _move(self, history: TaskHistory, old: TaskState | None, new: TaskState) -> None:
+        at = self.job.updated_at
+        spans = history.spans
+        is_same = old is not None and (old.status, old.task.round) == (new.status, new.task.round)
+        wait = wait_of(self.job, new)
+        why = wait.reason if wait else ""
+        if is_same:
+            if new.status is TaskStatus.DISPATCHED and why:
+                spans[-1] = replace(spans[-1], why=why)
+            return
+        if spans and spans[-1].end is None:
+            spans[-1] = replace(spans[-1], end=at)
+        if new.status.is_open:
+            # The answer to a round has the time at which its wait for a worker ended.
+            phase = wait.phase if wait and new.status is not TaskStatus.DISPATCHED else Phase.WORKING
+            spans.append(PhaseSpan(phase, why, new.task.round, at))
+        if new.status is TaskStatus.FAILED:
+            history.marks.append(RoundMark(MarkKind.FAILED, at, new.reason))
+        elif old is not None and _was_sent_back(old, new):
+            history.marks.append(RoundMark(MarkKind.SENT_BACK, at, new.reason))
+
+    def _note_answer(self, history: TaskHistory, old: TaskState, fact: RoundAnswered) -> None:
+        if fact.changed:
+            landed = RoundMark(MarkKind.LANDED, self.job.updated_at, fact.summary, fact.answer.change)
+            history.marks.append(landed)
+            if fact.merged_by is not None:
+                history.was_merged = True
+        if fact.usage is not None and not has_ledger(self.job):
+            author_usd = self._reported_usd.get(old.author, 0.0)
+            has_failed = fact.answer.kind is AnswerKind.VOID
+            if (usd := round_cost(old, fact.usage, author_usd, has_failed=has_failed)) is not None:
+                repeated = min(usd, self._booked_usd[fact.task_id])
+                self._booked_usd[fact.task_id] -= repeated
+                history.usd += usd - repeated
+                self._reported_usd[fact.task_id] = fact.usage.cost_usd
+        for index, span in enumerate(history.spans if fact.seconds else ()):
+            if span.phase is Phase.WORKING and span.round == fact.round and span.end is not None:
+                history.spans[index : index + 1] = span.started_at(span.end - round(1000 * fact.seconds))
+                break
+
+
+def _was_sent_back(old: TaskState, new: TaskState) -> bool:
+    has_ended = old.status is TaskStatus.HELD or new.task.round > old.task.round
+    return old.status.is_open and has_ended and new.status in _NEW_TRY and bool(new.reason)

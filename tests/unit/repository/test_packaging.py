@@ -15,7 +15,9 @@ from tests.support.pages import ROOT
 
 TOP = ("schemas", "workers", "orchestrator")
 _PINNED = re.compile(r"^([A-Za-z0-9._-]+)==(\S+) (?:; .* )?\\$", re.M)
-_OWN_VERSION = re.compile(r'(?:codeconvoy(?:-agents)?:|\b(?:version|appVersion)"?: "?)(\d+\.\d+\.\d+)')
+_OWN_VERSION = re.compile(
+    r'(?:codeconvoy(?:-agents)?:|\b(?:version|appVersion)"?: "?)(\d+\.\d+\.\d+(?:-dev\d+)?)'
+)
 
 
 def project() -> dict[str, Any]:

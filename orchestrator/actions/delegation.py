@@ -6,7 +6,6 @@ from collections.abc import Sequence
 import msgspec
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import latest_retry, latest_task, related_jobs
 from codeconvoy.schemas import ids
@@ -16,6 +15,7 @@ from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.project_settings.defaults import FILE_NAME
 
 PILOT_TASKS = 3
 LEAST_USD = 0.01

@@ -20,7 +20,6 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.commit_check import check_commit
-from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, find_defaults
 from codeconvoy.orchestrator.actions.project.detection import (
     DEFAULT_BUDGET,
     choose_agent,
@@ -50,6 +49,7 @@ from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.forge.servers import open_servers
 from codeconvoy.workers.git.push import check_push
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
 _READ_AT_ONCE = 4

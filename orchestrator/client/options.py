@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, JobDefaults, find_defaults
 from codeconvoy.orchestrator.actions.project.job_of_goals import (
     StartingPoint,
     Warn,
@@ -32,6 +31,7 @@ from codeconvoy.schemas.job_spec import (
 from codeconvoy.schemas.paths import check_workspace
 from codeconvoy.workers.git.remotes import find_remotes
 from codeconvoy.workers.git.source import open_source, ref_name
+from codeconvoy.workers.project_settings.defaults import CHECK_SETTINGS, JobDefaults, find_defaults
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal

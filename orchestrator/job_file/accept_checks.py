@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator, Mapping
 
-from codeconvoy.orchestrator.job_file.job_yaml import did_you_mean
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs
 from codeconvoy.schemas.job.campaign_finder import campaign_warnings
+from codeconvoy.schemas.job_decoding import did_you_mean
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Pipeline, TaskKind
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.votes import MAX_REVIEWERS, PERSON

@@ -4,8 +4,9 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, as_spec
+from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_decoding import as_spec
 from codeconvoy.schemas.job_spec import JobSpec
 
 _ONE_JOB = "Submit one job a record, on one line if your tool cuts at line ends: `jq -c . job.json`"

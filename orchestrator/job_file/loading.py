@@ -15,7 +15,7 @@ from msgspec.structs import asdict, replace
 from codeconvoy.orchestrator.job_file.accept_checks import accept_problems
 from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
 from codeconvoy.orchestrator.job_file.group_checks import group_problems, lock_file_problems
-from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, did_you_mean, parse
+from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, parse
 from codeconvoy.orchestrator.job_file.model_checks import model_problems
 from codeconvoy.orchestrator.job_file.owner_checks import owner_problems
 from codeconvoy.orchestrator.job_file.plans import planning_problems
@@ -27,6 +27,7 @@ from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.globs import compile_glob, compile_globs
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job.user_rules import check_rules
+from codeconvoy.schemas.job_decoding import did_you_mean
 from codeconvoy.schemas.job_spec import (
     MAX_PARALLEL,
     MAX_PRIORITY,

@@ -26,6 +26,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.actions.leftovers": ("orchestrator.actions.continuing.leftovers",),
     "orchestrator.actions.other_checks": ("orchestrator.actions.continuing.other_checks",),
     "orchestrator.actions.own_rounds": ("orchestrator.actions.publishing.own_rounds",),
+    "orchestrator.actions.project.defaults": ("workers.project_settings.defaults",),
     "orchestrator.actions.project.goals": ("orchestrator.actions.project.job_of_goals",),
     "orchestrator.actions.project.kinds": ("workers.ecosystems.catalog",),
     "orchestrator.actions.project.manifests": ("workers.ecosystems.project",),

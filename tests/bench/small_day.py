@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, read_defaults, render_defaults
+from codeconvoy.workers.project_settings.defaults import FILE_NAME, read_defaults, render_defaults
 from codeconvoy.workers.sandbox.bubblewrap import CHECKOUT_PATH
 from tests.bench.figures import Figure, Wrong
 from tests.bench.real_projects import PROJECTS, Project

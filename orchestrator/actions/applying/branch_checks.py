@@ -15,19 +15,19 @@ import pygit2
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.current_settings import held_to, with_settings_at
-from codeconvoy.orchestrator.actions.project.defaults import (
-    CHECK_SETTINGS,
-    FILE_NAME,
-    JobDefaults,
-    committed_defaults,
-    read_defaults,
-)
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.project_settings.defaults import (
+    CHECK_SETTINGS,
+    FILE_NAME,
+    JobDefaults,
+    committed_defaults,
+    read_defaults,
+)
 from codeconvoy.workers.result.directories import other_directories
 from codeconvoy.workers.result.passes import conditions_of
 

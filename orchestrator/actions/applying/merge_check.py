@@ -17,7 +17,6 @@ from codeconvoy.orchestrator.actions.applying.branch_checks import (
     written_check,
     written_folders,
 )
-from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, FILE_NAME
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -29,6 +28,7 @@ from codeconvoy.workers.git.picks import scratch_commit
 from codeconvoy.workers.git.renamed_folders import present_folder
 from codeconvoy.workers.git.trees import has_folder
 from codeconvoy.workers.operating_system import require_linux
+from codeconvoy.workers.project_settings.defaults import CHECK_SETTINGS, FILE_NAME
 from codeconvoy.workers.result.passes import has_ever_passed, passed_commits
 from codeconvoy.workers.sandbox.command_log import CommandLog
 

@@ -17,12 +17,6 @@ from pathlib import Path
 import pygit2
 from msgspec.structs import asdict, replace
 
-from codeconvoy.orchestrator.actions.project.defaults import (
-    CHECK_SETTINGS,
-    JobDefaults,
-    committed_defaults,
-    find_defaults,
-)
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
@@ -32,6 +26,12 @@ from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.remotes import branch_on_server, find_remotes
 from codeconvoy.workers.git.source import Local, Source, open_source, ref_name, ref_tip
+from codeconvoy.workers.project_settings.defaults import (
+    CHECK_SETTINGS,
+    JobDefaults,
+    committed_defaults,
+    find_defaults,
+)
 from codeconvoy.workers.result.directories import directory_at, latest_by_directory, lent_check
 from codeconvoy.workers.result.identity import RepositoryIdentity
 from codeconvoy.workers.runtime.projection.protocol import Workspaces

@@ -5,7 +5,6 @@ import shutil
 from collections.abc import Mapping
 from dataclasses import asdict, replace
 
-from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
 from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
 from codeconvoy.orchestrator.actions.project.job_of_goals import Warn
 from codeconvoy.orchestrator.actions.project.services import detect_services, lacks_mysql
@@ -25,6 +24,7 @@ from codeconvoy.workers.ecosystems.repository import (
     detect_layout,
     join_commands,
 )
+from codeconvoy.workers.project_settings.defaults import JobDefaults
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import msgspec
 
-from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, find_defaults
 from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree, start_folder
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import counted
@@ -17,6 +16,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.git.source import Local, locate, open_source, ref_tip
+from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
 
 PATHS_SHOWN = 10
 

@@ -1,10 +1,10 @@
 """Runs commands without a fleet, in the sandbox that a worker with the same settings would give them."""
 
-from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.project_settings.defaults import JobDefaults
 from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_commit

@@ -3,9 +3,9 @@
 from contextlib import suppress
 from pathlib import Path
 
-from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, find_defaults
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
 
 
 class PinnedDefaults:

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 import typer
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.project.defaults import CHECK_SETTINGS, FILE_NAME, JobDefaults
 from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, job_of_goals
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import load_settings
@@ -21,6 +20,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup, SetupRequest
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.project_settings.defaults import CHECK_SETTINGS, FILE_NAME, JobDefaults
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.result.identity import RepositoryIdentity
 from codeconvoy.workers.runtime.projection.job_search import earlier_setup

@@ -3,7 +3,6 @@
 import asyncio
 import os
 
-from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults
 from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
 from codeconvoy.orchestrator.actions.project.services import detect_services
 from codeconvoy.orchestrator.fleet.wording import plain
@@ -13,6 +12,7 @@ from codeconvoy.workers.checks.hooks.managers import MANAGERS
 from codeconvoy.workers.checks.preflight.preflight import CHECK_SECONDS
 from codeconvoy.workers.checks.runs.outcome import Prerequisite
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults
 from codeconvoy.workers.sandbox.services.ready_made import preset_of
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 

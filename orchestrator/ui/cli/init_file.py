@@ -9,14 +9,6 @@ from typing import NamedTuple
 import msgspec
 import typer
 
-from codeconvoy.orchestrator.actions.project.defaults import (
-    FILE_NAME,
-    MAX_BYTES,
-    JobDefaults,
-    read_defaults,
-    render_defaults,
-    render_entries,
-)
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note, stdout
 from codeconvoy.orchestrator.ui.cli.init_agent import describe_budget
@@ -26,6 +18,14 @@ from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import AGENT_SETUP
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
+from codeconvoy.workers.project_settings.defaults import (
+    FILE_NAME,
+    MAX_BYTES,
+    JobDefaults,
+    read_defaults,
+    render_defaults,
+    render_entries,
+)
 
 OTHER_WAYS = f"Let an agent find the commands with {AGENT_SETUP}, or give --prepare and --check"
 

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 import msgspec
 
-from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, render_defaults
 from codeconvoy.orchestrator.actions.project.local_commands import check_setup_of, local_commands
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import plain
@@ -28,6 +27,7 @@ from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, join_commands
+from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, render_defaults
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 _MISSING_PACKAGES = gather(lambda ecosystem: ecosystem.missing_packages)

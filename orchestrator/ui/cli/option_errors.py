@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults
 from codeconvoy.schemas.errors import BadInput, NeedsField
+from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults
 
 _OPTIONS = {
     "tasks.role": "agent",

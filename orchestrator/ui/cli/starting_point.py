@@ -3,11 +3,11 @@
 import os
 from pathlib import Path
 
-from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
 from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, find_start
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import has_live_view, print_note, stderr
+from codeconvoy.workers.project_settings.defaults import JobDefaults, find_defaults
 
 
 def starting_point(cache: Path, ref: str = "HEAD", *, include_uncommitted: bool) -> StartingPoint:

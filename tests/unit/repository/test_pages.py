@@ -14,11 +14,12 @@ import yaml
 from msgspec import inspect
 
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, as_spec
+from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES
 from codeconvoy.orchestrator.job_file.loading import check
 from codeconvoy.orchestrator.service.submissions import MAX_KEY_BYTES, read_job
 from codeconvoy.schemas.commands import TaskCommand
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_decoding import as_spec
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.job_updates import JobUpdate
 from codeconvoy.schemas.roles import Role, RoleKind

@@ -8,11 +8,6 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.project.defaults import (
-    FILE_NAME,
-    JobDefaults,
-    read_defaults,
-)
 from codeconvoy.orchestrator.actions.project.detection import (
     DEFAULT_BUDGET,
     choose_agent,
@@ -61,6 +56,11 @@ from codeconvoy.workers.ecosystems.repository import (
     Layout,
     detect_layout,
     join_commands,
+)
+from codeconvoy.workers.project_settings.defaults import (
+    FILE_NAME,
+    JobDefaults,
+    read_defaults,
 )
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree

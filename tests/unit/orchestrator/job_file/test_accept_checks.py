@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
-from codeconvoy.orchestrator.job_file.job_yaml import as_spec
 from codeconvoy.orchestrator.job_file.loading import problems, roles_asked
+from codeconvoy.schemas.job_decoding import as_spec
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.roles.registry import load_roles
 

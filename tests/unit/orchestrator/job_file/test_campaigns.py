@@ -2,9 +2,9 @@
 
 import pytest
 
-from codeconvoy.orchestrator.job_file.job_yaml import as_spec
 from codeconvoy.orchestrator.job_file.loading import problems, roles_asked
 from codeconvoy.schemas.job.campaign_finder import campaign_warnings
+from codeconvoy.schemas.job_decoding import as_spec
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.workers.roles.registry import load_roles
 

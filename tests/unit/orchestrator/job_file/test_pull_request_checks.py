@@ -2,9 +2,9 @@
 
 import pytest
 
-from codeconvoy.orchestrator.job_file.job_yaml import as_spec
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_decoding import as_spec
 from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec
 
 JOB = {"repository": "https://forge.invalid/ann/shop", "tasks": [{"role": "r", "id": "one"}]}

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import from_directory, matches
 from codeconvoy.workers.ecosystems.catalog import default_inputs, detect_kinds
 from codeconvoy.workers.ecosystems.project import ProjectFiles
+from codeconvoy.workers.project_settings.defaults import JobDefaults
 
 TESTS = {"tests/test_a.py": ""}
 NODE = {"package.json": '{"scripts": {"test": "vitest run"}}'}

@@ -4,16 +4,16 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, read_defaults, render_defaults
 from codeconvoy.orchestrator.actions.project.detection import request_setup
 from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
 from codeconvoy.orchestrator.actions.project.services import detect_services
-from codeconvoy.orchestrator.job_file.job_yaml import as_spec
 from codeconvoy.orchestrator.job_file.loading import problems
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_decoding import as_spec
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.ecosystems.project import ProjectFiles
+from codeconvoy.workers.project_settings.defaults import JobDefaults, read_defaults, render_defaults
 from codeconvoy.workers.sandbox.services.ready_made import variables_of
 
 GITHUB = """

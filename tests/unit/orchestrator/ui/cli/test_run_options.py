@@ -5,11 +5,11 @@ from dataclasses import fields
 
 import pytest
 
-from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, read_defaults, render_defaults
 from codeconvoy.orchestrator.client.options import JobOptions, make_job
 from codeconvoy.orchestrator.ui.cli.pr_options import PullRequestOptions
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.project_settings.defaults import JobDefaults, read_defaults, render_defaults
 from tests.support.samples.git_repos import git, repository
 
 DEFAULTS = 'agent = ["codex", "aider"]\nprepare = "make"\ncheck = "make test"\nbudget = 5\nparallel = 2\n'

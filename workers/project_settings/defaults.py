@@ -14,10 +14,10 @@ from typing import Annotated
 import msgspec
 import pygit2
 
-from codeconvoy.orchestrator.job_file.job_yaml import as_spec, did_you_mean
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs, from_top
+from codeconvoy.schemas.job_decoding import as_spec, did_you_mean
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
 from codeconvoy.schemas.named_checks import ProjectCheck, check_commands, validate_named_checks
 from codeconvoy.schemas.services import ServiceSpec

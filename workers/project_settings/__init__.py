@@ -1,0 +1,1 @@
+"""Reads convoy.toml, and turns a commit and the user's overrides into settings and checks."""

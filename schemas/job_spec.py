@@ -15,6 +15,7 @@ from codeconvoy.schemas.campaign_records import Example, FailedTask
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.gate_records import DirectoryCheck
+from codeconvoy.schemas.job_purpose import JobPurpose
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.project_setup import SetupRequest
@@ -470,9 +471,25 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
         mode = JobMode.FILES if self.files or (self.planner and not self.plans_goals) else JobMode(0)
         for task in self.tasks:
             mode |= JobMode.FILES if task.path else JobMode.GOALS
-        if self.plans_goals or self.until or self.retry.is_update:
+        if self.plans_goals or self.until or self.purpose.is_update:
             return mode | JobMode.GOALS
         return mode
+
+    @cached_property
+    def purpose(self) -> JobPurpose:
+        """Why the job was started."""
+        return JobPurpose(
+            is_retry=bool(self.retry.job),
+            is_follow_up=bool(self.retry.follow_up),
+            is_update=self.retry.is_update,
+            is_upkeep=bool(self.retry.upkeep),
+            is_resumption=self.retry.resumes_target,
+        )
+
+    @property
+    def finder(self) -> str:
+        """The finder whose rules bind the job's changes: its own, or that of the campaign it continues."""
+        return self.until or self.retry.finder
 
     @property
     def renewed_budget(self) -> Budget:

@@ -83,7 +83,7 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     selection = _select(spec, lambda paths: select(source, globs_of(spec), spec.exclude, paths))
     files = tuple(file.path for file in selection.files)
     tasks: tuple[TaskSpec, ...] = ()
-    are_tasks_known = not (spec.planner or spec.until or spec.retry.is_update)
+    are_tasks_known = not (spec.planner or spec.until or spec.purpose.is_update)
     if are_tasks_known:
         imported = Imported(commit=source.commit, files=files, absent=tuple(selection.absent))
         tasks = planned_tasks(spec, imported)
@@ -114,7 +114,7 @@ def submission_key(spec: JobSpec, given: str) -> str:
     if spec.retry.job:
         # If two users retry a job at the same moment, its work is still paid for once.
         return f"retry-{spec.retry.job}"
-    if spec.retry.resumes_target and not spec.retry.follow_up:
+    if spec.purpose.is_restart:
         return f"afresh-{spec.workspace}"
     return spec.retry.follow_up or given or uuid.uuid4().hex
 

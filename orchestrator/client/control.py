@@ -115,7 +115,7 @@ class JobControl:
 
     def preview(self, spec: JobSpec, *, is_dry_run: bool = False) -> Preview:
         """Check a job against its repository and, if it would run there, against this machine."""
-        if not (spec.owner or spec.retry.job or spec.retry.follow_up):  # those inherit even an empty owner
+        if not (spec.owner or spec.purpose.is_continuation):  # those inherit even an empty owner
             owner = self.settings.owner or current_owner()
             spec = msgspec.structs.replace(spec, owner=owner, has_default_owner=True)
         if self.is_watched is not None:

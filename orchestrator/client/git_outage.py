@@ -85,4 +85,4 @@ class GitHostWait:
 
 def _is_successor(spec: JobSpec) -> bool:
     """Return whether a job was planned from its branch. After an outage it has to be planned again."""
-    return bool(spec.retry.job or spec.retry.follow_up or spec.retry.is_update)
+    return spec.purpose.is_continuation or spec.purpose.is_update

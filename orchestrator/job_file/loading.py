@@ -186,7 +186,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         except BadInput as error:
             yield error
     has_goals = spec.goal.strip() or (spec.tasks and all(task.goal.strip() for task in spec.tasks))
-    if not (has_goals or spec.retry.is_update):
+    if not (has_goals or spec.purpose.is_update):
         yield BadInput("goal", "it is empty", "Write what the agents should do")
     yield from campaign_problems(spec, roles)
     yield from _work(spec)
@@ -226,9 +226,9 @@ def _setup(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 
 def _work(spec: JobSpec) -> Iterator[BadInput]:
     has_work = spec.files or spec.tasks or spec.planner or spec.until
-    if not (has_work or spec.retry.is_update):
+    if not (has_work or spec.purpose.is_update):
         yield BadInput("files", "nothing to work on", "Set one of files, tasks, planner or until")
-    if has_work and spec.retry.is_update:
+    if has_work and spec.purpose.is_update:
         yield BadInput("retry.is_update", "an update has no work of its own", "Leave it out")
     if spec.planner and spec.tasks:
         yield BadInput("planner", "tasks are set, too", "Leave out planner, or tasks")
@@ -313,7 +313,7 @@ def _escalation(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         reason = f"role {name!r} only edits files that are named"
         yield BadInput("escalate", reason, f"Use a coding agent: {fit or 'none yet'}")
     generators = spec.pipeline.generate if spec.files or not spec.tasks else ()
-    is_continued = bool(spec.retry.job or spec.retry.follow_up)  # its tasks may all be escalated ones
+    is_continued = spec.purpose.is_continuation  # its tasks may all be escalated ones
     if {*generators, *(task.role for task in spec.tasks)} == {name} and not is_continued:
         reason = f"{name!r} does all tasks already"
         yield BadInput("escalate", reason, "Name a stronger role: `convoy roles` lists them")

@@ -39,7 +39,7 @@ def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
     if len(wanted.closes) > MAX_ISSUES:
         yield BadInput("pull_request.closes", f"it has more than {MAX_ISSUES} issues", "Make several jobs")
     # A job that continues another one keeps the links to tasks that it does not repeat.
-    is_continued = bool(spec.retry.job or spec.retry.follow_up)
+    is_continued = spec.purpose.is_continuation
     names = {"", *(task.id for task in spec.tasks)}
     for i, link in enumerate(wanted.closes):
         field = f"pull_request.closes[{i}]"

@@ -106,7 +106,7 @@ def _updates_of_end(job: JobState, spec: JobSpec) -> Iterator[JobUpdate]:
 
 def _updates_of_pull_request(earlier: PullReport | None, job: JobState, spec: JobSpec) -> Iterator[JobUpdate]:
     report = job.pull.report
-    if report is None or not (spec.pull_request and spec.pull_request.ci) or spec.retry.follow_up:
+    if report is None or not (spec.pull_request and spec.pull_request.ci) or spec.purpose.is_follow_up:
         return
     state = PullOutcome.of(report)
     is_known = earlier is not None and _news_in(earlier) == _news_in(report)

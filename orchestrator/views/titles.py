@@ -46,13 +46,13 @@ def reason_of(job: JobState, count: str | None = None) -> str:
     """
     if job.closing.remarks is None:
         return job.reason
-    if job.spec is not None and job.spec.retry.is_update and job.status is not JobStatus.SUCCEEDED:
+    if job.purpose.is_update and job.status is not JobStatus.SUCCEEDED:
         return job.reason  # its goals may not have reached the result branch
     return "; ".join((_summary_of_goals(job, count), *job.closing.remarks)).lstrip(",; ")
 
 
 def _summary_of_goals(job: JobState, count: str | None) -> str:
-    if job.spec is not None and job.spec.retry.is_update:
+    if job.spec is not None and job.purpose.is_update:
         # The recorded words sound as if the user's branch had changed.
         return f"{counted(count_carried(job), 'goal')} updated on the result branch to fit {job.spec.ref}"
 
@@ -80,11 +80,11 @@ def subject_of(task: Task) -> str:
 
 
 def goal_of(spec: JobSpec) -> str:
-    if spec.retry.is_update:
+    if spec.purpose.is_update:
         return f"Update to {spec.ref}"
     of_task = next((task.goal for task in spec.tasks if task.goal), "")
     # A follow-up inherits the goal of a whole job, but continues only some of its tasks.
-    if spec.retry.follow_up:
+    if spec.purpose.is_follow_up:
         return of_task or spec.goal
     return spec.goal or of_task
 

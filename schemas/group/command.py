@@ -44,7 +44,7 @@ def infer_options(spec: JobSpec, now: Mapping[str, str]) -> dict[str, str]:
     """Return the options of a group that has recorded none. Those that a job does not show are as `now`."""
     pull = spec.pull_request
     shown = {
-        "until": spec.until or spec.retry.finder,
+        "until": spec.finder,
         "pr": pull is not None,
         "ci": bool(pull and pull.ci) and ("--ci" in now or "--ci-check" not in now),
         "allow_ci_changes": bool(pull and pull.allow_ci_changes),
@@ -86,11 +86,10 @@ def asks_for_same(before: JobSpec, now: JobSpec, *, has_changes: bool) -> bool:
 
 def as_wanted(spec: JobSpec, wanted: JobSpec) -> JobSpec:
     """Return a waiting job with the wanted options. One that continues earlier work keeps its tasks."""
-    retry = spec.retry
     wanted = replace(wanted, labels=spec.labels | wanted.labels)
-    if not (retry.job or retry.follow_up):
+    if not spec.purpose.is_continuation:
         return _keeping(spec, wanted, _IDENTITY)
-    own_work = _WORK if retry.tasks or retry.follow_up else ("ref", "pilot")
+    own_work = _WORK if spec.retry.tasks or spec.purpose.is_follow_up else ("ref", "pilot")
     # A setup has no commands yet, and must not leave the work without any.
     own_settings = _from_project(wanted) if wanted.setup else _from_project(spec, wanted)
     changed = _keeping(spec, wanted, (*_IDENTITY, *own_work, *own_settings))
@@ -100,7 +99,7 @@ def as_wanted(spec: JobSpec, wanted: JobSpec) -> JobSpec:
         # It may have only the rest of a budget, or one that its user has just named.
         budget=replace(spec.budget, task_usd=wanted.budget.task_usd),
         pull_request=_wanted_pull(spec.pull_request, wanted.pull_request),
-        retry=replace(retry, replaces_check=True),
+        retry=replace(spec.retry, replaces_check=True),
     )
 
 

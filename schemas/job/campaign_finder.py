@@ -13,7 +13,7 @@ _SEARCH = re.compile(r"\b(?:[ef]?grep|rg)\b")
 
 def finder_of(spec: JobSpec) -> Finder:
     """Return a job's finder. Its command is empty if the job has none."""
-    command = spec.until or spec.retry.finder
+    command = spec.finder
     return Finder(
         command=command,
         prepare=spec.prepare,

@@ -22,6 +22,7 @@ from codeconvoy.schemas.job.state_parts import features
 from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign
 from codeconvoy.schemas.job.state_parts.delay_causes import Trouble
 from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued
+from codeconvoy.schemas.job_purpose import JobPurpose
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage, new_rule
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
@@ -501,6 +502,10 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         """The rules for all agents, with those of the job that this one continues."""
         earlier = self.spec.retry.rules if self.spec else ()
         return (*map(new_rule, earlier), *self.inbox.rules)
+
+    @property
+    def purpose(self) -> JobPurpose:
+        return self.spec.purpose if self.spec else JobPurpose()
 
     @property
     def rule_texts(self) -> tuple[str, ...]:

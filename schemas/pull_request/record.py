@@ -94,7 +94,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
         own_upkeep=None if job.is_cancel_requested else _upkeep_of(job, spec),
         serves=spec.retry.upkeep,
         cause=spec.retry.cause,
-        is_update=spec.retry.is_update,
+        is_update=spec.purpose.is_update,
         retry_of=spec.retry.job,
         feedback=spec.pull_request.feedback if spec.pull_request else (),
         notes=job.pull,
@@ -109,7 +109,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
         ended_at=job.updated_at,
         status=job.status,
         reason=job.reason[:REASON_CHARS],
-        has_begun=job.imported is not None and (bool(job.units) or spec.retry.is_update),
+        has_begun=job.imported is not None and (bool(job.units) or spec.purpose.is_update),
         usd=job.ledger.total.usd,
         used=job.ledger.total,
         keeps_upkeep=is_all_work_stopped(job) and not job.is_cancel_requested,
@@ -127,9 +127,9 @@ def _upkeep_of(job: JobState, spec: JobSpec) -> Upkeep | None:
     """
     link = job.published.pull_request if job.published else None
     is_first = link is not None and link.jobs == (job.job_id,)
-    is_renewed = spec.retry.resumes_target or job.membership.cause not in (None, StartCause.UPDATE)
+    is_renewed = spec.purpose.is_resumption or job.membership.cause not in (None, StartCause.UPDATE)
     wanted = spec.pull_request
-    if wanted is None or wanted.ci is None or (spec.retry.follow_up and not (is_first or is_renewed)):
+    if wanted is None or wanted.ci is None or (spec.purpose.is_follow_up and not (is_first or is_renewed)):
         return None
     own_usd = job.ledger.total.usd if job.ended else 0.0
     return Upkeep(

@@ -491,7 +491,7 @@ class Gate:
             return False
         with suppress(TornState):  # the job is busy, and the next move reads it again
             job = await self._jobs.job(job_id)
-            return job is not None and job.spec is not None and job.spec.retry.is_update
+            return job is not None and job.purpose.is_update
         return False
 
     async def _run_while_current(self, stack: Stack, memory: CheckMemory, move: RunChecks) -> bool:

@@ -27,7 +27,7 @@ class JobBounds:
             self.places.check_branch(spec.branch)
         if spec.pull_request and ":" in spec.pull_request.remote:  # a remote's name has no colon
             self.places.check_repository(spec.pull_request.remote, "pull_request.remote")
-        if spec.retry.job or spec.retry.follow_up:
+        if spec.purpose.is_continuation:
             return  # its user can't change an inherited priority, so the orchestrator lowers it
         priorities = {f"tasks[{i}].priority": task.priority or 0 for i, task in enumerate(spec.tasks)}
         for name, priority in {"priority": spec.priority, **priorities}.items():

@@ -175,7 +175,7 @@ def _with_follow_ups(job: JobState, jobs: Sequence[JobState]) -> JobState:
     tasks = dict(job.tasks.items())
     units = dict(job.units.items())
     for task_id, (later, state) in latest_tasks(jobs).items():
-        if task_id in tasks and later.spec and later.spec.retry.follow_up and later.job_id != job.job_id:
+        if task_id in tasks and later.purpose.is_follow_up and later.job_id != job.job_id:
             if not later.ended:
                 remedy = f"Wait for it: convoy watch {later.job_id}"
                 raise BadInput("job", f"job {later.job_id} continues task {task_id}", remedy)

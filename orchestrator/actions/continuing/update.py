@@ -67,7 +67,7 @@ async def update(
     on_result = [other for other in jobs if _has_worked_on(other, view)] or [job]
     if running := next((other for other in on_result if not other.ended), None):
         # An update that is under way is joined. After a crash, that gives it workers again.
-        is_joined = running.spec is not None and running.spec.retry.is_update and running.ends_as is None
+        is_joined = running.purpose.is_update and running.ends_as is None
         return Continuation(running, is_ending=not is_joined)
     latest = on_result[0]
     if advice := await asyncio.to_thread(deleted_branch_advice, view, latest.job_id):
@@ -113,7 +113,7 @@ def _has_worked_on(job: JobState, view: WorkspaceView) -> bool:
 
 def _giver_of_settings(on_result: Sequence[JobState]) -> JobState:
     """Return the latest job that is no follow-up, which may have had only the rest of a budget."""
-    return next((one for one in on_result if one.spec and not one.spec.retry.follow_up), on_result[0])
+    return next((one for one in on_result if not one.purpose.is_follow_up), on_result[0])
 
 
 def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequence[JobState]) -> JobSpec:
@@ -121,7 +121,7 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     job = _giver_of_settings(on_result)
     assert job.spec is not None, "the job has worked on the result"
     # If two users ask at the same moment, the work is still paid for once.
-    updates = [other.job_id for other in jobs if other.spec and other.spec.retry.is_update and other.ended]
+    updates = [other.job_id for other in jobs if other.purpose.is_update and other.ended]
     key = ids.derived("update", view.name, on_result[0].job_id, *updates[:1])
     spec = with_tasks(job.spec, (), Retry(follow_up=key, rules=job.rule_texts, is_update=True))
     escalate = spec.escalate if job.spec.mode is JobMode.GOALS else ""

@@ -81,7 +81,7 @@ class NextJob:
                 spec = await self._completed(job, await self._update(job))
         if spec is None:
             return None
-        follow_up = self.key if spec.retry.follow_up else ""
+        follow_up = self.key if spec.purpose.is_follow_up else ""
         return replace(spec, retry=replace(spec.retry, follow_up=follow_up, resumes_target=False))
 
     async def _afresh(self) -> JobSpec:

@@ -154,16 +154,16 @@ def _fetch_incoming(source: Source, ref: str, spec: JobSpec, *, follows_user: bo
     """Return the commit, if any, that `enter_for_pull_request` will merge for a job."""
     wanted = spec.pull_request
     assert wanted is not None, "the job has a pull request"
-    if wanted.feedback and not spec.retry.is_update:
+    if wanted.feedback and not spec.purpose.is_update:
         return []
     if isinstance(source.location, Local):
         wanted = find_remotes(source.repo, ref, wanted)
     named = branch_on_server(source.repo, ref)
-    if not wanted.base or (spec.group and not spec.retry.is_update and ref_tip(source, ref) != ref):
+    if not wanted.base or (spec.group and not spec.purpose.is_update and ref_tip(source, ref) != ref):
         wanted = replace(wanted, base=named)
     base = fetch_base(source, wanted, os.environ, follows_user=follows_user).source.commit
     own = ref_tip(source, ref)
-    if own is None or spec.group or (spec.retry.is_update and spec.workspace):
+    if own is None or spec.group or (spec.purpose.is_update and spec.workspace):
         return [base]
     is_behind = isinstance(source.location, Local) and contains(source.repo, base, own)
     return [base if is_behind else own]

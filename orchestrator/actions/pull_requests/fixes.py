@@ -104,7 +104,7 @@ class PullRequestWork:
     def spec(self) -> JobSpec:
         """The latest job that is not a follow-up. A follow-up may have had only the rest of a budget."""
         specs = [job.spec for job in reversed(self.jobs) if job.spec]
-        return next((spec for spec in specs if not spec.retry.follow_up), specs[0])
+        return next((spec for spec in specs if not spec.purpose.is_follow_up), specs[0])
 
     def reply_to(self, item: Feedback, job_id: str, task_id: str) -> str:
         """Return the reply to the feedback that a job has taken to the agent of a task."""

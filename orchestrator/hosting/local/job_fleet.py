@@ -256,7 +256,7 @@ def resumed_jobs(
             when = f"if an earlier goal or a pull request needs role {absent}"
         if (job.waits_for_group or job.membership.cause) and (group := job.membership.group):
             yield f"Group {group.name} goes on {when}: convoy status {group.name}"
-        elif job.ends_as is None and not job.spec.retry.upkeep:
+        elif job.ends_as is None and not job.purpose.is_upkeep:
             yield (
                 f"Job {job.job_id} was interrupted. It resumes {when}, and may cost money.\n"
                 f"Cancel it: convoy cancel {job.job_id}"

@@ -184,7 +184,7 @@ def _show_submitted(console: Console, job_preview: Preview, job_id: str, workspa
         planned = counted(len(job_preview.tasks), "task")
     else:
         planned = f"planned by {job_preview.spec.planner}"
-    if job_preview.spec.retry.is_update:
+    if job_preview.spec.purpose.is_update:
         planned = "an update"
     if job_preview.spec.until:
         planned = plain(f"until `{job_preview.spec.until}` lists nothing")

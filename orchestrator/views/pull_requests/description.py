@@ -52,7 +52,7 @@ class WorkspaceReport:
             return True
         if not last.ended and _checks(last) and not self.published.checked_commit:
             return True  # people have put something on the branch since the check
-        return bool(_spec_of(last).retry.follow_up) and not all(
+        return last.purpose.is_follow_up and not all(
             goal.state.is_done or goal.state is GoalState.UNDONE for goal in self._goals
         )
 
@@ -84,7 +84,7 @@ class WorkspaceReport:
                 task = goal.authors[0].state.task
                 # A retry does not name the earlier task if that has left no work.
                 subject = (spec.until, spec.goal) if spec.until else (task.role, task.path, task.goal)
-                names = (*task_ids(task), subject) if spec.retry.job or spec.until else task_ids(task)
+                names = (*task_ids(task), subject) if spec.purpose.is_retry or spec.until else task_ids(task)
                 origin = next((origins[name] for name in names if name in origins), task.task_id)
                 origins[task.task_id] = origin
                 origins[subject] = origin
@@ -206,7 +206,7 @@ def _is_complete(goal: GoalView) -> bool:
 
 
 def _has_done_its_work(job: JobState) -> bool:
-    has_begun = job.units or job.campaign.curve or _spec_of(job).retry.is_update
+    has_begun = job.units or job.campaign.curve or job.purpose.is_update
     if job.ends_as not in (JobStatus.SUCCEEDED, JobStatus.FAILED) or not has_begun:
         return False
     results = [state.result for state in _in_order(job) if _is_final_check(state)]

@@ -215,7 +215,7 @@ async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -
     if not name or await workspaces.view(name) is None:
         return JobChanges([job])
     related = related_jobs(job, jobs)
-    if job.spec is not None and job.spec.retry.is_update:  # it stands for the whole result
+    if job.purpose.is_update:  # it stands for the whole result
         around = await jobs_around(fleet.jobs(), job)
         earlier = (other for other in reversed(around) if other.submitted_at < job.submitted_at)
         related = [*earlier, *(member for member in related if member.submitted_at >= job.submitted_at)]

@@ -58,8 +58,7 @@ def is_fruitless_follow_up(job: JobState) -> bool:
     """Return whether a job has continued the goals of others, and has stopped without a change."""
     states = [state for state in job.tasks.values() if state.unit and state.task.carried is None]
     has_stopped = any(state.status.is_unfinished for state in states)
-    is_follow_up = job.spec is not None and bool(job.spec.retry.follow_up)
-    return is_follow_up and job.ended and has_stopped and not job.tally.changes
+    return job.purpose.is_follow_up and job.ended and has_stopped and not job.tally.changes
 
 
 def before_retry(job: JobState) -> str:

@@ -117,9 +117,7 @@ def _replaced_jobs(jobs: Sequence[JobState]) -> set[str]:
         target = (job.membership.group.name, target_of(job.spec))
         if target in restarted:
             replaced.add(job.job_id)
-        retry = job.spec.retry
-        is_users_restart = retry.resumes_target and not (retry.job or retry.follow_up)
-        if is_users_restart or job.membership.cause is StartCause.AFRESH:
+        if job.purpose.is_restart or job.membership.cause is StartCause.AFRESH:
             restarted.add(target)
     return replaced
 
@@ -140,7 +138,7 @@ def _attempts_by_goal(views: Sequence[JobView]) -> Sequence[Sequence[_Attempt]]:
 
 def _has_left_new_goals(job: JobState) -> bool:
     """Return whether an ended job has got as far as carrying, and no earlier job has its own goals."""
-    if job.spec is None or job.spec.retry.job or job.spec.retry.follow_up:
+    if job.spec is None or job.purpose.is_continuation:
         return False
     return bool(job.following.pending or job.following.wave)
 

@@ -28,7 +28,7 @@ def gate_settings(step: Step) -> GateSettings | None:
     spec = step.spec
     # A check for the job's own directory is only borrowed, and is no reason for a gate.
     others = tuple(other for other in spec.retry.other_checks if other.directory != spec.directory)
-    has_command = spec.check or spec.until or spec.retry.finder or others
+    has_command = spec.check or spec.finder or others
     if not (step.job.gate.is_wanted and has_command):
         return None
     return GateSettings(

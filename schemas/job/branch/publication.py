@@ -32,7 +32,7 @@ def start_check(step: Step) -> bool:
         has_check = spec.check or inherits_check or (job.has_gate and spec.retry.other_checks)
         has_command = has_check or (spec.prepare and job.switches.has_fresh_check and not spec.plan_only)
         # A person's commit, which accepts or fixes the last problems, may be all that a retry has to publish.
-        may_publish = has_changes or (job.switches.guides_campaign and bool(spec.retry.job))
+        may_publish = has_changes or (job.switches.guides_campaign and spec.purpose.is_retry)
         is_due = job.ends_as is None and not checks and bool(has_command or (job.has_gate and may_publish))
     if is_due:
         work = CheckWork(
@@ -41,7 +41,7 @@ def start_check(step: Step) -> bool:
             check_report=spec.check_report,
             is_fresh=job.switches.has_fresh_check,
             has_changes=has_changes or not job.switches.has_fresh_check,
-            control=control_of(job) if spec.retry.is_update else "",
+            control=control_of(job) if spec.purpose.is_update else "",
             may_excuse=may_excuse(step),
             shared=shared,
             other_checks=other_checks,

@@ -22,7 +22,7 @@ def can_repair(step: Step, failed: Checked) -> bool:
 
 def may_excuse(step: Step) -> bool:
     """Return whether a job has to bring a red ref onto a green branch, since its work can't get another."""
-    return step.spec.retry.is_update and bool(control_of(step.job)) and not _can_move(step)
+    return step.spec.purpose.is_update and bool(control_of(step.job)) and not _can_move(step)
 
 
 def _can_move(step: Step) -> bool:

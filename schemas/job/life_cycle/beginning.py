@@ -47,7 +47,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             has_pauses=fact.has_pauses,
             has_fresh_check=fact.may_check_fresh and fact.spec.fresh_check,
             paces_goals=fact.paces_goals and spec.budget.usd > 0,
-            guides_campaign=fact.guides_campaign and bool(spec.until or spec.retry.finder),
+            guides_campaign=fact.guides_campaign and bool(spec.finder),
             follows_ref=fact.follows_ref and not spec.plan_only,
             watches_ref=fact.watches_ref and fact.follows_ref and _may_watch_ref(spec),
             titles_commits=fact.titles_commits,
@@ -64,7 +64,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
 
 def _may_watch_ref(spec: JobSpec) -> bool:
     """Return whether a job may get the user's commits at any time. Its authors must resolve the conflicts."""
-    if spec.until or spec.retry.finder or spec.pull_request is not None or JobMode.FILES in spec.mode:
+    if spec.finder or spec.pull_request is not None or JobMode.FILES in spec.mode:
         return False
     dropping = {Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS}
     lists = (spec.strategies, *(override.strategies for override in spec.overrides))
@@ -86,7 +86,7 @@ def _replace_spec(step: Step, spec: JobSpec) -> None:
         has_preflight=spec.preflight,
         has_fresh_check=spec.fresh_check,
         paces_goals=spec.budget.usd > 0,
-        guides_campaign=bool(spec.until or spec.retry.finder),
+        guides_campaign=bool(spec.finder),
         watches_ref=step.job.switches.watches_ref and _may_watch_ref(spec),
     )
     membership = step.job.membership
@@ -165,11 +165,11 @@ def _import_work(
         needs_gate=bool(spec.until),
         pull_request=pull_request,
         follows_ref=step.job.switches.follows_ref,
-        is_update=spec.retry.is_update,
+        is_update=spec.purpose.is_update,
         replaces_check=spec.retry.replaces_check,
         may_adopt=spec.has_default_owner,
         earlier_workspace=spec.retry.workspace,
-        replaces_closed=spec.retry.resumes_target and step.job.imported is None,
+        replaces_closed=spec.purpose.is_resumption and step.job.imported is None,
     )
 
 
@@ -249,7 +249,7 @@ def _note_work_to_follow(step: Step, result: Imported) -> None:
 
 def on_preflight(step: Step, result: Checked) -> None:
     """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
-    needs_pass = step.spec.group and not (step.spec.retry.follow_up or repairs_check(step.spec))
+    needs_pass = step.spec.group and not (step.spec.purpose.is_follow_up or repairs_check(step.spec))
     if not result.executed:
         step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
     elif result.is_red and needs_pass:
@@ -269,7 +269,7 @@ def on_preflight(step: Step, result: Checked) -> None:
 def plan_or_begin(step: Step) -> None:
     result = step.job.imported
     assert result is not None, "the repository has been read"
-    if step.job.ends_as is not None or step.job.following.delays_start or step.spec.retry.is_update:
+    if step.job.ends_as is not None or step.job.following.delays_start or step.spec.purpose.is_update:
         return
     if step.spec.setup and not step.job.membership.only_counts:
         start_setup(step)

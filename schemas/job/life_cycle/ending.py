@@ -132,7 +132,7 @@ def on_close_answered(step: Step, fact: CloseAnswered) -> None:
 def _decide_outcome(step: Step) -> None:
     if step.spec.until:
         step.ends(*expected_outcome(step))
-    elif step.spec.retry.is_update:
+    elif step.spec.purpose.is_update:
         _end_update(step)
     else:
         _end_by_units(step)

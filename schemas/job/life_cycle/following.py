@@ -116,14 +116,14 @@ def _may_have_moved(step: Step) -> bool:
 def _start_check(step: Step) -> None:
     job = step.job
     spec = step.spec
-    is_last = not job.following.delays_start or spec.retry.is_update
+    is_last = not job.following.delays_start or spec.purpose.is_update
     work = CheckWork(
         command=spec.check,
         prepare=spec.prepare,
         check_report=spec.check_report,
         is_fresh=is_last and job.switches.has_fresh_check,  # its pass then stands for the job's last check
         control=control_of(job),
-        has_changes=not (spec.retry.is_update and control_of(job)),  # an older pass may have other settings
+        has_changes=not (spec.purpose.is_update and control_of(job)),  # an older pass may have other settings
         other_checks=job.imported.other_checks if job.imported else (),
     )
     step.change(following=job.following.updated(needs_check=False))

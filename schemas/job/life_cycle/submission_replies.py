@@ -36,8 +36,7 @@ def on_submission(step: Step, fact: JobSubmitted) -> None:
 
 def has_free_key(job: JobState) -> bool:
     """Return whether a job leaves its key to another one. Each attempt of a follow-up has its own key."""
-    is_follow_up = job.spec is not None and bool(job.spec.retry.follow_up)
-    return job.refusal is not None and job.refusal.is_outage and not is_follow_up
+    return job.refusal is not None and job.refusal.is_outage and not job.purpose.is_follow_up
 
 
 def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
@@ -45,7 +44,7 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
     if fact.submission == job.submissions.first:
         return None
     if job.spec is not None and not _is_same(complete(fact.spec), _as_submitted(job, job.spec)):
-        if fact.spec.retry.follow_up:
+        if fact.spec.purpose.is_follow_up:
             reason = f"job {job.job_id} continues the task already"
             return Refusal(field="task_id", reason=reason, remedy="Send the message to the task of that job")
         reason = f"it was used for job {job.job_id}, with another content"

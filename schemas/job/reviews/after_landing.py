@@ -255,7 +255,7 @@ class ReviewedFile(Subject):
         step = self.step
         unit = self._unit
         task_id = ids.task_id(step.job.job_id, "revert", GIT_ROLE, unit.unit_id, unit.visits + 1)
-        if not step.spec.retry.follow_up:  # a follow-up builds on work that was accepted
+        if not step.spec.purpose.is_follow_up:  # a follow-up builds on work that was accepted
             tasks += tuple(earlier for own in tasks for earlier in step.tasks[own].task.continues)
         work = RevertWork(job_id=step.job.job_id, paths=paths, reason=reason, tasks=tasks)
         step.send_to_service(task_id, work, paths[0], unit.unit_id)

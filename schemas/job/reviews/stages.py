@@ -83,7 +83,7 @@ def _start_edits(
     )
     for task_id, (spec, earlier) in zip(authors, specs, strict=True):
         feedback = (earlier.feedback,) if earlier.feedback else ()
-        is_first_goal = unit_id == edit_unit_id(spec, 1) and not step.spec.retry.follow_up
+        is_first_goal = unit_id == edit_unit_id(spec, 1) and not step.spec.purpose.is_follow_up
         has_script = earlier.has_script if earlier.continues else is_first_goal
         work = EditWork(
             also=spec.also,

@@ -13,8 +13,7 @@ from codeconvoy.schemas.messages import new_rule
 
 
 def join_group(step: Step, fact: JobSubmitted) -> None:
-    is_continuation = step.spec.retry.job or step.spec.retry.follow_up
-    stated_at = 0 if is_continuation or fact.cause else step.timestamp
+    stated_at = 0 if step.spec.purpose.is_continuation or fact.cause else step.timestamp
     membership = Membership(
         group=step.spec.group,
         stated_at=stated_at,
@@ -22,7 +21,7 @@ def join_group(step: Step, fact: JobSubmitted) -> None:
         chooses_workspace=fact.chooses_workspace,
         cause=fact.cause,
         planned_version=fact.version,
-        version=0 if is_continuation else fact.version,
+        version=0 if step.spec.purpose.is_continuation else fact.version,
     )
     step.change(membership=membership, deadline=NEVER)
 

@@ -99,7 +99,7 @@ def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpe
         groundwork="",
         plans_goals=False,
         tasks=tuple(tasks),
-        retry=replace(retry, finder=spec.until or spec.retry.finder),
+        retry=replace(retry, finder=spec.finder),
         human=human,
         budget=spec.renewed_budget,
     )

@@ -204,7 +204,9 @@ class _Update:
             pull = await self._open(remote, remote.forge, report)
         else:
             spec = jobs[-1].spec
-            await self._edit(remote.forge, pull, report, is_update=spec is not None and spec.retry.is_update)
+            await self._edit(
+                remote.forge, pull, report, is_update=spec is not None and spec.purpose.is_update
+            )
         async for link in apply_names(remote.forge, pull, self.link):
             self.link = link
 

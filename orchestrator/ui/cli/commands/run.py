@@ -77,7 +77,7 @@ def run(
             submit_detached(spec, options.output)
             return
         has_ci = spec.pull_request is not None and spec.pull_request.ci is not None
-        asks = options.output is Output.TEXT and is_interactive() and not (spec.retry.job or has_ci)
+        asks = options.output is Output.TEXT and is_interactive() and not (spec.purpose.is_retry or has_ci)
         run_spec(
             replace(spec, human=replace(spec.human, confirms_unchecked=asks)),
             options.output,

@@ -184,7 +184,7 @@ def _results(view: JobView) -> Iterator[tuple[str, str]]:
     changed = view.files_changed
     roles = ", ".join(f"{role} {len(paths)}" for role, paths in changed.items())
     total = len(set().union(*changed.values()))
-    if not total and job.spec is not None and job.spec.retry.is_update:
+    if not total and job.purpose.is_update:
         yield "changed", "no goal was adapted by its agent"
     else:
         yield "changed", f"{total} file{'' if total == 1 else 's'}" + (f": {roles}" if roles else "")

@@ -4,6 +4,7 @@ from typing import Annotated
 
 import msgspec
 
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.job_facts import (
     CancelRequested,
     CommandAction,
@@ -37,6 +38,7 @@ class TellCommand(_OfTask, frozen=True, kw_only=True, tag="tell"):
     """Send a message to the agent of a task."""
 
     text: str
+    attachments: tuple[Attachment, ...] = ()
 
 
 class AnswerCommand(_OfTask, frozen=True, kw_only=True, tag="answer"):
@@ -45,6 +47,7 @@ class AnswerCommand(_OfTask, frozen=True, kw_only=True, tag="answer"):
     question: Annotated[int, msgspec.Meta(ge=1, le=1_000)]
     """The question's number, so that a late answer is not taken for the next question."""
     text: str
+    attachments: tuple[Attachment, ...] = ()
 
 
 class ApproveCommand(_OfTask, frozen=True, kw_only=True, tag="approve"):
@@ -74,6 +77,7 @@ class RuleCommand(_Command, frozen=True, kw_only=True, tag="rule"):
     """Give a rule to all agents of a running job."""
 
     text: str
+    attachments: tuple[Attachment, ...] = ()
 
 
 class GoalCommand(_Command, frozen=True, kw_only=True, tag="goal"):
@@ -112,11 +116,17 @@ def action_of(command: TaskCommand) -> CommandAction:
         case RetryCommand():
             return ResumeRequested(task_id=command.task_id, by=by)
         case RuleCommand():
-            return RuleAdded(text=command.text, by=by)
+            return RuleAdded(text=command.text, by=by, attachments=command.attachments)
         case GoalCommand():
             return GoalAdded(text=command.text, by=by)
         case ProceedCommand():
             return PilotApproved(by=by)
         case _:
             question = command.question if isinstance(command, AnswerCommand) else 0
-            return MessageSent(task_id=command.task_id, text=command.text, by=by, question=question)
+            return MessageSent(
+                task_id=command.task_id,
+                text=command.text,
+                by=by,
+                question=question,
+                attachments=command.attachments,
+            )

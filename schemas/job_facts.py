@@ -10,6 +10,7 @@ from enum import StrEnum
 import msgspec
 
 from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.events import Strategy, Tried, Usage
 from codeconvoy.schemas.group_records import StartCause, StatedCommand, TargetRequest, WantedVersion
@@ -301,6 +302,7 @@ class MessageSent(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     by: str
     question: int = 0
     """If set, the message counts only as the answer to the question with this number."""
+    attachments: tuple[Attachment, ...] = ()
 
 
 class StopRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.StopRequested"):
@@ -323,6 +325,7 @@ class RuleAdded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
 
     text: str
     by: str
+    attachments: tuple[Attachment, ...] = ()
 
 
 class PilotApproved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PilotApproved"):

@@ -11,6 +11,7 @@ from functools import cached_property
 import msgspec
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.campaign_records import Example, FailedTask
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
@@ -120,6 +121,8 @@ class TaskSpec(_Spec, frozen=True, kw_only=True):
     """The ids of the tasks that must be done before this one starts."""
     priority: int | None = None
     """Replaces the job's priority."""
+    attachments: tuple[Attachment, ...] = ()
+    """The files for this task's agent, besides the job's. Filled in by `convoy`."""
 
 
 class OnMove(StrEnum):
@@ -453,11 +456,18 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """The lock files above `directory` that a group's agents may also write, from the repository's top."""
     setup: SetupRequest | None = None
     """The job only finds the project's settings. In a group, the next job does its work with them."""
+    attachments: tuple[Attachment, ...] = ()
+    """The files for all agents of the job. Filled in by `convoy`."""
 
     @property
     def changes_nothing(self) -> bool:
         """Whether the job ends with a plan or with settings, and has no branch."""
         return self.plan_only or self.setup is not None
+
+    @property
+    def all_attachments(self) -> tuple[Attachment, ...]:
+        """The attachments of the job and of its goals."""
+        return joined(self.attachments, *(task.attachments for task in self.tasks))
 
     @property
     def first_agent(self) -> str:

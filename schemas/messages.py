@@ -2,6 +2,8 @@
 
 import msgspec
 
+from codeconvoy.schemas.attachments import Attachment
+
 MAX_MESSAGE_BYTES = 50_000
 MAX_UNREAD_BYTES = 200_000
 """The size of all messages that wait for one agent. They travel in the record of its task."""
@@ -25,6 +27,7 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The task was done when the message came, so the message asks for a change of its own."""
     is_rule: bool = False
     """The message went to all agents of the job."""
+    attachments: tuple[Attachment, ...] = ()
 
     def __str__(self) -> str:
         """Return the message as agents and reviewers get it."""

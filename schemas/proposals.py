@@ -483,3 +483,5 @@ class StoredResult(_Record, frozen=True, kw_only=True):
 
     A draft does not replace one of the same round whose worker began later. With 0, it always does.
     """
+    attached: bytes | None = None
+    """If set, this record holds only the content of an attachment."""

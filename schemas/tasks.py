@@ -7,6 +7,7 @@ one snapshot of the workspace.
 import msgspec
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.campaign_records import Demand, Example, Finder
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.events import Tried
@@ -371,6 +372,8 @@ class Task(_Part, frozen=True, kw_only=True):
     """The worker reports new commits of the job's ref, before the agent starts and while it works."""
     commit_title: str = ""
     """The commit's message if the agent gives none. Default: the first sentence of the goal."""
+    attachments: tuple[Attachment, ...] = ()
+    """The attachments of the job and of the goal."""
 
     @property
     def subject(self) -> str:
@@ -503,6 +506,11 @@ class Task(_Part, frozen=True, kw_only=True):
     def amended_goal(self) -> str:
         """The goal, followed by the user's messages."""
         return "\n\n".join((self.goal, *map(str, self.messages)))
+
+    @property
+    def all_attachments(self) -> tuple[Attachment, ...]:
+        """The task's attachments, followed by those of the user's messages."""
+        return joined(self.attachments, *(message.attachments for message in self.messages))
 
     @property
     def writable(self) -> tuple[str, ...]:

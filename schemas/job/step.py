@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.campaign_records import ACCEPTED_FILE
 from codeconvoy.schemas.events import Strategy
@@ -227,6 +228,7 @@ class Step:
         author: str = "",
         claims: tuple[int, ...] = (),
         is_groundwork: bool = False,
+        attachments: tuple[Attachment, ...] = (),
     ) -> None:
         """Dispatch the first round of a task, unless an earlier job has finished it."""
         spec = self.spec
@@ -260,6 +262,7 @@ class Step:
             else work
         )
         pull = spec.pull_request if self.job.switches.titles_commits else None
+        shared = spec.attachments if kind_of(work).agent_kind else ()
         task = Task(
             task_id=task_id,
             job_id=self.job.job_id,
@@ -284,6 +287,7 @@ class Step:
             owner=spec.owner,
             fresh_check=self.job.switches.has_fresh_check,
             watches_ref=self.job.watches_ref and isinstance(work, EditWork) and work.carried is None,
+            attachments=joined(shared, attachments),
             commit_title=pull.title if pull and not pull.feedback else "",
         )
         state = self._with_last_round(

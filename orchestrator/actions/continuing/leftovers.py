@@ -114,6 +114,7 @@ class Leftovers:
                 id=state.name,
                 needs=TaskView(self.job, state).needs,
                 priority=own_priority,
+                attachments=tuple(file for file in task.attachments if file not in self.spec.attachments),
             )
             earlier = RetriedTask(index=0, is_done=is_finished)
             if kind_of(task.work).takes_messages:

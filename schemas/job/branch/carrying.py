@@ -95,10 +95,26 @@ def _start(step: Step, change: CarriedChange) -> str:
         work = replace(_work_of_author(step, change), feedback=(change.cause,))
         if interrupted is not None:
             work = replace(work, continues=interrupted.continues, messages=interrupted.messages)
-        step.send(task_id, author.role, author.path, work, unit=unit_id, goal=author.goal)
+        step.send(
+            task_id,
+            author.role,
+            author.path,
+            work,
+            unit=unit_id,
+            goal=author.goal,
+            attachments=author.attachments,
+        )
         step.put_task(_for_author(step.tasks[task_id], change))
     else:
-        step.send(task_id, GIT_ROLE, "", CarryWork(carried=change), unit=unit_id, goal=author.goal)
+        step.send(
+            task_id,
+            GIT_ROLE,
+            "",
+            CarryWork(carried=change),
+            unit=unit_id,
+            goal=author.goal,
+            attachments=author.attachments,
+        )
     step.put_unit(unit, stage=Stage.GENERATE, authors=(*unit.authors, task_id), tasks=(task_id,))
     return task_id
 

@@ -254,7 +254,16 @@ class ReviewedProposal(Subject):
             ids.task_id(task.job_id, type(work).__name__, role, task.task_id, task.round) for role in roles
         ]
         for task_id, role in zip(task_ids, roles, strict=True):
-            self.step.send(task_id, role, "", work, unit=unit, goal=task.amended_goal, author=task.task_id)
+            self.step.send(
+                task_id,
+                role,
+                "",
+                work,
+                unit=unit,
+                goal=task.amended_goal,
+                author=task.task_id,
+                attachments=task.all_attachments,
+            )
         self._wait_for(*task_ids)
 
     def _wait_for(self, *task_ids: str) -> None:

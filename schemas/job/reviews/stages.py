@@ -95,7 +95,15 @@ def _start_edits(
             script=step.spec.script if has_script else "",
         )
         step.send(
-            task_id, spec.role, path, work, unit=unit_id, goal=spec.goal, reads=spec.reads, earlier=earlier
+            task_id,
+            spec.role,
+            path,
+            work,
+            unit=unit_id,
+            goal=spec.goal,
+            reads=spec.reads,
+            earlier=earlier,
+            attachments=spec.attachments,
         )
     unit = _unit(step, unit_id, path, files) if path else Unit(unit_id=unit_id, path="", stage=Stage.GENERATE)
     step.put_unit(unit, authors=authors, tasks=authors)

@@ -56,7 +56,16 @@ def ask_arbiter(step: Step, reviews: Sequence[TaskState]) -> str:
             TaskState(task=own, unit=first.unit, author=first.author, change=seen), TaskEvent.NEEDS_PERSON
         )
     else:
-        step.send(task_id, role, task.path, work, unit=first.unit, goal=task.goal, author=first.author)
+        step.send(
+            task_id,
+            role,
+            task.path,
+            work,
+            unit=first.unit,
+            goal=task.goal,
+            author=first.author,
+            attachments=task.attachments,
+        )
     return task_id
 
 

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas.attachments import Attachment, check_attachments, joined
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.campaign.tasks import without_claims
 from codeconvoy.schemas.job.reviews.stages import advance
@@ -44,7 +45,7 @@ def with_message(state: TaskState, sent: MessageSent) -> TaskState:
     if sum(map(_size, state.unread)) + len(sent.text.encode()) > MAX_UNREAD_BYTES:
         reason = f"the messages of this round would have more than {MAX_UNREAD_BYTES:,} bytes"
         raise BadInput("text", reason, "Send it when the agent has finished")
-    return _append(state, sent.text, sent.by)
+    return _append(state, sent.text, sent.by, sent.attachments)
 
 
 def without_answer(state: TaskState) -> TaskState:
@@ -70,7 +71,7 @@ def _check_recipient(state: TaskState, sent: MessageSent) -> None:
         raise BadInput("task_id", f"task {task.task_id} was {state.status}", remedy)
 
 
-def _append(state: TaskState, text: str, by: str) -> TaskState:
+def _append(state: TaskState, text: str, by: str, attachments: tuple[Attachment, ...] = ()) -> TaskState:
     question = state.question.text if state.question else ""
     new = UserMessage(
         number=state.task.last_message + 1,
@@ -78,6 +79,7 @@ def _append(state: TaskState, text: str, by: str) -> TaskState:
         by=by,
         question=question,
         is_follow_up=state.status is TaskStatus.DONE,
+        attachments=attachments,
     )
     messages = (*state.task.messages, new)
     # Read messages stay while there is room, for reviewers and for agents without a conversation.
@@ -89,7 +91,8 @@ def _append(state: TaskState, text: str, by: str) -> TaskState:
 
 
 def _size(message: UserMessage) -> int:
-    return len(f"{message}{message.by}".encode())
+    names = "".join(file.name + file.sha256 for file in message.attachments)
+    return len(f"{message}{message.by}{names}".encode())
 
 
 def on_message(step: Step, state: TaskState, sent: MessageSent) -> None:
@@ -115,8 +118,12 @@ def on_rule(step: Step, added: RuleAdded) -> None:
     Raises:
         BadInput: the job's rules would be too long.
     """
-    rule = new_rule(added.text, added.by)
+    rule = replace(new_rule(added.text, added.by), attachments=added.attachments)
     check_rules((*step.job.rules, rule))
+    if added.attachments:  # reviewers and retries get only the text of a rule
+        shared = joined(step.spec.attachments, added.attachments)
+        check_attachments(shared)
+        step.change(spec=replace(step.spec, attachments=shared))
     step.change(inbox=step.job.inbox.updated(rules=(*step.job.inbox.rules, rule)))
     for state in list(step.tasks.values()):
         if state.status is TaskStatus.DISPATCHED and kind_of(state.task.work).takes_messages:

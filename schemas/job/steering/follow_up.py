@@ -44,6 +44,7 @@ def follow_up(
                 id=names.get(task.task_id, ""),
                 needs=tuple(names[need] for need in state.needs if need in names),
                 priority=task.priority,
+                attachments=task.attachments,
             )
         )
         has_fault = state.status is not TaskStatus.DONE and not task.is_confirmation

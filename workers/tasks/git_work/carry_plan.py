@@ -201,5 +201,11 @@ def _is_named(path: str, output: str) -> bool:
 
 def _spec_of(task: Task) -> TaskSpec:
     return TaskSpec(
-        role=task.role, path=task.path, goal=task.goal, also=task.also, writes=task.writes, reads=task.reads
+        role=task.role,
+        path=task.path,
+        goal=task.goal,
+        also=task.also,
+        writes=task.writes,
+        reads=task.reads,
+        attachments=task.all_attachments,
     )

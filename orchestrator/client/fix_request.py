@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.publishing.publish import NOT_PUBLISHED, publish_work_of
+from codeconvoy.orchestrator.actions.publishing.publish import publish_work_of
 from codeconvoy.orchestrator.actions.pull_requests.fixes import find_workspace, read_work
 from codeconvoy.orchestrator.actions.pull_requests.wishes import current_records
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
@@ -125,8 +125,8 @@ async def prepare_request(
     may_push = record is None or not (record.running or record.report.stage.has_ended)
     if latest is not None and has_failed and may_push:
         wanted = replace(work.link.settings, allow_ci_changes=options.allow_ci_changes)
-        if (outcome := await publish_work_of(fleet, latest, wanted)).startswith(NOT_PUBLISHED):
-            on_note(outcome)
+        if (outcome := await publish_work_of(fleet, latest, wanted)).has_failed:
+            on_note(outcome.phrase)
     record = (await current_records(fleet, [workspace])).get(workspace)
     if record is None or not record.link.number:
         raise BadInput("PR", f"no job that has ended has pushed to {work.link.url}", "See `convoy jobs`")

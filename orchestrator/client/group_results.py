@@ -6,7 +6,7 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.publishing.publish import (
-    NOT_PUBLISHED,
+    PublishOutcome,
     known_pull_request,
     publish_work_of,
 )
@@ -45,26 +45,26 @@ async def read_target_diffs(
     return [await read(row) for row in await _rows_of(fleet, group)]
 
 
-async def publish_named(fleet: Fleet, wanted: str | None, options: JobOptions) -> str:
-    """Publish a job with these options of its pull request. Return where it is, or why it is not."""
+async def publish_named(fleet: Fleet, wanted: str | None, options: JobOptions) -> PublishOutcome:
+    """Publish a job with these options of its pull request."""
     job = await find_job(fleet.jobs(), wanted)
     return await publish_work_of(fleet, job, pull_request_of(await known_pull_request(fleet, job), options))
 
 
 async def publish_targets(
     fleet: Fleet, group: JobGroup, options: JobOptions
-) -> AsyncIterator[tuple[TargetRow, str]]:
+) -> AsyncIterator[tuple[TargetRow, PublishOutcome]]:
     """Publish one target after the other, as forges ask of their clients, and yield each outcome."""
 
-    async def publish(row: TargetRow) -> str:
+    async def publish(row: TargetRow) -> PublishOutcome:
         if row.state in _NOTHING_TO_PUBLISH:
-            return f"skipped: it is {row.state}"
+            return PublishOutcome(f"skipped: it is {row.state}")
         if not row.job_id or row.state == "waiting":
-            return f"{NOT_PUBLISHED}: it is {row.state} ({row.reason})"
+            return PublishOutcome.failure(f"it is {row.state} ({row.reason})")
         try:
             return await publish_named(fleet, row.job_id, options)
         except (BadInput, Unavailable) as error:
-            return f"{NOT_PUBLISHED}: {error}"
+            return PublishOutcome.failure(str(error))
 
     for row in await _rows_of(fleet, group):
         yield row, await publish(row)

@@ -93,5 +93,5 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         reason = f"no answer after {ANSWER_SECONDS:.0f} s"
         raise Unavailable("detector", reason, "The proposal is on the log: see `convoy log FILE`")
     landed = answer.kind is AnswerKind.LANDED
-    published = await publish(fleet, task.workspace, answer.change) if landed else ""
+    published = (await publish(fleet, task.workspace, answer.change)).phrase if landed else ""
     return Rescued(task_id, answer, published, {file.path: file.reason for file in left_out})

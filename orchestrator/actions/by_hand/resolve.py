@@ -105,7 +105,7 @@ async def publish_commit(fleet: Fleet, conflict: OpenConflict, answer: Answer) -
     """
     if conflict.job_id or answer.kind is not AnswerKind.LANDED:
         return ""
-    return await publish(fleet, conflict.workspace, answer.change)
+    return (await publish(fleet, conflict.workspace, answer.change)).phrase
 
 
 async def _answer_to_job(fleet: Fleet, conflict: OpenConflict) -> Answer | None:

@@ -1,6 +1,8 @@
 """Publishes a workspace outside of any job."""
 
 import uuid
+from dataclasses import dataclass
+from typing import Self
 
 from codeconvoy.orchestrator.actions.publishing.own_rounds import run_task
 from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report
@@ -17,7 +19,18 @@ from codeconvoy.schemas.job_spec import TASK_SECONDS, PullRequestSpec
 from codeconvoy.schemas.pull_request.presentation import without_published
 from codeconvoy.schemas.tasks import CheckWork, PublishWork
 
-NOT_PUBLISHED = "not published"
+
+@dataclass(frozen=True, slots=True)
+class PublishOutcome:
+    """What has become of a request to publish."""
+
+    phrase: str = ""
+    """Where the result is, or why it is not published."""
+    has_failed: bool = False
+
+    @classmethod
+    def failure(cls, reason: str) -> Self:
+        return cls(f"not published: {reason}", has_failed=True)
 
 
 async def known_pull_request(fleet: Fleet, job: JobState) -> PullRequestSpec | None:
@@ -31,8 +44,10 @@ async def known_pull_request(fleet: Fleet, job: JobState) -> PullRequestSpec | N
     return link.settings if link and link.commit else None
 
 
-async def publish_work_of(fleet: Fleet, job: JobState, pull_request: PullRequestSpec | None) -> str:
-    """Publish the work of a job that has ended. Return where it is, or why it is not published.
+async def publish_work_of(
+    fleet: Fleet, job: JobState, pull_request: PullRequestSpec | None
+) -> PublishOutcome:
+    """Publish the work of a job that has ended.
 
     Raises:
         BadInput: the job is still running, or has changed nothing.
@@ -64,8 +79,8 @@ async def publish(
     *,
     skips_ref: bool = False,
     group: str = "",
-) -> str:
-    """Publish a workspace, at least up to `change`. Return where it is, or why it is not published.
+) -> PublishOutcome:
+    """Publish a workspace, at least up to `change`.
 
     Raises:
         Unavailable: no git worker has answered in time.
@@ -78,18 +93,18 @@ async def publish(
     if published.kind is not AnswerKind.LANDED:
         whole = published.refusal  # the answer's own reason may be cut
         reason = f"{whole.field}: {whole.reason}. {whole.remedy}" if whole else published.reason
-        return f"{NOT_PUBLISHED}: {reason}"
+        return PublishOutcome.failure(reason)
     view = await fleet.workspaces().view(workspace)
     if view is not None and view.base.gate is not None and view.published and view.published.change < change:
         output = last_lines(view.gate.red_output, MAX_QUOTE_CHARS)
-        return f"{NOT_PUBLISHED}: the latest changes have not passed the check\n{output}".strip()
+        return PublishOutcome.failure(f"the latest changes have not passed the check\n{output}".strip())
     link = view.published.pull_request if pull_request and view and view.published else None
     if link is not None and link.problem:
-        return f"{NOT_PUBLISHED}: {link.problem}"
+        return PublishOutcome.failure(link.problem)
     pushed = f"; pull request: {describe_link(link)}" if link else ""
     if view:
-        return f"published on {view.base.branch}{pushed}"
-    return ""
+        return PublishOutcome(f"published on {view.base.branch}{pushed}")
+    return PublishOutcome()
 
 
 async def _check_head(fleet: Fleet, workspace: str) -> bool:

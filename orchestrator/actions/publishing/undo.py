@@ -6,7 +6,7 @@ from difflib import get_close_matches
 
 from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
 from codeconvoy.orchestrator.actions.publishing.own_rounds import run_task
-from codeconvoy.orchestrator.actions.publishing.publish import known_pull_request, publish
+from codeconvoy.orchestrator.actions.publishing.publish import PublishOutcome, known_pull_request, publish
 from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
@@ -43,8 +43,7 @@ class Undone:
     change: int
     """The last change of the workspace after the undo."""
     summary: str
-    published: str
-    """Where the result is, or why it is not published."""
+    published: PublishOutcome
     job: JobState
     is_reverted: bool = True
     """False if a stopped goal was dropped that had no change to take back."""
@@ -63,7 +62,7 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
     if state is None and not paths and await _has_only_stopped(fleet, job):
         await _drop(fleet, job, [member for member in job.tasks.values() if member.status.is_unfinished])
         summary = f"Dropped follow-up {job.job_id[:SHORT_ID]}. The earlier work of its goals stays"
-        return Undone(job.change, summary, "", job, is_reverted=False)
+        return Undone(job.change, summary, PublishOutcome(), job, is_reverted=False)
     if state is None:
         return await _undo_job(fleet, job, paths)
     changes = await read_goal_changes(fleet, job, state)
@@ -85,7 +84,7 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...], state: TaskS
     elif unfinished:
         title = quoted_titles([goal_title(state.task)])
         summary = f"Dropped goal {title}. To continue it after all: convoy retry {short}"
-        undone = Undone(last_job.change, summary, "", last_job, is_reverted=False)
+        undone = Undone(last_job.change, summary, PublishOutcome(), last_job, is_reverted=False)
     else:
         raise BadInput("TASK", f"{short} has changed nothing", "`convoy apply` brings nothing of it anyway")
     await _drop(fleet, last_job, unfinished)
@@ -179,12 +178,13 @@ async def _revert(fleet: Fleet, job: JobState, paths: tuple[str, ...], tasks: tu
     if not proposed.edits and isinstance(proposed.result, Worked) and proposed.result.stayed:
         raise BadInput("job", proposed.summary, "Undo the later jobs first, or edit the files")
     if not job.ended and (await fleet.jobs().job(job.job_id) or job).ends_as is None:
-        published = "the job goes on, and publishes its branch without these changes"
+        published = PublishOutcome("the job goes on, and publishes its branch without these changes")
     else:
         pull_request = await known_pull_request(fleet, job)
         published = await publish(fleet, workspace, answer.change, pull_request, skips_ref=True)
     if job.ended and job.spec.check and not job.has_gate:
-        published += "; the rest is unchecked, since the job has no gate"
+        phrase = f"{published.phrase}; the rest is unchecked, since the job has no gate"
+        published = PublishOutcome(phrase, published.has_failed)
     summary = proposed.summary
     for other in () if tasks or paths else await _relatives_with_changes(fleet, job):
         summary += f"; job {other} of the same work keeps its changes: convoy undo {other}"

@@ -65,6 +65,7 @@ class OldJob:
         [end, *_] = [*self._all("JobFinished"), {"status": "cancelled", "reason": UNFINISHED}]
         self.status = JobStatus(end["status"])
         self.reason = end["reason"]
+        self.has_finished = bool(self._facts["JobFinished"])
         self.imports = self._results("Imported")
         answers = self._all("TaskFailed", "TaskDone")
         rounds = _unbatched([*self._all("TaskDispatched"), *answers])

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from codeconvoy.orchestrator.admin.migration.old_files import OldFile
-from codeconvoy.orchestrator.admin.migration.old_jobs import UNFINISHED, OldJob
+from codeconvoy.orchestrator.admin.migration.old_jobs import OldJob
 from codeconvoy.orchestrator.admin.migration.old_records import OldEvent, OldFact
 from codeconvoy.orchestrator.admin.migration.workspaces import SOURCE, NewWorkspace
 from codeconvoy.schemas import ids
@@ -105,7 +105,7 @@ class MigrationPlan:
             log.append(JobFact(fact_id=fact_id, job_id=job_id, timestamp=at, source=SOURCE, payload=payload))
         self.summary.jobs += 1
         self.summary.left_out += (f"the status of task {task_id}" for task_id in job.unknown_tasks())
-        if job.reason == UNFINISHED:
+        if not job.has_finished:
             self.summary.unfinished.append(job_id)
 
     def _log(self, topic: str, key: str) -> list[Any]:

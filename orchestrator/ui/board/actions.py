@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.actions.by_hand.rescue import rescue
 from codeconvoy.orchestrator.actions.by_hand.resolve import resolve
 from codeconvoy.orchestrator.actions.by_hand.vote import approve_pilot, cast_vote
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
-from codeconvoy.orchestrator.actions.publishing.publish import NOT_PUBLISHED, publish_work_of
+from codeconvoy.orchestrator.actions.publishing.publish import PublishOutcome, publish_work_of
 from codeconvoy.orchestrator.client.control import Steer
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
@@ -145,9 +145,9 @@ async def undo_job(visit: Visit, form: Form) -> ActionResult:
     return _published(message, undone.published, job.job_id)
 
 
-def _published(before: str, published: str, job_id: str) -> ActionResult:
-    message = f"{before}{published[:1].upper()}{published[1:]}"
-    return ActionResult(message, job_url(job_id), is_warning=published.startswith(NOT_PUBLISHED))
+def _published(before: str, published: PublishOutcome, job_id: str) -> ActionResult:
+    message = f"{before}{published.phrase[:1].upper()}{published.phrase[1:]}"
+    return ActionResult(message, job_url(job_id), is_warning=published.has_failed)
 
 
 async def send_message(visit: Visit, form: Form) -> ActionResult:

@@ -33,6 +33,7 @@ _HUNK = re.compile(r"@@ -(\d+)(?:,\d+)? \+(\d+)")
 _NOTE = re.compile(
     r"^(new file|deleted file|rename from .+|new mode \d+|Binary file|GIT binary)", re.MULTILINE
 )
+_BINARY_MARKS = frozenset(("GIT binary", "Binary file"))
 _KINDS = {"+": "added", "-": "removed", " ": "same"}
 
 
@@ -47,6 +48,8 @@ class FileDiff:
     lines: int
     added: int
     removed: int
+    is_deleted: bool = False
+    is_binary: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,10 +83,11 @@ def split_diff(diff: str) -> list[FileDiff]:
     files = []
     for part in filter(None, _FILE.split(diff)):
         head, mark, rest = part.partition("\n@@ ")
-        notes = (
-            "binary file" if note in ("GIT binary", "Binary file") else note for note in _NOTE.findall(head)
-        )
-        files.append(file_diff(_path_in(head), mark[1:] + rest, ", ".join(notes)))
+        marks = _NOTE.findall(head)
+        notes = ("binary file" if note in _BINARY_MARKS else note for note in marks)
+        file = file_diff(_path_in(head), mark[1:] + rest, ", ".join(notes))
+        is_binary = not _BINARY_MARKS.isdisjoint(marks)
+        files.append(replace(file, is_deleted="deleted file" in marks, is_binary=is_binary))
     return files
 
 

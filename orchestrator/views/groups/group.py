@@ -186,7 +186,7 @@ def _delay_of(job: JobState, running_roles: Collection[str], now: int) -> str:
         return pause
     observed = Observations(absent_roles=awaited_roles(job).difference(running_roles))
     for wait in filter(None, (wait_of(job, state, observed) for state in job.tasks.values())):
-        if wait.phase is Phase.PERSON or wait.cause in (WaitCause.WORKER, WaitCause.OUTAGE):
+        if wait.phase is Phase.PERSON or wait.cause in (WaitCause.WORKER, WaitCause.START, WaitCause.OUTAGE):
             return f"{short_line(wait.reason)}. See: convoy watch {job.job_id[:SHORT_ID]}"
     return ""
 

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.undone import PARTLY_UNDONE, UNDONE
 from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, describe_step
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
-from codeconvoy.orchestrator.views.tasks.waiting import NO_WORKER_YET, Wait, WaitCause, describe_loop
+from codeconvoy.orchestrator.views.tasks.waiting import Wait, WaitCause, describe_loop
 from codeconvoy.orchestrator.views.titles import first_line, short_goal
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import silenced_label
@@ -347,7 +347,7 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
         return _Standing(GoalState.LANDING, "being carried onto your branch")
     if check := author.observed.checks.get(state.task.task_id):
         return _Standing(GoalState.LANDING, check)
-    if wait is not None and not (wait.reason == NO_WORKER_YET and state.reason):
+    if wait is not None and not (wait.cause is WaitCause.START and state.reason):
         return _waiting_standing(author, wait)
     return _working_standing(author)
 

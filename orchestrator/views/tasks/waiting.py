@@ -53,6 +53,9 @@ class WaitCause(Enum):
     FREE_AGENT = auto()
     MONEY = auto()
     WORKER = auto()
+    """A worker of its role, since none is running."""
+    START = auto()
+    """A running worker that takes it."""
     OUTAGE = auto()
     """The end of a failure that its worker has reported, and is retrying."""
     MODEL = auto()
@@ -162,7 +165,7 @@ def _wait_of_dispatched(state: TaskState, observed: Observations) -> Wait | None
     if task.role in observed.absent_roles:
         return Wait(WaitCause.WORKER, f"no worker of role {task.role} is running")
     if task.role in observed.coding_roles:
-        return Wait(WaitCause.WORKER, NO_WORKER_YET)
+        return Wait(WaitCause.START, NO_WORKER_YET)
     return None
 
 

@@ -5,7 +5,7 @@ from typing import cast
 
 import typer
 
-from codeconvoy.orchestrator.actions.publishing.publish import NOT_PUBLISHED
+from codeconvoy.orchestrator.actions.publishing.publish import PublishOutcome
 from codeconvoy.orchestrator.client.group_results import publish_named, publish_targets
 from codeconvoy.orchestrator.client.options import JobOptions
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -36,26 +36,30 @@ def publish_job(
     """
     given = cast(JobOptions, asdict(options))
 
-    async def work(fleet: Fleet) -> list[str]:
+    async def work(fleet: Fleet) -> list[PublishOutcome]:
         if group := await find_group(fleet.jobs(), job):
             return await _publish_group(fleet, group, given, output)
         published = await publish_named(fleet, job, given)
         if output is Output.JSON:
-            print_json({"published": published})
+            print_json({"published": published.phrase})
         else:
-            stdout().print(plain(published), soft_wrap=True)
+            stdout().print(plain(published.phrase), soft_wrap=True)
         return [published]
 
-    if any(published.startswith(NOT_PUBLISHED) for published in with_fleet(work, writes=True)):
+    if any(published.has_failed for published in with_fleet(work, writes=True)):
         raise typer.Exit(1)
 
 
-async def _publish_group(fleet: Fleet, group: JobGroup, options: JobOptions, output: Output) -> list[str]:
+async def _publish_group(
+    fleet: Fleet, group: JobGroup, options: JobOptions, output: Output
+) -> list[PublishOutcome]:
+    outcomes = []
     targets = []
     async for row, published in publish_targets(fleet, group, options):
-        targets.append({"target": row.target, "name": row.name, "published": published})
+        outcomes.append(published)
+        targets.append({"target": row.target, "name": row.name, "published": published.phrase})
         if output is Output.TEXT:
-            stdout().print(plain(f"{row.name}: {published}"), soft_wrap=True)
+            stdout().print(plain(f"{row.name}: {published.phrase}"), soft_wrap=True)
     if output is Output.JSON:
         print_json({"group": group.spec.name, "targets": targets})
-    return [target["published"] for target in targets]
+    return outcomes

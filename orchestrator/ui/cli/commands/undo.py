@@ -53,14 +53,14 @@ def undo_job(
 
     done, pending = with_fleet(work, writes=True)
     if output is Output.JSON:
-        values = {"change": done.change, "summary": done.summary, "published": done.published}
+        values = {"change": done.change, "summary": done.summary, "published": done.published.phrase}
         print_json({**values, "still_on": pending.branch if pending else ""})
         return
     if not done.is_reverted:
         stdout().print(done.summary, soft_wrap=True)
         return
     stdout().print(plain(f"change {done.change}: {done.summary}"))
-    stdout().print(plain(done.published), soft_wrap=True)
+    stdout().print(plain(done.published.phrase), soft_wrap=True)
     if pending is None:
         return
     fact = plain(f"Your branch {pending.branch} still has this work.")

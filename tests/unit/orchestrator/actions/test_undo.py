@@ -46,7 +46,7 @@ def test_a_job_is_undone_and_the_work_of_others_stays(tmp_path: Path) -> None:
             assert branch() == {"a.txt": b"1\n\n\n\n2\n", "b.txt": b"1\n"}
             done = await undo(cast(Fleet, memory), job, ("b.txt",))
             assert "undo 1 file of job j" in done.summary
-            assert done.published == "published on out"
+            assert done.published.phrase == "published on out"
             assert branch() == {"a.txt": b"1\n\n\n\n2\n", "b.txt": b"one\n"}
             assert git(repo, "log", "-1", "--format=%s", "out").startswith('Revert a part of "')
             await undo(cast(Fleet, memory), job, ())

@@ -47,7 +47,7 @@ def test_a_dispatched_task_waits_for_the_most_specific_cause_that_is_known(world
     task, _ = world.one(EditWork)
     assert shown(world) == (None, "working", "", "")
     known = {"coding_roles": ["agent"]}
-    assert shown(world, **known) == (WaitCause.WORKER, "waiting", NO_WORKER_YET, "")
+    assert shown(world, **known) == (WaitCause.START, "waiting", NO_WORKER_YET, "")
     known["absent_roles"] = ["agent"]
     assert shown(world, **known) == (WaitCause.WORKER, "waiting", "no worker of role agent is running", "")
     world.delay(task, "HTTP 503")

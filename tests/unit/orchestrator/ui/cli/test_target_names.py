@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from typer.testing import CliRunner
 
+from codeconvoy.orchestrator.actions.publishing.publish import PublishOutcome
 from codeconvoy.orchestrator.client import group_results
 from codeconvoy.orchestrator.client.target_lists import list_targets
 from codeconvoy.orchestrator.ui.cli import make_app
@@ -104,7 +105,7 @@ def convoy(monkeypatch):
 
 
 def test_publishing_goes_on_after_a_failure_and_skips_ended_targets(convoy, monkeypatch):
-    named = AsyncMock(side_effect=[BadInput("branch", "refused", "Ask"), "published on b"])
+    named = AsyncMock(side_effect=[BadInput("branch", "refused", "Ask"), PublishOutcome("published on b")])
     monkeypatch.setattr(group_results, "publish_named", named)
     done = convoy("publish httpx --allow-ci-changes -o json")
     outcomes = [target["published"].partition(":")[0] for target in json.loads(done.stdout)["targets"]]

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Unpack
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.cancel import Stopped
 from codeconvoy.orchestrator.client.control import JobControl, Steer, is_idle
-from codeconvoy.orchestrator.client.options import JobOptions, make_job, read_job
+from codeconvoy.orchestrator.client.options import make_job, read_job
 from codeconvoy.orchestrator.client.pull_watch import follow_ci, read_ci
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import find_data, load_settings
@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, 
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.options.table import JobOptions
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.actions.by_hand.take_over import Opened

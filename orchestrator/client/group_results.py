@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.actions.publishing.publish import (
     known_pull_request,
     publish_work_of,
 )
-from codeconvoy.orchestrator.client.options import JobOptions, pull_request_of
+from codeconvoy.orchestrator.client.options import pull_request_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.groups.group import TargetRow, view_group
 from codeconvoy.orchestrator.views.lookup import find_job
@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_p
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.record import JobGroup
+from codeconvoy.schemas.options.table import JobOptions
 
 _NOTHING_TO_PUBLISH = ("clean", "dropped", "merged", "closed")
 

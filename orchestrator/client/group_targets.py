@@ -34,7 +34,7 @@ from codeconvoy.orchestrator.actions.project.survey import survey
 from codeconvoy.orchestrator.actions.project.uncommitted import start_folder
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.client.control import JobControl
-from codeconvoy.orchestrator.client.options import JobOptions, make_job_at, pull_request_of
+from codeconvoy.orchestrator.client.options import make_job_at, pull_request_of
 from codeconvoy.orchestrator.client.target_identity import identify, identities_of
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, find_root
@@ -43,6 +43,7 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError, Unreachable
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job.campaign_finder import repairs_check
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, PullRequestSpec
+from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.project_setup import SetupRequest
 from codeconvoy.workers.ecosystems.catalog import lock_files_above
 from codeconvoy.workers.git.forge.base_branch import fetch_base

@@ -2,9 +2,8 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
+from typing import TYPE_CHECKING
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.project.job_of_goals import (
@@ -28,61 +27,15 @@ from codeconvoy.schemas.job_spec import (
     PullRequestSpec,
     parse_label,
 )
+from codeconvoy.schemas.options.copying import fields_of, with_options
+from codeconvoy.schemas.options.table import CHECK_SETTINGS, JobOptions
 from codeconvoy.schemas.paths import check_workspace
 from codeconvoy.workers.git.remotes import find_remotes
 from codeconvoy.workers.git.source import open_source, ref_name
-from codeconvoy.workers.project_settings.defaults import CHECK_SETTINGS, JobDefaults, find_defaults
+from codeconvoy.workers.project_settings.defaults import JobDefaults, find_defaults
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
-
-S = TypeVar("S", bound=Struct)
-
-
-class JobOptions(TypedDict, total=False):
-    """The options of `convoy run`, as keywords. None keeps the default; an empty string overrides it."""
-
-    agent: str | Sequence[str] | None
-    model: str | None
-    plan: bool
-    until: str | None
-    groundwork: str | None
-    pilot: int | None
-    forbid_silencing: bool
-    check: str | None
-    check_report: str | None
-    recheck: str | None
-    prepare: str | None
-    budget: float | None
-    task_budget: float | None
-    escalate: str | None
-    script: str | None
-    parallel: int | None
-    include_uncommitted: bool
-    no_preflight: bool
-    no_gate: bool
-    workspace: str
-    review: Sequence[str] | None
-    tester: str | None
-    quorum: int | None
-    arbiter: str | None
-    wait_for_answers: bool | None
-    issue: Sequence[int] | None
-    trust: Sequence[str] | None
-    pr: bool
-    ci: bool
-    ci_check: Sequence[str] | None
-    pr_base: str
-    pr_remote: str
-    pr_fork: str
-    pr_title: str
-    pr_body: str
-    pr_label: Sequence[str] | None
-    pr_reviewer: Sequence[str] | None
-    allow_ci_changes: bool
-    allow_uncommitted: bool
-    owner: str | None
-    label: Sequence[str] | Mapping[str, str] | None
 
 
 def refuse_issue(goal: "IssueGoal") -> None:
@@ -162,8 +115,7 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
             raise BadInput(f"--{name}", f"{str(path)!r} has its own tasks", "Leave out the job file")
     spec = load(path)
     includes = options.get("include_uncommitted", False)
-    names = ("prepare", "prepare_inputs", "check", "check_report", "recheck", "parallel")
-    own = JobDefaults(budget=spec.budget.usd, **{name: getattr(spec, name) for name in names})
+    own = JobDefaults(**{name: getattr(spec, name) for name in CHECK_SETTINGS})
     chosen = _over_defaults(own, options)
     ref = choose_ref(
         spec.repository, spec.ref, cache, warn, include_uncommitted=includes, job_file=path.resolve()
@@ -176,28 +128,13 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
         given=GivenSettings(names=CHECK_SETTINGS),
         models=spec.models | models_of(authors, chosen.model),
         pull_request=_for_start(wanted, spec.repository, spec.ref, ref, cache),
-        budget=replace(spec.budget, usd=chosen.budget),
-        workspace=options.get("workspace") or spec.workspace,
-        **{name: getattr(chosen, name) for name in names},
+        **{name: getattr(chosen, name) for name in CHECK_SETTINGS},
     )
     return _over_job(spec, options)
 
 
 def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullRequestSpec | None:
-    names = (
-        "pr_base",
-        "pr_remote",
-        "pr_fork",
-        "pr_title",
-        "pr_body",
-        "allow_ci_changes",
-        "allow_uncommitted",
-    )
-    overrides = {name.removeprefix("pr_"): value for name in names if (value := options.get(name))}
-    if labels := _names_in(options.get("pr_label")):
-        overrides["labels"] = labels
-    if reviewers := _names_in(options.get("pr_reviewer")):
-        overrides["reviewers"] = reviewers
+    overrides = fields_of(options, "pull_request")
     if (ci := _ci_of(known.ci if known else None, options)) is not None:
         overrides["ci"] = ci
     if known is not None or options.get("pr"):
@@ -208,16 +145,9 @@ def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullR
 
 
 def _ci_of(known: CiSpec | None, options: JobOptions) -> CiSpec | None:
-    checks = _names_in(options.get("ci_check"))
-    if known is None and not (checks or options.get("ci")):
+    if known is None and not (options.get("ci_check") or options.get("ci")):
         return None
-    return _with_given(known or CiSpec(), checks=checks, trust=_names_in(options.get("trust")))
-
-
-def _names_in(given: Sequence[str] | None) -> tuple[str, ...] | None:
-    if isinstance(given, str):
-        return (given,)
-    return tuple(dict.fromkeys(given or ())) or None
+    return replace(known or CiSpec(), **fields_of(options, "pull_request.ci"))
 
 
 def _check_names(options: Mapping[str, object]) -> None:
@@ -236,27 +166,7 @@ def _over_defaults(defaults: JobDefaults, options: Mapping[str, object]) -> JobD
 def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
     if options.get("script") == "" and not spec.script:  # as after "$(cat typo.sh)": agents would do it all
         raise BadInput("--script", "it is empty", "Give a shell command, or leave it out")
-    return _with_given(
-        spec,
-        accept=_with_given(
-            spec.accept,
-            reviewers=tuple(options.get("review") or ()) or None,
-            tester=options.get("tester"),
-            quorum=options.get("quorum"),
-            arbiter=options.get("arbiter"),
-        ),
-        human=_with_given(spec.human, wait_for_answers=options.get("wait_for_answers")),
-        budget=_with_given(spec.budget, task_usd=options.get("task_budget")),
-        owner=options.get("owner"),
-        labels=spec.labels | _labels_of(options.get("label") or ()),
-        escalate=options.get("escalate"),
-        script=options.get("script"),
-        groundwork=options.get("groundwork"),
-        pilot=options.get("pilot"),
-        forbid_silencing=spec.forbid_silencing or options.get("forbid_silencing"),
-        preflight=spec.preflight and not options.get("no_preflight"),
-        gate=spec.gate and not options.get("no_gate"),
-    )
+    return replace(with_options(spec, options), labels=spec.labels | _labels_of(options.get("label") or ()))
 
 
 def _labels_of(given: Sequence[str] | Mapping[str, str]) -> dict[str, str]:
@@ -264,10 +174,6 @@ def _labels_of(given: Sequence[str] | Mapping[str, str]) -> dict[str, str]:
         return dict(given)
     labels = [given] if isinstance(given, str) else given
     return dict(map(parse_label, labels))
-
-
-def _with_given(struct: S, **values: Any) -> S:
-    return replace(struct, **{name: value for name, value in values.items() if value is not None})
 
 
 def _for_start(

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import CiSpec, JobSpec, PullRequestSpec
+from codeconvoy.schemas.job_spec import MAX_ISSUE_NUMBER, CiSpec, JobSpec, PullRequestSpec
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Remote, locate
 
@@ -13,7 +13,6 @@ MAX_BODY_CHARS = 10_000
 MAX_NAMES = 15
 """The most labels, and the most reviewers."""
 MAX_ISSUES = 200
-MAX_ISSUE_NUMBER = 2**31 - 1
 MAX_CI_NAMES = 200
 MAX_CI_NAME_CHARS = 300
 MAX_CI_ROUNDS = 1_000

@@ -7,32 +7,33 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec, PullRequestSpec
+from codeconvoy.schemas.options.option import InGroup, flag_of
+from codeconvoy.schemas.options.table import CHECK_SETTINGS, OPTIONS, options_with
 
 GOAL = "GOAL"
 ALLOW_CI_CHANGES = "--allow-ci-changes"
 AGENT_SETUP = "--agent-setup"
-COMMAND_FLAGS = frozenset(("--prepare", "--check", "--check-report", "--recheck", "--no-preflight"))
+COMMAND_FLAGS = frozenset(("--no-preflight", *(option.flag for option in OPTIONS.values() if option.command)))
 """The options that leave an agent nothing to set up."""
-_FIXED = ("--until", "--plan", "--groundwork", "--no-gate", "--script")
-_DESTINATION = ("--pr-base", "--pr-remote", "--pr-fork")
-_PERMANENT = ("--pr", "--ci")
 _IDENTITY = ("repository", "workspace", "branch", "directory", "retry", "group", "owner", "has_default_owner")
 _WORK = ("ref", "tasks", "files", "exclude", "planner", "plans_goals", "until", "groundwork", "pilot", "gate")
 _DERIVED = ("ref", "given", "target", "lock_files")
-_CHECK = ("check", "check_report", "recheck")
-_PREPARE = ("prepare", "prepare_inputs")
-_PROJECT = ("fresh_check", "services", "hooks", "protect")
 
 
 def options_of(goal: str, options: Mapping[str, object]) -> dict[str, str]:
     """Return the options that a command names, as in `StatedCommand`."""
     named = {GOAL: json.dumps(goal, ensure_ascii=False)}
     for name, value in options.items():
-        is_switched_off = value is False and name == "wait_for_answers"
-        is_emptied = value == "" and name in (*_CHECK, *_PREPARE)
-        if value or is_switched_off or is_emptied:
-            named[f"--{name.replace('_', '-')}"] = json.dumps(value, ensure_ascii=False)
+        if value or _is_switched_off(name, value):
+            named[flag_of(name)] = json.dumps(value, ensure_ascii=False)
     return named
+
+
+def _is_switched_off(name: str, value: object) -> bool:
+    """Return whether an empty value differs from an absent one, as in `--check ''`."""
+    if (option := OPTIONS.get(name)) is None or value is None:
+        return False
+    return option.is_negatable or bool(option.command)
 
 
 def check_agent_setup(flags: Collection[str]) -> None:
@@ -66,12 +67,17 @@ def describe_difference(before: Mapping[str, str], now: Mapping[str, str]) -> li
 def check_difference(before: Mapping[str, str], now: Mapping[str, str]) -> None:
     """Raise `BadInput` for an option that work which has begun can't follow."""
     remedy = "Nothing was changed. Repeat it as it was, or choose another --name"
-    for flag in _PERMANENT:
+    for flag in _flags(InGroup.PERMANENT):
         if flag in before and flag not in now:
             raise BadInput(flag, "it is missing, and the group's work has begun with it", remedy)
-    for flag in (*_FIXED, *(_DESTINATION if "--pr" in before else ())):
+    destination = _flags(InGroup.DESTINATION) if "--pr" in before else []
+    for flag in (*_flags(InGroup.FIXED), *destination):
         if before.get(flag) != now.get(flag):
             raise BadInput(flag, f"it was {before.get(flag, 'not given')} when the work began", remedy)
+
+
+def _flags(rule: InGroup) -> list[str]:
+    return [option.flag for option in options_with(rule)]
 
 
 def goal_of(spec: JobSpec) -> str:
@@ -118,7 +124,8 @@ def _wanted_pull(own: PullRequestSpec | None, wanted: PullRequestSpec | None) ->
 def _from_project(*specs: JobSpec) -> list[str]:
     """Return the settings that all these jobs have from convoy.toml."""
     given = {name for spec in specs for name in _given(spec)}
-    return [name for names in (_CHECK, _PREPARE, _PROJECT) if given.isdisjoint(names) for name in names]
+    replaced = {OPTIONS[name].command for name in CHECK_SETTINGS if name in given}
+    return [name for name in CHECK_SETTINGS if OPTIONS[name].command not in replaced]
 
 
 def _given(spec: JobSpec) -> tuple[str, ...]:

@@ -68,6 +68,8 @@ def _annotation(node):
 
 
 def _type_cell(node):
+    if _annotation(node).startswith("Annotated["):
+        node = node.slice.elts[0]
     return code_list(_annotation(node).split(" | "))
 
 

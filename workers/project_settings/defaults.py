@@ -20,36 +20,17 @@ from codeconvoy.schemas.globs import compile_globs, from_top
 from codeconvoy.schemas.job_decoding import as_spec, did_you_mean
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
 from codeconvoy.schemas.named_checks import ProjectCheck, check_commands, validate_named_checks
+from codeconvoy.schemas.options.table import FILE_KEYS
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
 FILE_NAME = "convoy.toml"
 MAX_BYTES = 64 * 1024
-CHECK_SETTINGS = (
-    *("check", "check_report", "recheck", "fresh_check"),
-    *("prepare", "prepare_inputs", "services", "hooks", "protect"),
-)
-"""The keys that decide whether work is accepted. A job has fields of the same names."""
 _REMEDY = "Correct it, or replace it: convoy init --force"
-_MEANINGS = {
-    "agent": "The coding agent, or a list of agents that take turns. `convoy roles` lists them.",
-    "model": "The agent's model, such as sonnet. Default: the one that the agent chooses.",
-    "prepare": "The command that installs what the project depends on. It has a network.",
-    "check": "The command that the result must pass, or a table of named commands. It has no network.",
-    "check_report": "The JUnit XML files that the check writes, so that only new failures are blamed.",
-    "recheck": "The command that runs the tests in its arguments, to find the change that broke them.",
-    "budget": "The most dollars that one job may cost; 0 means no limit.",
-    "parallel": f"How many agents work at once, up to {MAX_PARALLEL}.",
-    "protect": "A list of globs, as in a .gitignore, of the files that no agent may change.",
-    "prepare_inputs": "Globs of the files that `prepare` depends on. It runs again if one of them changes.",
-    "fresh_check": "If false, a job may succeed without a last run from scratch. For very long builds.",
-    "hooks": "Runs on each agent's changed files: pre-commit, husky, lefthook or a command.",
-    "services": "A server that runs beside each agent and each check, in their sandbox.",
-}
 
 
 class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The keys of convoy.toml. Up to `parallel`, each has an option of `convoy run` with the same name."""
+    """The values of convoy.toml, with the types that the file allows. The table of options has the rest."""
 
     agent: str | tuple[str, ...] = ()
     model: str = ""
@@ -171,15 +152,15 @@ def _parse(path: Path, content: bytes) -> JobDefaults:
         except BadInput as invalid:
             raise BadInput(str(path), f"{invalid.field}: {invalid.reason}", invalid.remedy) from invalid
     for key, value in values.items():
-        if key not in _MEANINGS:
+        if key not in FILE_KEYS:
             reason = f"unknown key {key!r}; the file holds job defaults, not settings of workers or sandboxes"
-            raise BadInput(str(path), reason, did_you_mean(key, _MEANINGS))
+            raise BadInput(str(path), reason, did_you_mean(key, FILE_KEYS))
         if key == "services":
             _check_services(path, value)
         try:
             decoding.convert({key: value}, JobDefaults)
         except msgspec.ValidationError as error:
-            raise BadInput(str(path), f"{key} can't be {value!r}", f"{key}: {_MEANINGS[key]}") from error
+            raise BadInput(str(path), f"{key} can't be {value!r}", f"{key}: {FILE_KEYS[key]}") from error
         if isinstance(value, str) and "\0" in value:
             raise BadInput(str(path), f"{key} contains a NUL character", _REMEDY)
     compile_globs(values.get("protect", ()), f"{path}: protect")
@@ -197,7 +178,7 @@ def _check_services(path: Path, value: object) -> None:
 
 def render_defaults(defaults: JobDefaults) -> str:
     heading = '# Defaults of `convoy run "GOAL"`. Options on the command line override them.\n'
-    return "\n".join((heading, *(f"# {_MEANINGS[key]}\n{text}" for key, text in render_entries(defaults))))
+    return "\n".join((heading, *(f"# {FILE_KEYS[key]}\n{text}" for key, text in render_entries(defaults))))
 
 
 def render_entries(defaults: JobDefaults) -> Iterator[tuple[str, str]]:

@@ -19,10 +19,10 @@ from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.project_settings.defaults import (
-    CHECK_SETTINGS,
     FILE_NAME,
     JobDefaults,
     committed_defaults,

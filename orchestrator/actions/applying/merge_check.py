@@ -23,12 +23,13 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.results import Effect
 from codeconvoy.workers.git.picks import scratch_commit
 from codeconvoy.workers.git.renamed_folders import present_folder
 from codeconvoy.workers.git.trees import has_folder
 from codeconvoy.workers.operating_system import require_linux
-from codeconvoy.workers.project_settings.defaults import CHECK_SETTINGS, FILE_NAME
+from codeconvoy.workers.project_settings.defaults import FILE_NAME
 from codeconvoy.workers.result.passes import has_ever_passed, passed_commits
 from codeconvoy.workers.sandbox.command_log import CommandLog
 

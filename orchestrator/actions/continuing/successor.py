@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.actions.project.current_settings import (
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.workers.project_settings.defaults import CHECK_SETTINGS
+from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.workers.result.directories import directory_check, jobs_in, latest_by_directory
 from codeconvoy.workers.result.goals import origins_of
 from codeconvoy.workers.result.identity import read_followed, redirect_successor

@@ -21,13 +21,13 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
 from codeconvoy.schemas.named_checks import is_same_check
+from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.remotes import branch_on_server, find_remotes
 from codeconvoy.workers.git.source import Local, Source, open_source, ref_name, ref_tip
 from codeconvoy.workers.project_settings.defaults import (
-    CHECK_SETTINGS,
     JobDefaults,
     committed_defaults,
     find_defaults,

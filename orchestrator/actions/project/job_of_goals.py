@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.job_file.plans import to_be_planned
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.options.copying import with_options
 from codeconvoy.workers.git.source import Local, locate, open_source, ref_tip
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
 
@@ -129,31 +130,15 @@ def job_of_goals(
         raise BadInput("goals", "there is none", "Give each agent something to do")
     if not chosen.agents:
         raise BadInput("agent", "no agent is named", "Name one, or run `convoy init`")
-    spec = spec_of_goals(
-        Path(start.repository),
-        goals,
-        chosen.agents,
-        check=chosen.check,
-        prepare=chosen.prepare,
-        usd=chosen.budget,
-        workspace=workspace,
-    )
+    spec = spec_of_goals(Path(start.repository), goals, chosen.agents, workspace=workspace)
     if plan:
         spec = to_be_planned(spec, chosen.agents)
     if until:
         spec = as_campaign(spec, until, chosen.agents)
     return msgspec.structs.replace(
-        spec,
+        with_options(spec, msgspec.structs.asdict(chosen)),
         ref=start.ref,
         directory=start.directory,
-        parallel=chosen.parallel,
-        check_report=chosen.check_report,
-        recheck=chosen.recheck,
-        protect=chosen.protect,
-        services=chosen.services,
-        hooks=chosen.hooks,
-        prepare_inputs=chosen.prepare_inputs,
-        fresh_check=chosen.fresh_check,
         models=models_of(chosen.agents, chosen.model),
     )
 

@@ -1,27 +1,13 @@
 """The arguments and options that several commands have."""
 
-from enum import StrEnum
 from typing import Annotated
 
 import typer
 
 from codeconvoy.orchestrator.ui.cli.common import not_empty
+from codeconvoy.orchestrator.ui.cli.job_flags import job_flag
 from codeconvoy.orchestrator.views.lookup import JOB_ID_REMEDY
-from codeconvoy.schemas.job_spec import MAX_PARALLEL
-
-
-class Panel(StrEnum):
-    """The groups of options in a command's help. They appear in the order of their first options."""
-
-    AGENTS = "Agents and limits"
-    CAMPAIGN = "Campaigns"
-    GROUP = "Many repositories"
-    CHECK = "The check"
-    REVIEW = "Reviews"
-    START = "Starting point"
-    PULL_REQUEST = "Pull requests"
-    WATCH = "Watching"
-
+from codeconvoy.schemas.options.option import Panel
 
 given_job = not_empty("job", JOB_ID_REMEDY)
 JobId = Annotated[
@@ -75,101 +61,18 @@ SupervisedOption = Annotated[
 ]
 
 
-AgentOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        metavar="NAME",
-        help="The coding agent, such as claude-code. Several share the goals.",
-        rich_help_panel=Panel.AGENTS,
-    ),
-]
-ReviewOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        metavar="ROLE",
-        help="A role that reviews each change before it is accepted. Several vote.",
-        rich_help_panel=Panel.REVIEW,
-    ),
-]
-TesterOption = Annotated[
-    str | None,
-    typer.Option(
-        metavar="ROLE", help="The role that adds tests to each change.", rich_help_panel=Panel.REVIEW
-    ),
-]
-QuorumOption = Annotated[
-    int | None,
-    typer.Option(
-        min=1, metavar="N", help="Approvals that a change needs. Default: all.", rich_help_panel=Panel.REVIEW
-    ),
-]
-ArbiterOption = Annotated[
-    str | None,
-    typer.Option(
-        metavar="ROLE",
-        help="The role that decides a split vote, or `human` for you.",
-        rich_help_panel=Panel.REVIEW,
-    ),
-]
-CheckOption = Annotated[
-    str | None,
-    typer.Option(
-        metavar="COMMAND", help="The command that the result must pass.", rich_help_panel=Panel.CHECK
-    ),
-]
-CheckReportOption = Annotated[
-    str | None,
-    typer.Option(
-        metavar="GLOB", help="The JUnit XML files that the check writes.", rich_help_panel=Panel.CHECK
-    ),
-]
-RecheckOption = Annotated[
-    str | None,
-    typer.Option(
-        metavar="COMMAND",
-        help="A command that reruns the tests in its arguments.",
-        rich_help_panel=Panel.CHECK,
-    ),
-]
-PrepareOption = Annotated[
-    str | None,
-    typer.Option(
-        metavar="COMMAND", help="The command that installs the dependencies.", rich_help_panel=Panel.CHECK
-    ),
-]
-BudgetOption = Annotated[
-    float | None,
-    typer.Option(
-        min=0,
-        metavar="DOLLARS",
-        help="The most that a job may cost; 0: no limit.",
-        rich_help_panel=Panel.AGENTS,
-    ),
-]
-ParallelOption = Annotated[
-    int | None,
-    typer.Option(
-        min=1,
-        max=MAX_PARALLEL,
-        metavar="N",
-        help="The most agents that run concurrently. Default: 4 of each role.",
-        rich_help_panel=Panel.AGENTS,
-    ),
-]
-UncommittedOption = Annotated[
-    bool,
-    typer.Option(
-        "--include-uncommitted",
-        help="Start from your working tree, not from your last commit.",
-        rich_help_panel=Panel.START,
-    ),
-]
-NoPreflightOption = Annotated[
-    bool,
-    typer.Option(
-        "--no-preflight", help="Skip the trial run of `prepare` and the check.", rich_help_panel=Panel.CHECK
-    ),
-]
+AgentOption = Annotated[list[str] | None, job_flag("agent")]
+CheckOption = Annotated[str | None, job_flag("check")]
+CheckReportOption = Annotated[str | None, job_flag("check_report")]
+RecheckOption = Annotated[str | None, job_flag("recheck")]
+PrepareOption = Annotated[str | None, job_flag("prepare")]
+BudgetOption = Annotated[float | None, job_flag("budget")]
+ParallelOption = Annotated[int | None, job_flag("parallel")]
+UncommittedOption = Annotated[bool, job_flag("include_uncommitted")]
+NoPreflightOption = Annotated[bool, job_flag("no_preflight")]
+TrustOption = Annotated[list[str] | None, job_flag("trust")]
+AllowCiOption = Annotated[bool, job_flag("allow_ci_changes")]
+CiCheckOption = Annotated[list[str] | None, job_flag("ci_check")]
 VerboseOption = Annotated[
     bool,
     typer.Option(

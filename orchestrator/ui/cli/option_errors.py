@@ -5,28 +5,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from codeconvoy.schemas.errors import BadInput, NeedsField
-from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults
+from codeconvoy.schemas.options.option import flag_of
+from codeconvoy.schemas.options.table import FILE_KEYS, JobOptions, option_of
+from codeconvoy.workers.project_settings.defaults import FILE_NAME
 
-_OPTIONS = {
-    "tasks.role": "agent",
-    "planner": "agent",
-    "pipeline.generate": "agent",
-    "accept.reviewers": "review",
-    "accept.tester": "tester",
-    "accept.quorum": "quorum",
-    "accept.arbiter": "arbiter",
-    "budget.usd": "budget",
-    "budget.task_usd": "task_budget",
-    "pull_request.ci.checks": "ci_check",
-    "pull_request.ci.trust": "trust",
-}
-"""The options whose names are not those of their fields."""
-_PULL_REQUEST = re.compile(r"pull_request\.(base|remote|fork|title|body|label|reviewer)s?")
 _INDEX = re.compile(r"\[\d+\]")
 
 
 @contextmanager
-def naming_options(options: object, *, has_job_file: bool) -> Iterator[None]:
+def naming_options(options: JobOptions, *, has_job_file: bool) -> Iterator[None]:
     """Reword a `BadInput` about a field that has come from one of these options, or from convoy.toml."""
     try:
         yield
@@ -34,32 +21,20 @@ def naming_options(options: object, *, has_job_file: bool) -> Iterator[None]:
         if (typed := _as_typed(error.field, options, has_job_file)) == error.field:
             raise
         if isinstance(error, NeedsField):
-            raise NeedsField(typed, error.reason, needed=_flag(error.needed)) from error
+            raise NeedsField(typed, error.reason, needed=flag_of(error.needed)) from error
         raise BadInput(typed, error.reason, error.remedy) from error
 
 
-def _as_typed(field: str, options: object, has_job_file: bool) -> str:
+def _as_typed(field: str, options: JobOptions, has_job_file: bool) -> str:
     path = _INDEX.sub("", field)
-    name = _OPTIONS.get(path, path)
-    if (match := _PULL_REQUEST.fullmatch(path)) is not None:
-        is_given = getattr(getattr(options, "pull_request", None), f"pr_{match[1]}", "")
-        if is_given or not has_job_file:
-            return f"--pr-{match[1]}"
-        return field
-    if getattr(options, name, None) not in (None, ""):
-        if name == "pull_request":
-            return "--pr"
-        return _flag(name)
+    option = option_of(path)
+    if option and option.is_given(options.get(option.name)):
+        return option.flag
     if has_job_file:
         return field
-    if name.partition(".")[0] in JobDefaults.__struct_fields__:
+    name = option.name if option else path
+    if name.partition(".")[0] in FILE_KEYS:
         return f"{FILE_NAME}: {name}"
     if name in ("goal", "tasks", "tasks.goal"):
         return "GOAL"
-    if hasattr(options, name):
-        return _flag(name)
-    return field
-
-
-def _flag(name: str) -> str:
-    return f"--{name.replace('_', '-')}"
+    return option.flag if option else field

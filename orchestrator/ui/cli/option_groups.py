@@ -1,20 +1,22 @@
-"""Lets a dataclass declare the options of a command, which then gets them as one value."""
+"""Lets a dataclass or `JobFlags` declare options of a command, which then gets them as one value."""
 
 import dataclasses
 import inspect
 from collections.abc import Callable, Iterator
 from functools import wraps
-from typing import Any
+from typing import Any, get_args
+
+from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 
 
 def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
-    """Replace each parameter whose type is a dataclass by the fields of that class, for Typer to parse."""
+    """Replace each parameter that is a group of options by its members, for Typer to parse."""
     signature = inspect.signature(command)
 
     @wraps(command)
     def grouped(*arguments: Any, **values: Any) -> None:
         for name, parameter in signature.parameters.items():
-            if dataclasses.is_dataclass(parameter.annotation):
+            if _is_group(parameter.annotation):
                 values[name] = _take_group(parameter.annotation, values)
         command(*arguments, **values)
 
@@ -24,7 +26,18 @@ def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
     return grouped
 
 
+def _job_flags(annotation: Any) -> JobFlags | None:
+    return next((mark for mark in get_args(annotation) if isinstance(mark, JobFlags)), None)
+
+
+def _is_group(annotation: Any) -> bool:
+    return dataclasses.is_dataclass(annotation) or _job_flags(annotation) is not None
+
+
 def _flatten(parameter: inspect.Parameter) -> Iterator[inspect.Parameter]:
+    if flags := _job_flags(parameter.annotation):
+        yield from flags.parameters()
+        return
     if not dataclasses.is_dataclass(parameter.annotation):
         yield parameter
         return
@@ -37,10 +50,12 @@ def _flatten(parameter: inspect.Parameter) -> Iterator[inspect.Parameter]:
 
 
 def _take_group(group: Any, values: dict[str, Any]) -> Any:
-    """Remove the fields of a dataclass from the values, and return an instance of it."""
+    """Remove the members of a group from the values, and return them as one value."""
+    if flags := _job_flags(group):
+        return {name: values.pop(name) for name in flags.names if name in values}
     own = {}
     for field in dataclasses.fields(group):
-        if dataclasses.is_dataclass(field.type):
+        if _is_group(field.type):
             own[field.name] = _take_group(field.type, values)
         elif field.name in values:
             own[field.name] = values.pop(field.name)

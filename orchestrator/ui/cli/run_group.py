@@ -39,6 +39,8 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import AGENT_SETUP, ALLOW_CI_CHANGES, check_agent_setup, options_of
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.named_checks import shell_line
+from codeconvoy.schemas.options.option import InGroup, flag_of
+from codeconvoy.schemas.options.table import JobOptions, options_with
 
 _OPTIONS = {
     "name": "name",
@@ -54,13 +56,13 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
     limits = _limits_of(options)
     group = GroupSpec(**limits)
     goal = _goal_in(arguments)
-    owner = options.owner or current_owner()
+    owner = options.job.get("owner") or current_owner()
     # Each target has the same warnings. And a question would hold a place while nobody sees it.
     control = replace(terminal_control(cache(print_note)), is_watched=False)
     targets = list_targets(arguments[:-1], print_note)
     print_note(f"Reading {counted(len(targets), 'target')}…")
-    own_budget = 0.0 if options.budget == 0 else None
-    for_each = replace(options, owner=owner, budget=own_budget, pilot=None).for_client()
+    own_budget = 0.0 if options.job.get("budget") == 0 else None
+    for_each: JobOptions = {**options.job, "owner": owner, "budget": own_budget, "pilot": None}
     commands = GroupCommands(owner, group.name, options.output)
     stated: Mapping[str, str] = options_of(goal, {**for_each, "agent_setup": options.agent_setup})
     check_agent_setup(stated)
@@ -139,18 +141,16 @@ def _limits_of(options: RunOptions) -> dict[str, Any]:
     """Return the fields of the group that the command names. An existing group keeps the others."""
     if options.name is None:
         raise BadInput("--name", "it is missing", "Name the group, for example: --name httpx")
-    for option in ("workspace", "issue", "include_uncommitted"):
-        if getattr(options, option):
-            raise BadInput(_flag(option), "it is for one repository", "Leave it out, or --each")
-    values = {field: getattr(options, option) for field, option in _OPTIONS.items()}
-    limits = {field: value for field, value in values.items() if value is not None}
+    for option in options_with(InGroup.REFUSED):
+        if options.job.get(option.name):
+            raise BadInput(option.flag, "it is for one repository", "Leave it out, or --each")
+    given = {**asdict(options), **options.job}
+    limits = {field: given[name] for field, name in _OPTIONS.items() if given.get(name) is not None}
     for problem in group_problems(GroupSpec(**limits)):
-        raise BadInput(_flag(_OPTIONS[problem.field.removeprefix("group.")]), problem.reason, problem.remedy)
+        raise BadInput(
+            flag_of(_OPTIONS[problem.field.removeprefix("group.")]), problem.reason, problem.remedy
+        )
     return limits
-
-
-def _flag(option: str) -> str:
-    return f"--{option.replace('_', '-')}"
 
 
 def _goal_in(arguments: Sequence[str]) -> str:

@@ -3,43 +3,25 @@
 import os
 import re
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from codeconvoy.orchestrator.actions.project.job_of_goals import check_campaign
-from codeconvoy.orchestrator.client.options import JobOptions, make_job, read_job, refuse_issue
+from codeconvoy.orchestrator.client.options import make_job, read_job, refuse_issue
 from codeconvoy.orchestrator.ui.cli.arguments import (
-    AgentOption,
-    ArbiterOption,
-    BudgetOption,
-    CheckOption,
-    CheckReportOption,
-    NoPreflightOption,
-    Panel,
-    ParallelOption,
-    PrepareOption,
-    QuorumOption,
-    RecheckOption,
-    ReviewOption,
-    TesterOption,
-    UncommittedOption,
     VerboseOption,
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, is_interactive, print_note
 from codeconvoy.orchestrator.ui.cli.goal_checks import check_goals, check_quotes
-from codeconvoy.orchestrator.ui.cli.pr_options import (
-    CiCheckOption,
-    CiOption,
-    IssueOption,
-    PullRequestOptions,
-    TrustOption,
-)
+from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, JobSpec
+from codeconvoy.schemas.options.option import Panel
+from codeconvoy.schemas.options.table import JobOptions
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
@@ -49,60 +31,9 @@ _PATH = re.compile(r"\S*\.(?:ya?ml|json)|[\w~./-]*[./][\w-]+", re.ASCII)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunOptions:
-    """The options of `convoy run`. None stands for an absent option, so an empty one overrides a default."""
+    """The options of `convoy run`: those of its job, and those of the command itself."""
 
-    agent: AgentOption = None
-    model: Annotated[
-        str | None,
-        typer.Option(metavar="NAME", help="The agent's model, such as sonnet.", rich_help_panel=Panel.AGENTS),
-    ] = None
-    plan: Annotated[
-        bool,
-        typer.Option(
-            "--plan", help="Have the first agent split the goal into tasks.", rich_help_panel=Panel.AGENTS
-        ),
-    ] = False
-    script: Annotated[
-        str | None,
-        typer.Option(
-            metavar="COMMAND",
-            help="Make the change with this shell command. An agent only does what it leaves.",
-            rich_help_panel=Panel.AGENTS,
-        ),
-    ] = None
-    until: Annotated[
-        str | None,
-        typer.Option(
-            metavar="COMMAND",
-            help="Work on the problems that this command lists, until none is left.",
-            rich_help_panel=Panel.CAMPAIGN,
-        ),
-    ] = None
-    groundwork: Annotated[
-        str | None,
-        typer.Option(
-            metavar="GOAL",
-            help="A first task, such as a shared helper. The others wait for it, and see its diff.",
-            rich_help_panel=Panel.CAMPAIGN,
-        ),
-    ] = None
-    pilot: Annotated[
-        int | None,
-        typer.Option(
-            min=0,
-            metavar="TASKS",
-            help="Do this many tasks, show their diff and a forecast, and wait for approval.",
-            rich_help_panel=Panel.CAMPAIGN,
-        ),
-    ] = None
-    forbid_silencing: Annotated[
-        bool,
-        typer.Option(
-            "--forbid-silencing",
-            help="Refuse changes that hide problems, for example with `noqa`.",
-            rich_help_panel=Panel.CAMPAIGN,
-        ),
-    ] = False
+    job: Annotated[JobOptions, JobFlags(*JobOptions.__annotations__)]
     is_dry_run: Annotated[
         bool,
         typer.Option(
@@ -150,56 +81,6 @@ class RunOptions:
             rich_help_panel=Panel.GROUP,
         ),
     ] = None
-    check: CheckOption = None
-    check_report: CheckReportOption = None
-    recheck: RecheckOption = None
-    prepare: PrepareOption = None
-    budget: BudgetOption = None
-    task_budget: Annotated[
-        float | None,
-        typer.Option(
-            min=0,
-            metavar="DOLLARS",
-            help="Stop a task that has cost this much; the job goes on.",
-            rich_help_panel=Panel.AGENTS,
-        ),
-    ] = None
-    escalate: Annotated[
-        str | None,
-        typer.Option(
-            metavar="ROLE", help="The role that takes over each failed task.", rich_help_panel=Panel.AGENTS
-        ),
-    ] = None
-    parallel: ParallelOption = None
-    include_uncommitted: UncommittedOption = False
-    no_preflight: NoPreflightOption = False
-    no_gate: Annotated[
-        bool,
-        typer.Option(
-            "--no-gate",
-            help="Accept changes unchecked, and run the check at the job's end.",
-            rich_help_panel=Panel.CHECK,
-        ),
-    ] = False
-    workspace: Annotated[
-        str,
-        typer.Option(
-            help="Start or continue a separate result with this name.",
-            rich_help_panel=Panel.START,
-        ),
-    ] = ""
-    owner: Annotated[
-        str | None,
-        typer.Option(metavar="NAME", help="Whom the job is for. Default: you.", rich_help_panel=Panel.START),
-    ] = None
-    label: Annotated[
-        list[str] | None,
-        typer.Option(metavar="NAME=VALUE", help="A label to find the job by.", rich_help_panel=Panel.START),
-    ] = None
-    review: ReviewOption = None
-    tester: TesterOption = None
-    quorum: QuorumOption = None
-    arbiter: ArbiterOption = None
     output: OutputOption = Output.TEXT
     is_verbose: VerboseOption = False
     is_detached: Annotated[
@@ -210,24 +91,6 @@ class RunOptions:
             rich_help_panel=Panel.WATCH,
         ),
     ] = False
-    wait_for_answers: Annotated[
-        bool | None,
-        typer.Option(
-            "--wait-for-answers/--no-wait-for-answers",
-            help="Wait if an agent asks a question. Default: only at a terminal.",
-            show_default=False,
-            rich_help_panel=Panel.WATCH,
-        ),
-    ] = None
-    issue: IssueOption = None
-    trust: TrustOption = None
-    pull_request: PullRequestOptions = field(default_factory=PullRequestOptions)
-    ci: CiOption = False
-    ci_check: CiCheckOption = None
-
-    def for_client(self) -> JobOptions:
-        values = asdict(self) | asdict(self.pull_request)
-        return cast(JobOptions, {name: values[name] for name in JobOptions.__annotations__})
 
 
 def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
@@ -238,37 +101,37 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     """
     if (options.name, options.max_targets, options.max_prs) != (None, None, None) or options.agent_setup:
         raise BadInput("--each", "it is missing, and other options need it", "Add --each and the targets")
-    if options.until is not None:
-        issue_flag = "--issue" if options.issue else ""
-        task_source = "--plan" if options.plan else issue_flag
-        check_campaign(arguments, options.until, task_source)
-    if not (arguments or options.issue):
+    if (until := options.job.get("until")) is not None:
+        issue_flag = "--issue" if options.job.get("issue") else ""
+        task_source = "--plan" if options.job.get("plan") else issue_flag
+        check_campaign(arguments, until, task_source)
+    if not (arguments or options.job.get("issue")):
         raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")
     check_quotes(arguments)
     if are_goals(arguments, options):
         return _spec_of_goals(arguments, options, cache)
     if len(arguments) == 1 and os.path.exists(arguments[0]):
-        return read_job(Path(arguments[0]), options.for_client(), cache, print_note)
+        return read_job(Path(arguments[0]), options.job, cache, print_note)
     raise _no_job_file(arguments)
 
 
 def are_goals(arguments: Sequence[str], options: RunOptions) -> bool:
     """Return whether the arguments of `convoy run` are meant as goals, and not as a job file."""
-    return bool(options.agent) or not any(map(_is_meant_as_file, arguments))
+    return bool(options.job.get("agent")) or not any(map(_is_meant_as_file, arguments))
 
 
 def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
     project = project_defaults()
     _, defaults = project
-    if not (options.agent or defaults.agents):
-        if options.plan:
+    if not (options.job.get("agent") or defaults.agents):
+        if options.job.get("plan"):
             raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")
-        if options.issue or options.until:
+        if options.job.get("issue") or options.job.get("until"):
             raise BadInput("--agent", "no agent is named", "Use --agent NAME, or run `convoy init`")
         raise _no_job_file(goals, ". `convoy init` saves the agent for this project")
     check_goals(goals)
     return make_job(
-        Path.cwd(), goals, options.for_client(), cache, print_note, project=project, confirm_issue=_confirm
+        Path.cwd(), goals, options.job, cache, print_note, project=project, confirm_issue=_confirm
     )
 
 

@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaul
 from codeconvoy.orchestrator.client import AsyncClient, JobReport
 from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer
 from codeconvoy.orchestrator.client.launches import Launch, Launches
-from codeconvoy.orchestrator.client.options import JobOptions, make_job
+from codeconvoy.orchestrator.client.options import make_job
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job, find_job_or_task
@@ -28,6 +28,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from codeconvoy.orchestrator.actions.project.job_of_goals import read_project
-from codeconvoy.orchestrator.client.options import JobOptions, make_job
+from codeconvoy.orchestrator.client.options import make_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.display_text import displayed
 from codeconvoy.orchestrator.ui.board.forms import Form
@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.views.able_roles import why_roles_cannot_run
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, JobSpec
 from codeconvoy.schemas.named_checks import shell_line
+from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.votes import PERSON
 

@@ -13,23 +13,21 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.job_file.plans import job_file_text, planned_job
 from codeconvoy.orchestrator.ui.cli.arguments import (
-    AgentOption,
-    BudgetOption,
-    CheckOption,
-    NoPreflightOption,
-    PrepareOption,
-    UncommittedOption,
     VerboseOption,
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
+from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.options.table import JobOptions
 
 
+@with_option_groups
 def plan(
     goal: Annotated[str, typer.Argument(metavar="GOAL", help="The goal to split.", show_default=False)] = "",
     *,
@@ -37,12 +35,9 @@ def plan(
         Path | None, typer.Option(metavar="PATH", help="The new job file. Default: plan.yaml, plan-2.yaml, …")
     ] = None,
     job: Annotated[str, typer.Option(metavar="ID", help="Save the plan of this earlier job instead.")] = "",
-    agent: AgentOption = None,
-    check: CheckOption = None,
-    prepare: PrepareOption = None,
-    budget: BudgetOption = None,
-    include_uncommitted: UncommittedOption = False,
-    no_preflight: NoPreflightOption = False,
+    options: Annotated[
+        JobOptions, JobFlags("agent", "check", "prepare", "budget", "include_uncommitted", "no_preflight")
+    ],
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
 ) -> None:
@@ -61,17 +56,9 @@ def plan(
     if job:
         planned = with_fleet(lambda fleet: find_job(fleet.jobs(), job))
     else:
-        options = RunOptions(
-            agent=agent,
-            check=check,
-            prepare=prepare,
-            budget=budget,
-            include_uncommitted=include_uncommitted,
-            no_preflight=no_preflight,
-            plan=True,
-        )
+        options["plan"] = True
         with naming_options(options, has_job_file=False):
-            spec = spec_of_arguments([goal], options, load_settings().cache)
+            spec = spec_of_arguments([goal], RunOptions(job=options), load_settings().cache)
             planned = run_spec(replace(spec, plan_only=True), output, is_verbose=is_verbose)
     _write(planned, file or _new_file(None), output)
 

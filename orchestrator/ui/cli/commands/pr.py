@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from codeconvoy.orchestrator.client.fix_request import FixOptions, workspace_of_pull
-from codeconvoy.orchestrator.ui.cli.arguments import VerboseOption
+from codeconvoy.orchestrator.ui.cli.arguments import AllowCiOption, CiCheckOption, TrustOption, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -16,7 +16,6 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.fix_watching import FixWatch
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
-from codeconvoy.orchestrator.ui.cli.pr_options import AllowCiOption, CiCheckOption, TrustOption
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.pull_records import PullRequestState
 

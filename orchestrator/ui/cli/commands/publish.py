@@ -1,26 +1,27 @@
 """`convoy publish`: publishes the work of a job that has ended without it."""
 
-from dataclasses import asdict
-from typing import cast
+from typing import Annotated
 
 import typer
 
 from codeconvoy.orchestrator.actions.publishing.publish import PublishOutcome
 from codeconvoy.orchestrator.client.group_results import publish_named, publish_targets
-from codeconvoy.orchestrator.client.options import JobOptions
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import JobId
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.ui.cli.group_names import find_group
+from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
-from codeconvoy.orchestrator.ui.cli.pr_options import PullRequestOptions
 from codeconvoy.schemas.group.record import JobGroup
+from codeconvoy.schemas.options.table import OPTIONS, JobOptions
+
+_FLAGS = JobFlags("pr", *(name for name, option in OPTIONS.items() if option.part == "pull_request"))
 
 
 @with_option_groups
 def publish_job(
-    job: JobId = None, output: OutputOption = Output.TEXT, *, options: PullRequestOptions
+    job: JobId = None, output: OutputOption = Output.TEXT, *, given: Annotated[JobOptions, _FLAGS]
 ) -> None:
     """Publish a job's work again, after a refused push or a deleted branch.
 
@@ -34,7 +35,6 @@ def publish_job(
     convoy publish httpx --allow-ci-changes
     ```
     """
-    given = cast(JobOptions, asdict(options))
 
     async def work(fleet: Fleet) -> list[PublishOutcome]:
         if group := await find_group(fleet.jobs(), job):

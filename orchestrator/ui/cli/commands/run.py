@@ -68,7 +68,7 @@ def run(
 
         run_group(what or (), options)
         return
-    with naming_options(options, has_job_file=not are_goals(what or (), options)):
+    with naming_options(options.job, has_job_file=not are_goals(what or (), options)):
         spec = spec_of_arguments(what or (), options, load_settings().cache)
         if options.is_dry_run:
             _show_preview(terminal_control().preview(spec, is_dry_run=True), options.output)

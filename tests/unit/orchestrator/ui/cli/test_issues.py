@@ -29,7 +29,7 @@ def test_a_strangers_issue_is_used_as_it_was_shown(tmp_path, monkeypatch, capsys
                 return super().readline()
 
         monkeypatch.setattr("sys.stdin", Keyboard("y\n\n"))
-        options = RunOptions(agent=("codex",), issue=[5])
+        options = RunOptions(job={"agent": ("codex",), "issue": [5]})
         spec = spec_of_arguments(["Own goal"], options, tmp_path)
         assert [(task.id, task.goal) for task in spec.tasks] == [
             ("", "Own goal"),

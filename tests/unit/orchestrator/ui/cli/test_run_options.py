@@ -2,13 +2,14 @@
 
 import shlex
 from dataclasses import fields
+from operator import attrgetter
 
 import pytest
 
-from codeconvoy.orchestrator.client.options import JobOptions, make_job
-from codeconvoy.orchestrator.ui.cli.pr_options import PullRequestOptions
+from codeconvoy.orchestrator.client.options import make_job
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.options.table import FILE_KEYS, OPTIONS
 from codeconvoy.workers.project_settings.defaults import JobDefaults, read_defaults, render_defaults
 from tests.support.samples.git_repos import git, repository
 
@@ -24,7 +25,7 @@ def repo(tmp_path, monkeypatch):
 
 
 def job(repo, *arguments, **options):
-    return spec_of_arguments(arguments, RunOptions(**options), repo.parent / "cache")
+    return spec_of_arguments(arguments, RunOptions(job=options), repo.parent / "cache")
 
 
 def test_goals_are_enough_and_options_override_the_file(repo, capsys):
@@ -170,14 +171,14 @@ def test_options_override_a_job_file(repo):
 
 
 def test_the_client_takes_every_option_that_shapes_a_job(repo):
-    names = {field.name for group in (RunOptions, PullRequestOptions) for field in fields(group)}
-    assert names - JobOptions.__annotations__.keys() == {
+    names = {field.name for field in fields(RunOptions)}
+    assert names == {
         *("each", "name", "max_targets", "max_prs", "agent_setup"),  # they shape a group
         "is_dry_run",
         "is_detached",
         "is_verbose",
         "output",
-        "pull_request",
+        "job",
     }
     options = {"review": ["aider"], "task_budget": 2, "no_gate": True, "pr": True, "pr_base": "next"}
     spec = make_job(repo, ["Fix it"], options, repo.parent / "cache", print)
@@ -185,3 +186,11 @@ def test_the_client_takes_every_option_that_shapes_a_job(repo):
     assert (spec.pull_request.base, spec.check) == ("next", "make test")
     with pytest.raises(TypeError, match="bugdet"):
         make_job(repo, ["Fix it"], {"bugdet": 1}, repo.parent / "cache", print)
+
+
+def test_the_table_of_options_matches_the_file_and_the_job(repo):
+    assert FILE_KEYS.keys() == set(JobDefaults.__struct_fields__)
+    spec = job(repo, "Fix it", pr=True, ci=True)
+    for option in OPTIONS.values():
+        if option.field:
+            assert not callable(attrgetter(option.field)(spec))

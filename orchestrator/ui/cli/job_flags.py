@@ -1,0 +1,49 @@
+"""Makes the flags of commands from the table of options."""
+
+import inspect
+from types import GenericAlias, NoneType
+from typing import Annotated, Any
+
+import typer
+
+from codeconvoy.schemas.options.table import OPTIONS
+
+
+class JobFlags:
+    """Marks a parameter of the type `JobOptions`, and names the options that its command has."""
+
+    def __init__(self, *names: str) -> None:
+        self.names = names
+
+    def parameters(self) -> list[inspect.Parameter]:
+        return [_parameter(name) for name in self.names]
+
+
+def job_flag(name: str) -> Any:
+    """Return an option of the table in Typer's form."""
+    option = OPTIONS[name]
+
+    def validate(value: Any) -> Any:
+        if option.is_given(value):
+            option.field_value(value)
+        return value
+
+    return typer.Option(
+        f"{option.flag}/--no-{option.flag.removeprefix('--')}" if option.is_negatable else option.flag,
+        help=option.help,
+        metavar=option.metavar,
+        min=option.min,
+        max=option.max,
+        callback=validate if option.convert else None,
+        show_default=not option.is_negatable,
+        rich_help_panel=option.panel,
+    )
+
+
+def _parameter(name: str) -> inspect.Parameter:
+    """Return an option's parameter. Typer accepts no union, so it gets a list, or else the first type."""
+    option = OPTIONS[name]
+    kind = GenericAlias(list, option.item_type) if option.item_type else option.types[0]
+    default = None if NoneType in option.types else option.types[0]()
+    annotation = Annotated[kind, job_flag(name)]  # type: ignore[valid-type]
+    return inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)

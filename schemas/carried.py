@@ -4,6 +4,7 @@ import msgspec
 
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.schemas.reports import AgentReport
 
 NO_CHANGE = 0
 """The change number of work that is in place already, and that its author only has to mend."""
@@ -60,6 +61,8 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
     """The changes by which later jobs have revised this one. They join it only if it does not fit alone."""
     resolution: CarriedResolution | None = None
     """A person's version of the change, which replaces its edits in the resolved files."""
+    report: AgentReport | None = None
+    """The author's report on its goal."""
 
     @property
     def numbers(self) -> tuple[int, ...]:

@@ -13,6 +13,7 @@ MAX_CAUSE_CHARS = 300
 MAX_QUOTE_CHARS = 500
 """The most characters that a reason quotes from an agent or a model."""
 
+_GAP = " […] "
 _CONTROL_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[()][0-~])|\x0f")
 """ECMA-48: colours and cursor movements, hyperlinks, and the character sets with which `tput sgr0` ends."""
 
@@ -33,6 +34,16 @@ def last_lines(text: AnyStr, limit: int) -> AnyStr:
     if lines.strip():
         return lines
     return text[len(text) - limit :]
+
+
+def both_ends(text: str, limit: int) -> str:
+    """Cut the middle out of a text that is too long. The end gets most room: conclusions are there."""
+    if len(text) <= limit:
+        return text
+    room = limit - len(_GAP)
+    start = text[: room // 3]
+    end = text[len(start) - room :]
+    return _GAP.join((re.sub(r"\s\S{0,20}\Z", "", start), re.sub(r"\A\S{0,20}\s", "", end)))
 
 
 def group_paths(paths: Collection[str], limit: int) -> list[str]:

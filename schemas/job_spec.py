@@ -20,6 +20,7 @@ from codeconvoy.schemas.job_purpose import JobPurpose
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.project_setup import SetupRequest
+from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.schemas.votes import PERSON
 
@@ -199,6 +200,8 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
     """The agent has stopped while it adapted its earlier work to the user's branch."""
     has_script: bool = False
     """The task begins with the job's script, whose edits have not landed."""
+    report: AgentReport | None = None
+    """The report of the task's agent so far."""
 
 
 class CarriedAnswer(_Spec, frozen=True, kw_only=True):

@@ -63,3 +63,5 @@ class AgentQuestion(msgspec.Struct, frozen=True, kw_only=True):
     text: str
     preamble: str = ""
     """The end of what the agent wrote before the question."""
+    is_blocker: bool = False
+    """The agent is blocked, and the text explains why. No job waits for the answer."""

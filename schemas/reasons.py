@@ -98,6 +98,13 @@ class UnansweredQuestion(_Coded, frozen=True, tag="unanswered_question"):
         return f"its question has no answer: {self.question}"
 
 
+class AgentBlocked(_Coded, frozen=True, tag="agent_blocked"):
+    words: str
+
+    def __str__(self) -> str:
+        return f"its agent is blocked: {self.words}"
+
+
 class StaleReads(_Coded, frozen=True, tag="stale_reads"):
     """Files have changed after the task had read them."""
 
@@ -158,6 +165,7 @@ CodedReason = (
     | FailsWithNewTests
     | NotApproved
     | UnansweredQuestion
+    | AgentBlocked
     | StaleReads
     | Conflicts
     | InSeveralRounds

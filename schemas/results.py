@@ -11,6 +11,7 @@ from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.project_setup import CheckCounts, ProjectSetup
+from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.votes import HeldProposal
 
 MAX_ANSWER_CHARS = 100_000
@@ -61,6 +62,8 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The tasks whose changes were reverted; empty: all of the job that `reverts` names."""
     dropped_output: tuple[str, ...] = ()
     """The ignored paths with new files that were taken for output, and not kept. A folder ends with `/`."""
+    report: AgentReport | None = None
+    """A coding agent's report on the whole goal, including earlier rounds and jobs."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):
@@ -284,6 +287,10 @@ class Asked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     """The number of the last message of the user that the agent has read."""
     preamble: str = ""
     """The text of the agent's message before the question."""
+    is_blocker: bool = False
+    """The agent is blocked, and the text explains why. No job waits for the answer."""
+    report: AgentReport | None = None
+    """The agent's report on its work so far."""
 
 
 class Found(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Found"):

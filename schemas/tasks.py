@@ -17,6 +17,7 @@ from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.named_checks import ProjectCheck, shell_line
 from codeconvoy.schemas.project_setup import SetupRequest
 from codeconvoy.schemas.proposals import MergeTry, Terms
+from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
@@ -73,6 +74,8 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The author's earlier change, which conflicts with the user's branch or fails the check on it."""
     script: str = ""
     """The job's `script`, if this task begins with it."""
+    report: AgentReport | None = None
+    """The report on the goal so far. The result of each round replaces it."""
 
 
 class CarryWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CarryWork"):
@@ -428,6 +431,15 @@ class Task(_Part, frozen=True, kw_only=True):
         if isinstance(self.work, EditWork):
             return self.work.continues
         return ()
+
+    @property
+    def report(self) -> AgentReport | None:
+        """The report on the task's goal so far; None if no agent has given one."""
+        if isinstance(self.work, CarryWork):
+            return self.work.carried.report
+        if isinstance(self.work, EditWork):
+            return self.work.report
+        return None
 
     @property
     def goal_id(self) -> str:

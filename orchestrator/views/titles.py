@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
-from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.life_cycle.ending import count_carried, count_of_done, describe_failed_units
@@ -64,6 +64,12 @@ def _summary_of_goals(job: JobState, count: str | None) -> str:
     if count is None:
         count = count_of_done(own_units(job))
     return count + describe_failed_units(job, title_of)
+
+
+def reply_command(state: TaskState) -> str:
+    """Return the command that continues an agent that has asked a question, or is blocked."""
+    verb = "tell" if state.blocker else "answer"
+    return f'convoy {verb} {state.task.goal_id[:SHORT_ID]} "…"'
 
 
 def label_of(state: TaskState) -> str:

@@ -29,7 +29,7 @@ from codeconvoy.schemas.job.reviews.earlier_votes import after_round
 from codeconvoy.schemas.job.reviews.stages import advance
 from codeconvoy.schemas.job.scheduling.parallel import is_paused, queue_paused
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
-from codeconvoy.schemas.job.steering.conversations import note_missed_rules, on_asked
+from codeconvoy.schemas.job.steering.conversations import note_missed_rules, on_asked, with_result
 from codeconvoy.schemas.job.steering.stopping import end_stopped, with_cost_stop
 from codeconvoy.schemas.job.step import Step, more, strategies_for
 from codeconvoy.schemas.job.timing.deadlines import current
@@ -71,9 +71,8 @@ def on_answered(step: Step, fact: RoundAnswered) -> None:
     if fact.proposal >= 0 and (fact.changed or not has_landed):
         former = EarlierProposal(proposal=fact.proposal, has_landed=has_landed)
         state = msgspec.structs.replace(state, former=former)
-    if isinstance(fact.result, Worked | Asked) and fact.result.delivered > state.delivered:
-        conversation = state.conversation.updated(delivered=fact.result.delivered)
-        state = msgspec.structs.replace(state, conversation=conversation)
+    if isinstance(fact.result, Worked | Asked):
+        state = with_result(state, fact.result)
     _on_outcome(step, after_round(state, fact), fact)
     advance_held(step, state.author)
 

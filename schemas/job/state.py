@@ -281,6 +281,14 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         return self.question
 
     @property
+    def blocker(self) -> str:
+        """The words of an agent that can't go on without the user; empty if it can."""
+        question = self.open_question
+        if question is not None and question.is_blocker:
+            return question.text
+        return ""
+
+    @property
     def delivered(self) -> int:
         """The number of the last message that the agent has read."""
         return self.conversation.delivered

@@ -147,6 +147,7 @@ class Leftovers:
             is_done=is_done,
             messages=without_answer(state).task.messages,
             feedback=kept_feedback,
+            report=task.report,
             has_script=state.has_open_script,
         )
         return with_veto(self.job, state, progress)

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import reduce
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.wording import counted
@@ -22,8 +23,10 @@ from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.reasons import TakenOver, short_form
+from codeconvoy.schemas.reports import AgentReport
 
 NOT_PUBLISHED = "finished, but not on the result branch"
+BLOCKED = "blocked, needs you"
 
 
 class GoalState(StrEnum):
@@ -177,6 +180,19 @@ class GoalView:
         if self.authors:
             return self.authors[0].state.task.task_id
         return ""
+
+    @property
+    def report(self) -> AgentReport | None:
+        """What its agents have reported, also in earlier jobs; None if they have reported nothing."""
+        authors = self.authors[-1:] if self.is_carried else self.authors  # each continues the one before
+        if reports := [task.state.task.report for task in authors if task.state.task.report]:
+            return reduce(AgentReport.followed_by, reports)
+        return None
+
+    @property
+    def blocker(self) -> str:
+        """The words of its agent, if that can't go on without the user."""
+        return next((task.state.blocker for task in self.authors if task.state.blocker), "")
 
     @property
     def usd(self) -> float:
@@ -336,6 +352,8 @@ def _goal(unit: Unit, tasks: Sequence[TaskView]) -> GoalView:
 
 def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> _Standing:
     for task in (*authors, *helpers):
+        if task.state.blocker:
+            return _Standing(GoalState.NEEDS_YOU, BLOCKED)
         if task.wait is not None and task.wait.cause in _NEEDS_YOU:
             return _Standing(GoalState.NEEDS_YOU, _NEEDS_YOU[task.wait.cause])
     if helping := [task for task in helpers if task.state.status.is_open]:
@@ -402,6 +420,8 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
     if unit.stage is not Stage.DONE and unfinished is not None:
         status = unfinished.state.status
         reason = short_form(unfinished.state.why or unfinished.trouble)
+        if unfinished.state.blocker:
+            return _Standing(GoalState.STOPPED, BLOCKED)
         if status is TaskStatus.FAILED:
             return _Standing(GoalState.FAILED, reason, ": ")
         if unfinished.state.is_stopped:

@@ -239,7 +239,7 @@ def _without_remedy(view: JobView, goal: GoalView, replaced: Collection[str]) ->
     if job.spec is not None and job.spec.until:  # a campaign hands the problems of a failed task out again
         return goal.standing_as(ResultState.DROPPED, goal.phrase)
     if any(task.state.open_question for task in goal.authors):
-        return goal.standing_as(ResultState.NEEDS_YOU, "needs an answer")
+        return goal.standing_as(ResultState.NEEDS_YOU, goal.phrase if goal.blocker else "needs an answer")
     return goal
 
 

@@ -89,12 +89,19 @@ def _start(step: Step, change: CarriedChange) -> str:
     if change.continues:  # its author may have resolved a conflict of the change before
         earlier = (*reversed(unit.authors), *change.continues)
         change = replace(change, continues=tuple(dict.fromkeys(earlier)))
+    if unit.authors:
+        change = replace(change, report=step.tasks[unit.authors[-1]].task.report)
     author = change.author
     interrupted = None if unit.authors else _interrupted(step, change.goal_key)
     if interrupted is not None or change.change == NO_CHANGE:
         work = replace(_work_of_author(step, change), feedback=(change.cause,))
         if interrupted is not None:
-            work = replace(work, continues=interrupted.continues, messages=interrupted.messages)
+            work = replace(
+                work,
+                continues=interrupted.continues,
+                messages=interrupted.messages,
+                report=interrupted.report,
+            )
         step.send(
             task_id,
             author.role,
@@ -132,6 +139,7 @@ def _work_of_author(step: Step, change: CarriedChange) -> EditWork:
         prepare=step.spec.prepare,
         continues=change.continues,
         messages=change.messages,
+        report=change.report,
         carried=change,
     )
 
@@ -267,4 +275,6 @@ def after_carrying(step: Step, earlier: RetriedTask) -> RetriedTask:
         return earlier
     carried = (last.task_id, *last.continues)
     own = (task_id for task_id in earlier.continues if task_id not in carried)
+    if earlier.is_carrying or earlier.continues[0] in carried:  # it has no later work of its own
+        earlier = replace(earlier, report=last.report)
     return replace(earlier, continues=(*own, *carried), is_done=earlier.is_done or earlier.is_carrying)

@@ -92,6 +92,7 @@ def _start_edits(
             feedback=feedback,
             continues=earlier.continues,
             messages=earlier.messages,
+            report=earlier.report,
             script=step.spec.script if has_script else "",
         )
         step.send(

@@ -3,7 +3,8 @@
 A running agent reads its messages from the projection, and its result names the last one that it has read. If
 a later one is left when the task's unit ends, the task gets another round.
 
-A question ends its round. The task is then suspended, and occupies no agent.
+A question ends its round. The task is then suspended, and occupies no agent. The words of a blocked agent
+count as a question for which no job waits: the user may need days to remove the cause.
 """
 
 from collections.abc import Sequence
@@ -28,11 +29,12 @@ from codeconvoy.schemas.messages import (
     UserMessage,
     new_rule,
 )
-from codeconvoy.schemas.reasons import UnansweredQuestion
-from codeconvoy.schemas.results import Asked
+from codeconvoy.schemas.reasons import AgentBlocked, UnansweredQuestion
+from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 
 NO_ANSWER = "Nobody has answered. Decide yourself, and name your assumption in the commit message."
+TRY_AGAIN = "Try again: what has blocked you may be gone."
 
 
 def with_message(state: TaskState, sent: MessageSent) -> TaskState:
@@ -48,9 +50,19 @@ def with_message(state: TaskState, sent: MessageSent) -> TaskState:
     return _append(state, sent.text, sent.by, sent.attachments)
 
 
+def with_result(state: TaskState, result: Worked | Asked) -> TaskState:
+    """Return a task with its agent's report, and with the number of the last message that it has read."""
+    if result.delivered > state.delivered:
+        state = replace(state, conversation=state.conversation.updated(delivered=result.delivered))
+    work = state.task.work
+    if result.report is None or not isinstance(work, EditWork):
+        return state
+    return replace(state, task=replace(state.task, work=replace(work, report=result.report)))
+
+
 def without_answer(state: TaskState) -> TaskState:
     if state.question:
-        return _append(state, NO_ANSWER, "")
+        return _append(state, TRY_AGAIN if state.question.is_blocker else NO_ANSWER, "")
     return state
 
 
@@ -174,18 +186,28 @@ def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
         number=work.questions + 1,
         text=asked.question[:MAX_QUESTION_CHARS],
         preamble=asked.preamble[-MAX_QUESTION_CHARS:],
+        is_blocker=asked.is_blocker,
     )
     state = replace(state.with_free_round(), troubles=(), reason="", coded_reason=None)
     asking = replace(state, conversation=state.conversation.updated(question=question))
+    blocks_campaign = asked.is_blocker and bool(step.spec.until)  # an open task would keep its share
     if state.unread and task.task_id in step.job.inbox.addressed and step.job.ends_as is None:
         _mark_delivered(step, [task.task_id])
         step.send_again(state, why=None)  # the message may settle the question
-    elif step.job.ends_as is not None or question.number > MAX_QUESTIONS:
+    elif step.job.ends_as is not None or question.number > MAX_QUESTIONS or blocks_campaign:
         _leave_unanswered(step, asking)
     else:
         task = replace(task, work=replace(work, questions=question.number))
         step.suspend(replace(asking, task=task), TaskEvent.ASKED, conflict=state.conflict.cleared())
         step.change(inbox=step.job.inbox.updated(has_questions=True))
+
+
+def on_late_answer(step: Step, state: TaskState) -> None:
+    """Let an agent decide its own question. A blocked one would only be paid to repeat itself."""
+    if state.blocker:
+        _leave_unanswered(step, state)
+    else:
+        end_wait(step, without_answer(state))
 
 
 def end_wait(step: Step, state: TaskState) -> None:
@@ -197,10 +219,7 @@ def give_up_questions(step: Step) -> None:
     """End the tasks that ask, if the job is ending, or has nothing else to do and does not wait."""
     if not step.job.inbox.has_questions:
         return
-    active = (state for state in step.tasks.values() if state.status.is_open and not state.is_blocked)
-    if step.job.ends_as is None and (
-        step.spec.human.waits or any(state.question is None for state in active)
-    ):
+    if step.job.ends_as is None and _keeps_questions_open(step):
         return
     for state in list(step.tasks.values()):
         if state.status is TaskStatus.ASKING:
@@ -208,7 +227,21 @@ def give_up_questions(step: Step) -> None:
     step.change(inbox=step.job.inbox.updated(has_questions=False))
 
 
+def _keeps_questions_open(step: Step) -> bool:
+    has_blocker = False
+    for state in step.tasks.values():
+        if state.is_blocked or not state.status.is_open:
+            continue
+        if state.blocker:
+            has_blocker = True
+        elif state.question is None or step.spec.human.waits:
+            return True
+    return step.spec.human.waits and not has_blocker
+
+
 def _leave_unanswered(step: Step, state: TaskState) -> None:
     assert state.question is not None, "the task has asked"
-    step.move(state, TaskEvent.FAILED, reason=UnansweredQuestion(state.question.text))
+    text = state.question.text
+    reason = AgentBlocked(text) if state.question.is_blocker else UnansweredQuestion(text)
+    step.move(state, TaskEvent.FAILED, reason=reason)
     advance(step, state.unit)

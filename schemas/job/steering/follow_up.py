@@ -53,6 +53,7 @@ def follow_up(
             index=index,
             continues=(task.task_id, *work.continues),
             messages=work.messages,
+            report=work.report,
             is_carrying=work.carried is not None and state.status is not TaskStatus.DONE,
             feedback=feedback,
             has_script=state.has_open_script,

@@ -10,7 +10,7 @@ from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.state_parts.delay_causes import most_frequent
 from codeconvoy.schemas.job.state_parts.features import NEVER
-from codeconvoy.schemas.job.steering.conversations import end_wait, without_answer
+from codeconvoy.schemas.job.steering.conversations import on_late_answer
 from codeconvoy.schemas.job.step import Dispatch, Propose, Step, more, task_for_worker
 from codeconvoy.schemas.job_facts import (
     DeadlinePassed,
@@ -81,7 +81,7 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
         return
     step.change(passed=max(job.passed, state.deadline))
     if state.status is TaskStatus.ASKING:
-        end_wait(step, without_answer(state))
+        on_late_answer(step, state)
         return
     if state.status is TaskStatus.MERGING:
         _on_late_merge(step, state)

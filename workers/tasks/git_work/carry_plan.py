@@ -161,6 +161,7 @@ class _Planner:
             author=author,
             continues=(latest.task_id, *latest.continues),
             messages=latest.messages or carried_messages,
+            report=latest.report,
         )
 
     def mend(self, pending: Sequence[KeptChange], output: str) -> list[CarriedChange]:

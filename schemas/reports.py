@@ -1,0 +1,93 @@
+"""An agent's report on its goal, and the sections of the last message from which it is taken."""
+
+from collections.abc import Callable, Collection, Iterable
+from enum import StrEnum
+
+import msgspec
+
+from codeconvoy.schemas.excerpts import both_ends
+
+MAX_TEXT_CHARS = 4_000
+"""The length of `did`, of `tested`, and of each note."""
+MAX_CAVEAT_CHARS = 1_000
+MAX_CAVEATS = 20
+MAX_NOTES = 5
+
+
+class Section(StrEnum):
+    """A section of an agent's last message. The value is the heading that agents are asked to write."""
+
+    SUMMARY = "## Summary"
+    TESTED = "## Tested"
+    CAVEATS = "## Caveats"
+    RESOLVED = "## Resolved"
+    COMMIT = "## Commit"
+    JUSTIFICATION = "## Justification"
+    ANSWER = "## Answer"
+    QUESTION = "## Question"
+    BLOCKED = "## Blocked"
+
+
+class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """What an agent has reported on its goal, in all of its turns and jobs."""
+
+    did: str = ""
+    """What the agent did."""
+    tested: str = ""
+    """How the agent tested its work."""
+    caveats: tuple[str, ...] = ()
+    """What the agent guessed or left undone, and has not resolved since."""
+    notes: tuple[str, ...] = ()
+    """The last messages that have no section for caveats, the oldest first. Any sentence may be one."""
+
+    def followed_by(self, later: "AgentReport") -> "AgentReport":
+        """Add a later report. It removes nothing, since it may be about a small repair alone."""
+        return AgentReport(
+            did=_continued(self.did, later.did),
+            tested=_continued(self.tested, later.tested),
+            caveats=tuple(dict.fromkeys((*self.caveats, *later.caveats))),
+            notes=tuple(dict.fromkeys((*self.notes, *later.notes))),
+        )
+
+    def without(self, resolved: Collection[str]) -> "AgentReport":
+        """Remove these caveats and notes."""
+        caveats = tuple(caveat for caveat in self.caveats if caveat not in resolved)
+        notes = tuple(note for note in self.notes if note not in resolved)
+        return msgspec.structs.replace(self, caveats=caveats, notes=notes)
+
+    def for_record(self, redact: Callable[[str], str]) -> "AgentReport":
+        """Redact the texts, and then cut them to their limits. Half of a secret would not be recognized."""
+        return AgentReport(
+            did=both_ends(redact(self.did), MAX_TEXT_CHARS),
+            tested=both_ends(redact(self.tested), MAX_TEXT_CHARS),
+            caveats=_bounded(map(redact, self.caveats), MAX_CAVEATS, MAX_CAVEAT_CHARS),
+            notes=_bounded(map(redact, self.notes), MAX_NOTES, MAX_TEXT_CHARS),
+        )
+
+    @property
+    def rows(self) -> list[tuple[str, str]]:
+        """Each text with its label, the caveats first."""
+        rows = [("caveat", caveat) for caveat in self.caveats]
+        rows += [("said", note) for note in self.notes]
+        rows += [("did", self.did), ("tested", self.tested)]
+        return [(label, text) for label, text in rows if text]
+
+    def __str__(self) -> str:
+        """Return the report as other agents get it."""
+        return "\n".join(f"{label.capitalize()}: {text}" for label, text in self.rows)
+
+
+def _continued(earlier: str, later: str) -> str:
+    if earlier in later:
+        return later
+    if later in earlier:
+        return earlier
+    return f"{earlier}\n\n{later}"
+
+
+def _bounded(texts: Iterable[str], count: int, chars: int) -> tuple[str, ...]:
+    """Return at most `count` texts. The last one holds the surplus."""
+    kept = list(texts)
+    if len(kept) > count:
+        kept[count - 1 :] = ["\n".join(kept[count - 1 :])]
+    return tuple(both_ends(text, chars) for text in kept)

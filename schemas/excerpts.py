@@ -13,6 +13,7 @@ MAX_CAUSE_CHARS = 300
 MAX_QUOTE_CHARS = 500
 """The most characters that a reason quotes from an agent or a model."""
 
+_WORD_CHARS = 20
 _GAP = " […] "
 _CONTROL_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[()][0-~])|\x0f")
 """ECMA-48: colours and cursor movements, hyperlinks, and the character sets with which `tput sgr0` ends."""
@@ -43,7 +44,9 @@ def both_ends(text: str, limit: int) -> str:
     room = limit - len(_GAP)
     start = text[: room // 3]
     end = text[len(start) - room :]
-    return _GAP.join((re.sub(r"\s\S{0,20}\Z", "", start), re.sub(r"\A\S{0,20}\s", "", end)))
+    if (space := start.rfind(" ", -_WORD_CHARS)) > 0:
+        start = start[:space]
+    return start + _GAP + end[end.find(" ", 0, _WORD_CHARS) + 1 :]
 
 
 def group_paths(paths: Collection[str], limit: int) -> list[str]:

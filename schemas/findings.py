@@ -11,8 +11,6 @@ from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 
 MAX_NAMED = 50
 """The most findings of one kind that a change lists. One further finding counts the rest."""
-REASON = "REASON"
-"""The word with which an agent marks its reason for the findings."""
 _MORE = re.compile(r"(\d[\d,]*) more")
 
 

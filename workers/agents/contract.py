@@ -12,6 +12,7 @@ from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap
@@ -66,6 +67,8 @@ class WholeChange:
     """The files after the change, with the same paths and order as `before`."""
     diff: str
     weakened: tuple[CheckFinding, ...] = ()
+    report: AgentReport | None = None
+    """The report of the change's author."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,17 +1,20 @@
 """Reads the files that show whether a proposal weakens tests, and adds the findings to it."""
 
 import asyncio
+import re
 from collections.abc import Iterable
 
 from msgspec.structs import replace
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
-from codeconvoy.schemas.findings import REASON, for_record
+from codeconvoy.schemas.findings import for_record
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.contract import Context
+from codeconvoy.workers.agents.last_message import read_last_message
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
@@ -19,6 +22,8 @@ from codeconvoy.workers.snapshots.update import FileChange
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.judge import Judgement, judge_files
 from codeconvoy.workers.weakening.silencing import find_silencing, silenced_tests
+
+_INLINE_MARK = re.compile(f"REASON:|{Section.JUSTIFICATION}(?=[: ])")
 
 
 def judge_edits_of(
@@ -57,6 +62,14 @@ def with_findings(proposed: Proposed, judgement: Judgement, reason: str) -> Prop
     return replace(proposed, weakened=weakened, reason=reason, early_test_edits=early)
 
 
+def justification_in(message: str) -> str:
+    """Return the marked reason in an agent's message. A model's summary has its mark within the line."""
+    *before, after = _INLINE_MARK.split(message)
+    inline = after.lstrip(":*_` ") if before else ""
+    return read_last_message(message).last(Section.JUSTIFICATION) or inline
+
+
 def reason_in(message: str) -> str:
-    """Return the marked reason in an agent's message, or else the beginning of the message."""
-    return one_line(message.rpartition(f"{REASON}:")[2].lstrip("*_` "), MAX_QUOTE_CHARS)
+    """Return the marked reason in an agent's message, or else the beginning of its prose."""
+    prose = read_last_message(message).text(None, Section.SUMMARY, Section.ANSWER)
+    return one_line(justification_in(message) or prose, MAX_QUOTE_CHARS)

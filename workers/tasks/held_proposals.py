@@ -10,6 +10,8 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Mode, Usage
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.proposals import NOT_QUEUED, Edit, Proposed, Terms
+from codeconvoy.schemas.reports import AgentReport
+from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ReleaseWork, Task
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.contract import WholeChange
@@ -84,7 +86,8 @@ class HeldProposals:
     async def open(self, workspace: str, held: HeldProposal) -> HeldChange:
         proposed = await self.read(workspace, held)
         before, after = await self._versions(workspace, proposed)
-        change = await asyncio.to_thread(compare_files, before, after, proposed.weakened)
+        report = proposed.result.report if isinstance(proposed.result, Worked) else None
+        change = await asyncio.to_thread(compare_files, before, after, proposed.weakened, report)
         return HeldChange(held, proposed, change)
 
     async def _versions(
@@ -152,7 +155,10 @@ async def change_of_file(files: FileReader, task: Task, since: int, until: int) 
 
 
 def compare_files(
-    before: Sequence[SeenFile], after: Sequence[SeenFile], weakened: tuple[CheckFinding, ...] = ()
+    before: Sequence[SeenFile],
+    after: Sequence[SeenFile],
+    weakened: tuple[CheckFinding, ...] = (),
+    report: AgentReport | None = None,
 ) -> WholeChange:
     with object_store() as store:
         for file in (*before, *after):
@@ -163,7 +169,7 @@ def compare_files(
         )
         diff = store.patch(old, new, with_binary=False)
     return WholeChange(
-        tuple(before), tuple(after), diff.decode(errors="replace").replace("\0", "\\0"), weakened
+        tuple(before), tuple(after), diff.decode(errors="replace").replace("\0", "\\0"), weakened, report
     )
 
 

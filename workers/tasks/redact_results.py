@@ -6,7 +6,7 @@ import msgspec
 
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.proposals import ProposalPayload, Proposed, Unmerged, Void
-from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Found, Planned, Result, Worked
+from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Asked, Found, Planned, Result, Worked
 from codeconvoy.schemas.votes import MAX_BALLOT_CHARS
 from codeconvoy.workers.redact import Redact
 
@@ -56,6 +56,9 @@ def _redact_result(result: Result, redact: Redact) -> Result:
             for example in result.examples
         )
         return msgspec.structs.replace(result, shares=shares, examples=examples)
+    if isinstance(result, Worked | Asked) and result.report is not None:
+        report = result.report.for_record(lambda text: clean_text(text, redact, 2 * MAX_ANSWER_CHARS))
+        result = msgspec.structs.replace(result, report=report)
     if isinstance(result, Worked):
         # An answer is limited when it is read. Marks for secrets and for the cut can make it longer.
         return msgspec.structs.replace(

@@ -3,7 +3,8 @@
 import re
 
 from codeconvoy.orchestrator.views.titles import first_line
-from codeconvoy.workers.coding.programs.printed_events import ANSWER_MARK
+from codeconvoy.schemas.reports import Section
+from codeconvoy.workers.agents.last_message import heading_in, read_last_message
 
 _SHELL = re.compile(r"^\S*sh -l?c (['\"]?)(.*?)\1?$")
 _CHECKOUT = re.compile(r"(?<![\w/.])/checkout/")
@@ -18,14 +19,16 @@ _VERBS = {tool: verb for verb, tools in _TOOLS.items() for tool in tools}
 
 def describe_answer(answer: str) -> str:
     """Return the first line of an agent's answer, without the word that marks it as one."""
-    return first_line(ANSWER_MARK.split(answer, maxsplit=1)[-1].lstrip("*_"))
+    return first_line(read_last_message(answer).text(Section.ANSWER) or without_mark(answer))
 
 
 def without_mark(answer: str) -> str:
     """Return an agent's whole answer without the word that marks it as one."""
-    *before, rest = ANSWER_MARK.split(answer, maxsplit=1)
-    if before:
-        return "".join((*before, rest.lstrip("*_").lstrip()))
+    lines = answer.split("\n")
+    for index, line in enumerate(lines):
+        if (heading := heading_in(line)) and heading.section is Section.ANSWER:
+            rest = "\n".join((heading.rest, *lines[index + 1 :]))
+            return "\n".join((*lines[:index], rest.lstrip()))
     return answer
 
 

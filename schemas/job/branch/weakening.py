@@ -3,8 +3,9 @@
 from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import Answer
-from codeconvoy.schemas.findings import REASON, is_only_suspected
+from codeconvoy.schemas.findings import is_only_suspected
 from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.reports import Section
 
 
 def after_failed_check(state: TaskState) -> TaskState:
@@ -37,7 +38,7 @@ def weakening_feedback(answer: Answer) -> str:
         )
     return (
         f"{answer.reason}\n"
-        f"{advice}, leave your edits as they are, and end with a line that begins with '{REASON}:'. "
+        f"{advice}, leave your edits as they are, and say why under '{Section.JUSTIFICATION}'. "
         "The user sees this list and that reason.\n"
         + "\n".join(f"- {finding}" for finding in answer.weakened)
     )

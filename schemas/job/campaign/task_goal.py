@@ -5,10 +5,10 @@ from textwrap import indent
 
 from codeconvoy.schemas.campaign_records import Share
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
-from codeconvoy.schemas.findings import REASON
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.problems import Problem
+from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.results import Result, Worked
 
 GROUNDWORK_PROBLEMS = 10
@@ -57,8 +57,8 @@ def groundwork_goal(spec: JobSpec, problems: Sequence[Problem], count: int) -> s
     listed = "\n".join((f"It now reports {count_of(count)}, such as:", *some)) if some else ""
     limits = (
         "Do only the groundwork. It needs to fix no problem and may reveal new ones, but that command must "
-        "still run to its end. Don't suppress problems. If you can't do the groundwork, end with a line "
-        f"that begins with '{REASON}:' and says why. Don't claim that there is nothing to do: the others "
+        "still run to its end. Don't suppress problems. If you can't do the groundwork, say why under "
+        f"'{Section.BLOCKED}'. Don't claim that there is nothing to do: the others "
         "would start without it."
     )
     return "\n\n".join(filter(None, (spec.groundwork.strip(), purpose, listed, limits)))

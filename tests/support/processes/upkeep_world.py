@@ -9,8 +9,8 @@ from contextlib import contextmanager
 
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from tests.support.agents.agent_roles import KEYS, real_roles
 from tests.support.models.agent_model import perform, prompts_in
@@ -56,8 +56,8 @@ class LogReadingModel:
     def __call__(self, asked):
         self.may_answer.wait(WAIT_SECONDS)
         script = _WANTED.sub(r"RUN echo \2 > \1", prompts_in(asked))
-        if "the server is not ready" in script and NOTHING_TO_DO in script:
-            script += f"\nSAY {NOTHING_TO_DO}: the server was down."
+        if "the server is not ready" in script and Section.ANSWER in script:
+            script += f"\nSAY {Section.ANSWER}: the server was down."
         said = perform(asked, script)
         if said.call is None:
             self.turns.append(asked)

@@ -310,6 +310,8 @@ def _may_be_quoted(context: Context, reply: str) -> bool:
     texts = [file.content or b"" for file in files if file]
     if (review := context.task.review) is not None:
         texts.append(review.reply.encode())
+    if context.change and context.change.report:
+        texts.append(str(context.change.report).encode())
     if not any(map(_VOTE_LIKE.search, texts)):
         return False
     parts = answer_of(reply, _bare_object).parts

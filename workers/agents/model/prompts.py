@@ -33,6 +33,7 @@ from codeconvoy.workers.agents.prompt_parts import (
     arbitration_parts,
     discussion_parts,
     fenced,
+    report_parts,
     reviewer_focus,
     weakening_parts,
 )
@@ -252,6 +253,7 @@ def _review(context: Context, work: ReviewWork) -> list[str]:
             f"Review this change, which was made for that goal. {reviewer_focus(context.task, work)}",
             numbered_diff_part("The change under review", context.change.diff),
             *discussion,
+            *report_parts(context.change.report),
             *weakening_parts(context.change.weakened),
             *arbitration,
         ]

@@ -11,21 +11,21 @@ import msgspec
 from jmespath.exceptions import JMESPathTypeError
 from jmespath.parser import ParsedResult
 
-from codeconvoy.schemas.findings import REASON
+from codeconvoy.schemas.excerpts import both_ends
+from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.results import MAX_ANSWER_CHARS
-from codeconvoy.workers.coding.wording.messages import ANSWER, NOTHING_TO_DO, QUESTION
+from codeconvoy.workers.agents.last_message import NOTHING_TO_DO, LastMessage, heading_in, read_last_message
 from codeconvoy.workers.llm.prompt_store import EntryKind
 
 MAX_STEP_CHARS = 200
 MAX_SUMMARY_CHARS = 2_000
-PREAMBLE_LINES = 5
+PLAIN_LINES = 5
+"""The lines of plain output that count as a message, before its first heading or its end."""
+MAX_ENDINGS = 20
 MAX_DOLLARS = 1e6
 """A reported cost of more dollars is implausible, and is ignored."""
 MAX_TOKENS = 2**40
 """A reported count of more tokens is implausible, and is ignored."""
-ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
-"""Matches the mark before an answer, also in bold or as a heading."""
-_QUESTION_MARK = re.compile(rf"^[ #*_`]*{QUESTION}[*_`]*(?::[*_]*|\s*$)", re.MULTILINE)
 _CUT = f"\n[cut after {MAX_ANSWER_CHARS:,} characters]"
 _SESSION_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,127}")
 """Matches a session id that is safe in a path and an argument. Any program in the sandbox can forge one."""
@@ -92,51 +92,29 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     printed: tuple[tuple[EntryKind, str], ...] = ()
     """The texts that the last event adds to the transcript."""
     limit_ends: int = 0
-    last_lines: tuple[str, ...] = ()
-    """The last lines of plain text, up to a question."""
+    output: str = ""
+    """The last lines of plain text, and all from the first heading on."""
+    has_heading: bool = False
+    endings: tuple[str, ...] = ()
+    """The earlier messages with which the program had finished, before news or the user woke it again."""
 
     @property
-    def question(self) -> str:
-        """The question in the last message; empty if it has none, or only quotes one in an answer."""
-        mark = _QUESTION_MARK.search(self.summary)
-        if mark is None or ANSWER_MARK.search(self.summary, 0, mark.start()):
-            return ""
-        return self.summary[mark.end() :].strip()
+    def last_texts(self) -> tuple[str, ...]:
+        """The `endings`, and the latest message last."""
+        return (*self.endings, self.output or self.summary)
 
     @property
-    def preamble(self) -> str:
-        return _QUESTION_MARK.split(self.summary, maxsplit=1)[0].strip() or "\n".join(self.last_lines)
+    def last_messages(self) -> list[LastMessage]:
+        return [read_last_message(text, is_output=bool(self.output)) for text in self.last_texts]
 
 
 def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> Progress:
     """Return the progress after one more line of output. A line that is not an event counts as text."""
-    text = line.decode("utf-8", "replace").strip()
-    event = _event(text) if paths is not None else None
-    if event is None or paths is None:
-        if paths is not None or not (text or before.answer):
-            return before
-        answer = before.answer
-        if answer:
-            answer = _limited(f"{answer}\n{line.decode('utf-8', 'replace').rstrip()}")
-        elif ANSWER_MARK.match(text):
-            answer = _limited(text)
-        # Only capitals count, as in the prompt: commands may print the same words in small letters.
-        summary = _limited(text) if NOTHING_TO_DO in text or f"{REASON}:" in text else before.summary
-        if _QUESTION_MARK.match(before.summary):
-            summary = _limited(f"{before.summary}\n{text}")
-        elif _QUESTION_MARK.match(text) and not answer:
-            summary = _limited(text)
-        step = text[:MAX_STEP_CHARS]
-        lines = before.last_lines if _QUESTION_MARK.match(summary) else (*before.last_lines, _limited(text))
-        return msgspec.structs.replace(
-            before,
-            step=step,
-            summary=summary,
-            answer=answer,
-            last_lines=lines[-PREAMBLE_LINES:],
-            events=before.events + 1,
-            printed=((EntryKind.OUTPUT, text),),
-        )
+    text = line.decode("utf-8", "replace").rstrip()
+    if paths is None:
+        return _after_text(before, text)
+    if (event := _event(text.lstrip())) is None:
+        return before
     try:
         return _after_event(before, event, paths)
     except RecursionError:  # any program in the sandbox can write such an event
@@ -157,6 +135,34 @@ def stored_reports(session: bytes, paths: EventPaths | None) -> list[Progress]:
     return reports
 
 
+def _after_text(before: Progress, line: str) -> Progress:
+    text = line.lstrip()
+    if not (text or before.has_heading):
+        return before
+    heading = heading_in(text, is_output=True)
+    answer = before.answer
+    if answer:
+        answer = _limited(f"{answer}\n{line}")
+    elif heading and heading.section is Section.ANSWER:
+        answer = _limited(text)
+    output = f"{before.output}\n{text if heading else line}".lstrip("\n")
+    has_heading = before.has_heading or heading is not None
+    if not has_heading:
+        output = "\n".join(output.split("\n")[-PLAIN_LINES:])
+    # Only capitals count: commands may print the same words in small letters.
+    is_marked = NOTHING_TO_DO in text or "REASON:" in text
+    return msgspec.structs.replace(
+        before,
+        step=text[:MAX_STEP_CHARS] or before.step,
+        summary=_limited(text) if is_marked else before.summary,
+        answer=answer,
+        output=both_ends(output, MAX_ANSWER_CHARS),
+        has_heading=has_heading,
+        events=before.events + 1,
+        printed=((EntryKind.OUTPUT, text),),
+    )
+
+
 def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> Progress:
     fields = {name: _search(path, event) for name, path in msgspec.structs.asdict(paths).items() if path}
     piece = _encodable(str(fields.get("piece") or ""))
@@ -170,7 +176,12 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
     tasks = fields.get("background")
     may_sleep = bool(paths.woken) and not fields["woken"]
     valid_session = session if _SESSION_ID.fullmatch(session) else before.session
-    answer = _limited(whole) if ANSWER_MARK.search(whole) else before.answer
+    summary = _limited(whole) or before.summary
+    is_answer = bool(whole) and read_last_message(summary).has(Section.ANSWER)
+    answer = summary if is_answer else before.answer
+    endings = before.endings
+    if before.has_ended and summary != before.summary and not before.is_piece:
+        endings = (*endings, before.summary)[:MAX_ENDINGS]
     background = tuple(map(_text, tasks)) if isinstance(tasks, list) else before.background
     has_subagents = bool(fields.get("subagents")) if isinstance(tasks, list) else before.has_subagents
     limit_ends = ends if isinstance(ends := fields.get("limit_ends"), int) and ends else before.limit_ends
@@ -178,7 +189,8 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
     return Progress(
         session=valid_session,
         step=_text(fields.get("step"))[:MAX_STEP_CHARS] or before.step,
-        summary=_limited(whole) or before.summary,
+        summary=summary,
+        endings=endings,
         answer=answer,
         has_ended=before.has_ended or bool(fields.get("ended")),
         is_asleep=may_sleep and (before.is_asleep or bool(fields.get("ended"))),

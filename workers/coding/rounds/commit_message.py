@@ -1,31 +1,8 @@
 """Chooses the commit message of a coding agent's work: the one it gives, that of its commits, or a title."""
 
-import re
 from collections.abc import Sequence
 
-from codeconvoy.schemas.findings import REASON
-from codeconvoy.workers.agents.prompt_parts import INTENDED
-from codeconvoy.workers.coding.wording.messages import ANSWER, COMMIT, NOTHING_TO_DO, QUESTION
 from codeconvoy.workers.git.commit_text import is_trailer, tidy
-
-_MARKS = "|".join((f"{COMMIT}:", f"{ANSWER}:", f"{QUESTION}:", f"{REASON}:", INTENDED, NOTHING_TO_DO))
-_GIVEN = re.compile(
-    rf"(?:^```\w*\n)?^[ #]*(?P<markup>[*_`]*){COMMIT}(?:[*_`]*:|[*_`]*$)(?:(?P=markup)(?=\s))?\s*"
-    rf"(?:```\w*\n)?(?P<message>.*?)(?:^```$\n?|(?=^[ #*_`]*(?:{_MARKS}))|\Z)",
-    re.DOTALL | re.MULTILINE,
-)
-"""Models like to write the mark in bold, or to put the message into a code block."""
-
-
-def split_off_commit(text: str) -> tuple[str, str]:
-    """Return the commit message that an agent's final message holds, if any, and the rest of that."""
-    if not (matches := list(_GIVEN.finditer(text))):
-        return "", text
-    last = matches[-1]
-    title, newline, body = last["message"].strip().partition("\n")
-    if title.count(last["markup"]) % 2:  # the whole line is bold
-        title = title.removesuffix(last["markup"])
-    return f"{title}{newline}{body}", f"{text[: last.start()]}{text[last.end() :]}".strip()
 
 
 def commit_message(fallback: str, own: Sequence[str], earlier: str = "", given: str = "") -> str:

@@ -26,6 +26,7 @@ from codeconvoy.schemas.proposals import LeftOut, Proposed, ScriptRun, StoredRes
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits
+from codeconvoy.workers.agents.last_message import NOTHING_TO_DO
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, JobChecks
@@ -45,6 +46,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
     outside_of,
 )
 from codeconvoy.workers.coding.rounds.others_work import OthersWork, Reconciled
+from codeconvoy.workers.coding.rounds.reporting import open_points
 from codeconvoy.workers.coding.rounds.round_opening import RoundOpening
 from codeconvoy.workers.coding.rounds.round_proposer import RoundProposer
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
@@ -58,7 +60,8 @@ from codeconvoy.workers.coding.wording.first_message import (
     paragraphs,
 )
 from codeconvoy.workers.coding.wording.hand_edits import EDITED_BY_HAND, edited_by_hand_message
-from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, still_red_message
+from codeconvoy.workers.coding.wording.message_form import open_points_message
+from codeconvoy.workers.coding.wording.messages import still_red_message
 from codeconvoy.workers.coding.wording.script_message import AFTER_SCRIPT, unchanged_summary
 from codeconvoy.workers.merge.markers import has_conflict, original_of
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_earlier_start
@@ -228,19 +231,27 @@ class EditRound:
 
     async def _run_agent(self, description: str, message: str) -> Reconciled | Asked:
         outcome: Reconciled | Asked = await self.run.complete(
-            description, self._judge_turn, message, self._updates.follow_workspace
+            description, self._judge_turn, self._with_open_points(message), self._updates.follow_workspace
         )
         return outcome
 
     async def _judge_turn(self, ended: Ended) -> Reconciled | Asked | Objection:
         self._is_unjudged = False
         try:
-            return await self._judge.judge(ended)
+            verdict = await self._judge.judge(ended)
         except (Exception, asyncio.CancelledError) as error:  # the task may wait, move or be retried
             self._is_unjudged = not isinstance(error, AgentError)
             if self._is_unjudged:  # this turn has answered it, and a retry would take it for new work
                 self._state.objection = ""
             raise
+        if isinstance(verdict, Objection):
+            return replace(verdict, message=self._with_open_points(verdict.message))
+        return verdict
+
+    def _with_open_points(self, message: str) -> str:
+        # A script may search its message for words, and would find its own output there.
+        points = open_points(self._state.report, with_notes=self.run.program.preset.calls_model)
+        return paragraphs(message, open_points_message(points))
 
     async def _judge_draft(self) -> Reconciled | Asked | Objection | None:
         """Judge the checkout without a turn. Return None if the agent has to run anyway."""

@@ -12,6 +12,7 @@ from codeconvoy.schemas.globs import compile_globs, matches
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
+from codeconvoy.workers.agents.last_message import NOTHING_TO_DO
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
 from codeconvoy.workers.checkouts.checkout import Checkout
@@ -93,7 +94,7 @@ def objection_to(
     if marked:
         named = messages.listed(marked)
         return Objection(f"it left a conflict marker in {named}", messages.markers_message(named))
-    has_work = paths or progress.answer or messages.NOTHING_TO_DO in progress.summary.upper()
+    has_work = paths or progress.answer or NOTHING_TO_DO in progress.summary.upper()
     if collected.left_out:
         named = messages.listed(messages.with_reasons(collected.left_out))
         brief = _brief(named, len(collected.left_out))
@@ -106,7 +107,7 @@ def objection_to(
         places = first_names(group_paths(ignored, _NAMED_PLACES), _NAMED_PLACES)
         exception = f" except ignored files ({places})" if places else ""
         reason = f"it changed nothing{exception}, and {explanation}"
-        return Objection(reason, messages.no_change_message(), lacks_work=True)
+        return Objection(reason, messages.no_change_message(), lacks_work=True, is_idle=not places)
     return None
 
 

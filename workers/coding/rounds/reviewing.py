@@ -16,6 +16,7 @@ from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
 from codeconvoy.workers.agents.contract import Vote, WholeChange
+from codeconvoy.workers.agents.last_message import NOTHING_TO_DO
 from codeconvoy.workers.agents.prompt_parts import discussion_parts
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.programs.printed_events import Progress
@@ -28,7 +29,7 @@ from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import review_messages
-from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed, no_change_message
+from codeconvoy.workers.coding.wording.messages import listed, no_change_message
 from codeconvoy.workers.llm.usage import total
 from codeconvoy.workers.snapshots.update import FileChange
 from codeconvoy.workers.tasks.agent_work.proposals import edit_of, proposal_of, result_of_review

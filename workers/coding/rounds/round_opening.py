@@ -115,6 +115,7 @@ class RoundOpening:
         """Take over a draft's answer and, unless a new commit begins, its commit message and notes."""
         inbox = self._run.inbox
         if isinstance(draft.result, Worked):
+            self._state.report = draft.result.report or self._state.report
             inbox.taken = draft.result.delivered
             inbox.delivered = draft.result.delivered
             if draft.edits and not inbox.unread:

@@ -38,7 +38,9 @@ class RoundProposer:
         to_reviewers = ""
         if self._state.work.feedback:
             to_reviewers = self._run.summary or self._run.answer
-        result = Worked(summary=reply, delivered=self._run.inbox.delivered, reply=to_reviewers)
+        result = Worked(
+            summary=reply, delivered=self._run.inbox.delivered, reply=to_reviewers, report=self._state.report
+        )
         result = await asyncio.to_thread(self._state.unseen.add_to, result, collected)
         answer = Edits((), "", self._run.usage, message, reply)
         edits = [

@@ -31,6 +31,8 @@ class RoundState:
         """The commit message of the continued draft."""
         self.given_message = ""
         """The last commit message that the agent has ended a turn with."""
+        self.report = work.report
+        """The report on the whole goal, up to the last turn."""
         follow_ups = (message for message in reversed(run.task.messages) if message.is_follow_up)
         self.default_message = default_message(run.task, follow_ups)
         """The commit message if the agent provides none."""

@@ -1,19 +1,21 @@
 """Judges an agent's turn: first its edits themselves, then by the hooks, and last by the check."""
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
 import msgspec
 
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.results import Asked
+from codeconvoy.workers.agents.last_message import LastMessage, read_last_message
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
-from codeconvoy.workers.coding.rounds.commit_message import split_off_commit
 from codeconvoy.workers.coding.rounds.judgement import (
     failed_check,
     judge_edits,
@@ -21,6 +23,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
     undoes_others,
 )
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
+from codeconvoy.workers.coding.rounds.reporting import report_after
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
@@ -33,6 +36,14 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
 
+def _answer_in(text: str) -> str:
+    """Return the answer that comes with edits, without the sections that are kept elsewhere."""
+    message = read_last_message(text)
+    if not message.text(Section.ANSWER):
+        return ""
+    return message.without(*(section for section in Section if section is not Section.ANSWER))
+
+
 class TurnJudge:
     """Decides after each turn of a round whether the agent is done."""
 
@@ -42,19 +53,30 @@ class TurnJudge:
         self._task = state.run.task
         self._checkout = state.run.checkout
         self._hooks = hooks
+        self._reported: Ended | None = None
+        """The last turn that the report covers. After a full disk, a turn is judged again."""
+        self._idle_words = ""
+        """The message of the previous turn, if that changed nothing."""
+        self._was_denied = False
 
     async def judge(self, ended: Ended) -> Reconciled | Asked | Objection:
         """Return the edits that can be proposed, a question for the user, or what the agent must correct."""
-        if ended.progress.question:
-            return self._judge_question(ended.progress)
-        self._state.check.commands.log.turn += 1
         collected = await self._checkout.collect()
+        said = ended.progress.last_messages
+        if self._run.has_started and ended is not self._reported:
+            self._state.report = report_after(self._state.report, said, has_edits=bool(collected.edits))
+            self._reported = ended
         if collected.edits:  # else a commit message is part of an answer
-            ended = self._take_commit_message(ended)
+            ended = self._take_commit_message(ended, said)
+        if request := self._find_request(said[-1]):
+            return request
+        self._state.check.commands.log.turn += 1
         self._state.weakening.end_turn(ended.progress)
         reconcile = partial(self._state.others.reconcile, collected)
         reconciled = await retry_while_unavailable(reconcile, READ_SECONDS, "reading the workspace's changes")
         objection = await self._find_fault(ended, reconciled)
+        if blocked := self._find_plain_blocker(ended.progress, objection):
+            return blocked
         tree = self._checkout.tree
         # Before the check, which lacks the ignored files and may fail for that.
         objection = await self._add_unseen_files(objection, reconciled.collected)
@@ -69,25 +91,52 @@ class TurnJudge:
         self._state.objection = paragraphs(objection.message, reconciled.notice)
         return replace(objection, message=self._state.objection)
 
-    def _judge_question(self, progress: Progress) -> Asked | Objection:
-        question = progress.question
+    def _find_request(self, message: LastMessage) -> Asked | Objection | None:
+        question = message.request(Section.QUESTION)
+        preamble = message.text(None, Section.SUMMARY, Section.ANSWER)
+        if blocker := message.request(Section.BLOCKED):
+            return self._ask(paragraphs(blocker, question), preamble, is_blocker=True)
+        if not question:
+            return None
         if self._state.may_ask:
-            return Asked(question=question, delivered=self._run.inbox.delivered, preamble=progress.preamble)
+            return self._ask(question, preamble, is_blocker=False)
         return Objection(f"it keeps asking: {question[:MAX_QUOTE_CHARS]}", messages.NO_MORE_QUESTIONS)
 
-    def _take_commit_message(self, ended: Ended) -> Ended:
+    def _find_plain_blocker(self, progress: Progress, objection: Objection | None) -> Asked | None:
+        """Take an agent for blocked if it only talks, although it was reminded of its task and of the form.
+
+        A campaign has its own rule for tasks that give up, and refused tools have their own remedy.
+        """
+        earlier = self._idle_words
+        self._was_denied = self._was_denied or bool(progress.denied)
+        self._idle_words = ""
+        if objection is None or not objection.is_idle or self._was_denied or self._task.terms.quota:
+            return None
+        self._idle_words = progress.last_texts[-1].strip()
+        if not earlier:
+            return None
+        words = paragraphs(*dict.fromkeys((earlier, self._idle_words)))
+        return self._ask(f"It changed nothing, and said: {words}", "", is_blocker=True)
+
+    def _ask(self, text: str, preamble: str, *, is_blocker: bool) -> Asked:
+        return Asked(
+            question=text,
+            delivered=self._run.inbox.delivered,
+            preamble=preamble,
+            is_blocker=is_blocker,
+            report=self._state.report,
+        )
+
+    def _take_commit_message(self, ended: Ended, said: Sequence[LastMessage]) -> Ended:
         """Keep the commit message of a turn, and remove it from what users and reviewers get."""
         progress = ended.progress
-        given, summary = split_off_commit(progress.summary)
-        if not given:
+        for given in filter(None, (message.last(Section.COMMIT) for message in said)):
             # A program without events prints its own lines after the agent's, so only the title is known.
-            titles = (split_off_commit(line)[0] for line in reversed(progress.last_lines))
-            given = next(filter(None, titles), "")
-        if given:
-            self._state.given_message = given
-        _, self._run.summary = split_off_commit(self._run.summary)
-        _, self._run.answer = split_off_commit(self._run.answer)
-        _, answer = split_off_commit(progress.answer)
+            self._state.given_message = given.partition("\n")[0] if progress.output else given
+        self._run.summary = read_last_message(self._run.summary).without(Section.COMMIT)
+        self._run.answer = _answer_in(self._run.answer)
+        summary = read_last_message(progress.summary).without(Section.COMMIT)
+        answer = _answer_in(progress.answer)
         return replace(ended, progress=msgspec.structs.replace(progress, summary=summary, answer=answer))
 
     async def _find_fault(self, ended: Ended, reconciled: Reconciled) -> Objection | None:

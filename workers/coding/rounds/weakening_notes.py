@@ -6,10 +6,9 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.findings import REASON
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.checks.check_setup import CheckSetup
-from codeconvoy.workers.checks.weakening import judge_edits_of, reason_in, with_findings
+from codeconvoy.workers.checks.weakening import judge_edits_of, justification_in, reason_in, with_findings
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.snapshots.update import FileChange
@@ -39,7 +38,9 @@ class WeakeningNotes:
         """Take the reason from a turn's last message. A plain program's last line counts if it was asked."""
         is_reply = self.run.task.terms.was_questioned and self.run.program.preset.events is None
         message = progress.summary or progress.answer or (progress.step if is_reply else "")
-        is_marked = f"{REASON}:" in message
+        if not justification_in(message) and justification_in(progress.output):
+            message = progress.output
+        is_marked = bool(justification_in(message))
         if is_marked or not self.is_explained:
             self.reason = reason_in(message) or self.reason
             self.is_explained = is_marked

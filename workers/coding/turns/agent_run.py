@@ -176,6 +176,7 @@ class AgentRun:
     async def _run_turn(self, description: str, message: str, news: Update | None) -> Ended:
         """Run the program until it ends by itself. If a message interrupts it, resume it with that."""
         program = self.program
+        endings: tuple[str, ...] = ()
         while True:
             turn, ended = await self._watch(description, message, news)
             self.conversation.session_id = ended.progress.session or self.conversation.session_id
@@ -192,10 +193,15 @@ class AgentRun:
                 self.inbox.delivered = self.inbox.taken
                 await self.inbox.refresh()
                 if self.inbox.unread:
+                    endings += ended.progress.last_texts
                     message = ""
                     continue
             if not turn.pending:
-                return replace(ended, progress=msgspec.structs.replace(ended.progress, answer=self.answer))
+                endings += ended.progress.endings
+                progress = msgspec.structs.replace(ended.progress, answer=self.answer, endings=endings)
+                return replace(ended, progress=progress)
+            if ended.progress.has_ended:
+                endings += ended.progress.last_texts
             self._interrupts += 1
             self._was_nudged = turn.was_nudged
             message = turn.pending

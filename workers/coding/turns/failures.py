@@ -30,6 +30,8 @@ class Objection:
     failed_tests: Sequence[str] = ()
     lacks_work: bool = False
     """The agent has neither edited nor answered."""
+    is_idle: bool = False
+    """The agent lacks work, and neither ignored files nor refused tools explain that."""
 
     @property
     def phrase(self) -> str:

@@ -5,15 +5,11 @@ from enum import StrEnum
 
 import msgspec
 
-from codeconvoy.schemas.findings import REASON
 from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
+from codeconvoy.workers.coding.wording.message_form import describe_form
 from codeconvoy.workers.coding.wording.messages import (
-    ANSWER,
-    COMMIT_REQUEST,
-    NOTHING_TO_DO,
-    QUESTION,
     listed,
     scope_of,
 )
@@ -30,15 +26,8 @@ RULES = (
     "Edit the files in place. Change nothing that the task doesn't need, and leave no files that don't "
     "belong to the project.",
     "Files that git ignores are left out, unless you add them with `git add --force`.",
-    COMMIT_REQUEST,
-    f"{KEEP_TESTS} If the task itself needs such an edit, end with a line that begins with '{REASON}:'.",
-    f"If the task asks a question or asks for a report, begin your final message with '{ANSWER}:'. The "
-    "user gets that whole message, and so do the tasks that build on yours.",
-    f"If the whole task needs no change, end with a line that says {NOTHING_TO_DO}, and why.",
-)
-QUESTIONS = (
-    "If you can't go on without a decision that only the user can make, begin your final message with "
-    f"'{QUESTION}:'. Your edits are kept, and you continue with the answer. Decide all else yourself."
+    "Your edits become one commit, so you need not commit them.",
+    KEEP_TESTS,
 )
 _REVIEWED = "Your change is reviewed before it is merged. After a rejection you can revise it."
 
@@ -83,7 +72,7 @@ def standing_rules(may_ask: bool) -> str:
         "project at the same time. When you end your turn, your edits are merged with theirs for you, so "
         "there is nothing to pull or push."
     )
-    return f"{introduction}\n{_bullets((*RULES, QUESTIONS) if may_ask else RULES)}"
+    return f"{introduction}\n{_bullets(RULES)}\n\n{describe_form(may_ask)}"
 
 
 def other_goals_note(briefing: Briefing) -> str:

@@ -7,6 +7,7 @@ from codeconvoy.schemas.excerpts import first_names, last_lines
 from codeconvoy.schemas.gate_records import OVERDUE_ADVICE
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
+from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.checks.runs.causes import digest_of, find_cause
@@ -14,10 +15,6 @@ from codeconvoy.workers.coding.wording.other_changes import OtherChanges, list_c
 from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.merge.markers import aside_of
 
-NOTHING_TO_DO = "NOTHING TO DO"
-ANSWER = "ANSWER"
-QUESTION = "QUESTION"
-COMMIT = "COMMIT"
 MAX_LISTED = 50
 """The most files that a message names."""
 MAX_OUTPUT_CHARS = 8_000
@@ -30,12 +27,6 @@ INTERRUPTED = (
     "Go on with the task where you have stopped. You were interrupted, and your copy of the project still "
     "holds your edits. Your last steps may have run in part or unseen, so check their effect before you "
     "repeat them."
-)
-COMMIT_REQUEST = (
-    "Your edits become one commit, so you need not commit them. If you have changed files, end your final "
-    f"message with its commit message, in plain text: a line '{COMMIT}: <title>' of at most 72 characters "
-    "in the style of the project's history, an empty line, and a few sentences on what changed and why. It "
-    "describes your whole change. In later turns, give it again only if it is no longer true."
 )
 _BOTH_SIDES = (
     "Make sure that the changes work together: an overload, a call or a branch that one of them added must "
@@ -66,7 +57,7 @@ def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
         f"The user's answer:\n{message.text}" if is_resumed and message.question else str(message)
         for message in sent
     )
-    advice = f"If the user expects a reply, begin your final message with '{ANSWER}:'."
+    advice = f"If the user expects a reply, write it under '{Section.ANSWER}'."
     only_answers = all(message.question for message in sent)
     return "\n\n".join((*texts, *(() if only_answers else (advice,))))
 
@@ -305,8 +296,8 @@ def unseen_files_message(ignored: Sequence[str], untracked: Sequence[str]) -> st
 def no_change_message() -> str:
     return (
         "You have changed no file; those that git ignores don't count, unless you add them with `git add "
-        "--force`. Do the task; if it needs no change, end with a line that says "
-        f"{NOTHING_TO_DO}, and why."
+        f"--force`. Do the task. If it needs no change, say why under '{Section.ANSWER}'. If you can't "
+        f"do it, say why under '{Section.BLOCKED}'."
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.workers.agents.contract import WholeChange
+from codeconvoy.workers.agents.last_message import NOTHING_TO_DO
 from codeconvoy.workers.agents.prompt_parts import (
     DATA_NOTICE,
     NUMBERED,
@@ -11,6 +12,7 @@ from codeconvoy.workers.agents.prompt_parts import (
     discussion_parts,
     fenced,
     numbered_diff,
+    report_parts,
     reviewer_focus,
     weakening_parts,
 )
@@ -20,7 +22,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     project_notes,
     protection_notice,
 )
-from codeconvoy.workers.coding.wording.messages import NOTHING_TO_DO, listed
+from codeconvoy.workers.coding.wording.messages import listed
 
 DIFF_FILE = "convoy-change.diff"
 VOTES_FILE = "convoy-reviews.txt"
@@ -38,6 +40,7 @@ def review_message(
         "does not do what its author was asked, breaks a rule in your instructions, or has a fault that "
         f"should stop a merge, not for matters of taste. {reviewer_focus(task, work)}",
         *_change_parts(task, fenced(f"The diff. {NUMBERED}", numbered_diff(change.diff))),
+        *report_parts(change.report),
         *weakening_parts(change.weakened),
     ]
     if work.earlier_votes:

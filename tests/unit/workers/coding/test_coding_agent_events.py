@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.reports import Section
 from codeconvoy.workers.coding.programs.presets import (
     Preset,
     PresetValues,
@@ -295,7 +296,8 @@ def test_only_a_marked_question_counts(message: str, question: str) -> None:
     plain = Progress()
     for line in message.encode().splitlines():
         plain = progress_after(plain, line, None)
-    assert Progress(summary=message).question == plain.question == question
+    for progress in (Progress(summary=message), plain):
+        assert progress.last_messages[-1].request(Section.QUESTION) == question
 
 
 def test_a_question_has_the_text_that_leads_up_to_it() -> None:
@@ -303,4 +305,5 @@ def test_a_question_has_the_text_that_leads_up_to_it() -> None:
     plain = Progress()
     for line in message.encode().splitlines():
         plain = progress_after(plain, line, None)
-    assert Progress(summary=message).preamble == plain.preamble == "There are two rates.\nBoth work."
+    for progress in (Progress(summary=message), plain):
+        assert progress.last_messages[-1].text(None) == "There are two rates.\nBoth work."

@@ -7,7 +7,9 @@ from unittest.mock import Mock
 import pytest
 
 from codeconvoy.schemas.messages import UserMessage, new_rule
-from codeconvoy.workers.coding.rounds.commit_message import commit_message, split_off_commit
+from codeconvoy.schemas.reports import Section
+from codeconvoy.workers.agents.last_message import read_last_message
+from codeconvoy.workers.coding.rounds.commit_message import commit_message
 from codeconvoy.workers.git.commit_text import default_message
 from tests.support.worlds.checkout_world import CheckoutWorld, as_agent, move
 
@@ -108,7 +110,8 @@ def test_the_message_is_the_agent_s_own_or_else_the_goal(goal, own, earlier, mes
     ],
 )
 def test_only_what_is_marked_in_a_final_message_is_a_commit_message(text, given, rest):
-    assert split_off_commit(text) == (given, rest)
+    message = read_last_message(text)
+    assert (message.last(Section.COMMIT), message.without(Section.COMMIT)) == (given, rest)
 
 
 def test_a_given_message_replaces_the_others_except_for_their_trailers():

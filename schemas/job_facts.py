@@ -464,6 +464,31 @@ class CostsForgotten(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="c
     usd_by_job: dict[str, float]
 
 
+class RefusalCause(StrEnum):
+    """Why `convoy apply` has refused a result."""
+
+    OUTDATED = "outdated"
+    """It does not fit the user's branch, and an update can repair that."""
+    BROKEN = "broken"
+    """It does not fit the user's branch, and no update would notice that."""
+    SEPARATE = "separate"
+    """Its separate jobs can't be applied together."""
+    NO_VERDICT = "no_verdict"
+    """A check can't run, or the branch's own failure hides what the result would break."""
+
+
+class ApplyRefused(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ApplyRefused"):
+    """`convoy apply` has refused the result whose latest job this is."""
+
+    head: str
+    """The commit that the user's branch was on."""
+    workspace: str
+    change: int
+    """The last change that the workspace had."""
+    cause: RefusalCause
+    reason: str
+
+
 class PullLinked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PullLinked"):
     """`convoy publish` has opened the job's pull request, or pushed to it, after the job's end."""
 
@@ -519,6 +544,7 @@ FactPayload = (
     | PullFact
     | TargetChanged
     | RoleUnavailable
+    | ApplyRefused
 )
 
 

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.actions.cancel import Stopped
 from codeconvoy.orchestrator.client.control import JobControl, Steer, is_idle
 from codeconvoy.orchestrator.client.options import make_job, read_job
 from codeconvoy.orchestrator.client.pull_watch import follow_ci, read_ci
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import find_data, load_settings
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
@@ -21,6 +22,7 @@ from codeconvoy.orchestrator.views.jobs.job_report import JobEvent, JobReport, e
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
+from codeconvoy.orchestrator.views.results.job_step import read_ended_result, step_of
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.options.table import JobOptions
 
@@ -85,7 +87,8 @@ class AsyncClient:
         """Return the present state of a job."""
         async with self._control.visit() as visit:
             fleet = visit.fleet
-            return report_of(await read_job_view(fleet, await find_job(fleet.jobs(), job)), fleet.now())
+            view = await read_job_view(fleet, await find_job(fleet.jobs(), job))
+            return await self._report(fleet, view, has_workers=not is_idle(view.job, visit.grant))
 
     async def wait(self, job: str, timeout: float | None = None) -> JobReport:
         """Wait until a job ends or newly needs a person, at most `timeout` seconds. Return its state.
@@ -171,6 +174,10 @@ class AsyncClient:
     async def _steer(self, steer: Steer) -> str:
         return (await self._control.steer(steer)).job_id
 
+    async def _report(self, fleet: Fleet, view: JobView, *, has_workers: bool = True) -> JobReport:
+        inbox = await read_ended_result(fleet, view.job, self._directory)
+        return report_of(view, fleet.now(), step_of(view, inbox, has_workers=has_workers))
+
     async def _reports(self, wanted: str, seconds: float | None = None) -> AsyncGenerator[JobReport, None]:
         """Yield a job, and again after each change, until it has ended or the time has passed."""
         clock = asyncio.get_running_loop().time
@@ -189,7 +196,7 @@ class AsyncClient:
             while True:
                 view = await self._control.read_through_outage(read)
                 if seen != (seen := (view.job.facts, view.observed, view.undone)):
-                    yield report_of(view, fleet.now())
+                    yield await self._report(fleet, view)
                 if view.job.ended or clock() >= deadline:
                     break
                 await asyncio.sleep(POLL_SECONDS)
@@ -201,6 +208,6 @@ class AsyncClient:
             async with aclosing(follow_ci(self._control, fleet, first)) as states:
                 async for state in states:
                     if reported != (reported := state.record.report):
-                        yield report_of(await self._control.read_through_outage(read), fleet.now())
+                        yield await self._report(fleet, await self._control.read_through_outage(read))
                     if clock() >= deadline:
                         return

@@ -50,6 +50,7 @@ from codeconvoy.schemas.job.timing.deadlines import (
 )
 from codeconvoy.schemas.job.timing.pauses import note_running, on_paused
 from codeconvoy.schemas.job_facts import (
+    ApplyRefused,
     CallBegun,
     CallEnded,
     CancelRequested,
@@ -106,6 +107,7 @@ _WithoutPasses = (
     | CostsForgotten
     | PullFact
     | RoleUnavailable
+    | ApplyRefused
 )
 
 
@@ -158,6 +160,8 @@ def _on_fact_without_passes(step: Step, payload: _WithoutPasses) -> None:
             on_role_unavailable(step, payload)
         case JobAdmitted():
             on_admitted(step, payload)
+        case ApplyRefused():
+            step.change(apply_refusal=payload)
         case CostsForgotten():
             step.change(forgotten_usd={**step.job.forgotten_usd, **payload.usd_by_job})
         case PullReported() if step.job.spec and payload.workspace not in ("", step.spec.workspace):

@@ -21,7 +21,7 @@ from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.job.state_parts import features
 from codeconvoy.schemas.job.state_parts.campaign_progress import Campaign
 from codeconvoy.schemas.job.state_parts.delay_causes import Trouble
-from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued
+from codeconvoy.schemas.job_facts import ApplyRefused, JobStatus, MergeBegun, Queued
 from codeconvoy.schemas.job_purpose import JobPurpose
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage, new_rule
@@ -468,6 +468,8 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     campaign: Campaign = Campaign()
     membership: features.Membership = features.Membership()
     pull: features.PullNotes = features.PullNotes()
+    apply_refusal: ApplyRefused | None = None
+    """The latest refusal of `convoy apply`. No rule of the fold reads it."""
 
     @property
     def setup(self) -> ProjectSetup | None:

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.views.jobs import campaign, goals
 from codeconvoy.orchestrator.views.needs_person import decisions
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import Side
 from codeconvoy.orchestrator.views.pull_requests import pull_status
+from codeconvoy.orchestrator.views.results import next_step as steps
 from codeconvoy.orchestrator.views.tasks import waiting
 from codeconvoy.schemas import (
     dead_letters,
@@ -143,6 +144,7 @@ class WatchedJob(Job):
     """A job that a command follows."""
 
     gate: Gate | None = "The state of the gate; null if the job has none."
+    next_step: NextStep | None = "The next step of the job's whole result; null until the job has ended."
 
 
 class JobStatus(Shape, source=job_facts.JobStatus):
@@ -521,6 +523,15 @@ class BranchResult(Shape):
     problem: str = "Why the latest job has not succeeded, if none of its goals shows that."
     next: str = "The command that comes next; empty if nothing is left to do."
     before_next: str = "What a person must do before that command can help, such as raising a ceiling."
+    next_step: NextStep = "The same step, with its kind."
+
+
+class NextStep(Shape, source=steps.NextStep):
+    """The [next step](../guides/results.md#follow-the-next-step) of a result."""
+
+
+class StepKind(Shape, source=steps.StepKind):
+    """What takes a result further. Later versions may add kinds."""
 
 
 class Goal(Shape):

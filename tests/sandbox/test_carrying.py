@@ -215,7 +215,7 @@ def test_the_inbox_shows_each_goal_once_under_its_id_until_it_is_applied(repo, j
         jobs.wait(jobs.memory.settle())
         inbox = jobs.wait(read_inbox(jobs.fleet, repo))
         assert {goal.title: goal.goal_id for goal in inbox.goals} == goal_ids(first)
-        return [goal.state for goal in inbox.goals], inbox.next_command
+        return [goal.state for goal in inbox.goals], inbox.next_step.command
 
     first = jobs.run("sign bob", "write b")
     sign(repo)

@@ -270,7 +270,7 @@ def test_a_retry_keeps_the_options_and_ignores_the_file_of_another_branch(jobs, 
 
 def test_a_retry_that_has_only_repeated_a_failed_check_is_not_advised_again(jobs):
     def advice():
-        return jobs.wait(read_inbox(jobs.fleet, jobs.repo)).next_command
+        return jobs.wait(read_inbox(jobs.fleet, jobs.repo)).next_step.command
 
     commit(jobs.repo, RED)
     first = jobs.run("call a", **BY_TEST)

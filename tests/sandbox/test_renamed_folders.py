@@ -61,10 +61,10 @@ def test_a_new_file_follows_its_folder(repo, jobs, meanwhile, goal, users, when)
     else:
         job = jobs.run(goal, branch="out" if when == "on a named branch" else "")
         commit_edit(repo, users)
-        assert jobs.wait(read_inbox(jobs.fleet, repo)).next_command.startswith("convoy update")
+        assert jobs.wait(read_inbox(jobs.fleet, repo)).next_step.command.startswith("convoy update")
         job = jobs.update(job)
     assert paths_of(repo, job) == FOLLOWED
-    assert "convoy apply" in jobs.wait(read_inbox(jobs.fleet, repo)).next_command
+    assert "convoy apply" in jobs.wait(read_inbox(jobs.fleet, repo)).next_step.command
     jobs.wait(prepare_apply(jobs.fleet, job, repo)).apply()
     assert texts_of(repo, "main").keys() == FOLLOWED
     assert texts_of(repo, "main")["manual/new"] == "refunds\n"

@@ -18,7 +18,7 @@ import pygit2
 
 from codeconvoy.orchestrator.actions.applying.branch_checks import checked_spec
 from codeconvoy.orchestrator.actions.applying.deleted_branch import deleted_branch_advice
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, ResultRefused
 from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan, describe_commits, plan_apply
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget, TrialMerge
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
@@ -40,6 +40,7 @@ from codeconvoy.schemas.applied import NOTHING_APPLIED
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import RefusalCause
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.commit_text import title_of
@@ -351,7 +352,7 @@ class PendingApply:
             remedy = ". ".join(
                 filter(None, ("Nothing was changed", refused.bypass, advice, *self.later_work))
             )
-            raise BadInput(refused.field, refused.reason, remedy) from refused
+            raise ResultRefused(refused.field, refused.reason, remedy, RefusalCause.BROKEN) from refused
 
     def _judge(self, merge: TrialMerge, what: str, options: ApplyOptions) -> Sequence[str]:
         if merge.tree is None:

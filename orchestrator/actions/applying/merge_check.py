@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job_facts import RefusalCause
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.results import Effect
@@ -45,14 +46,21 @@ _NOT_STARTED = (126, 127)
 """The exit statuses of a shell that can't execute or find a program."""
 
 
-class MergeRefused(BadInput):
+class ResultRefused(BadInput):
+    """A result can't be applied as it and the user's branch are now."""
+
+    def __init__(self, field: str, reason: str, remedy: str, cause: RefusalCause) -> None:
+        super().__init__(field, reason, remedy)
+        self.cause = cause
+
+
+class MergeRefused(ResultRefused):
     """A result conflicts with the user's branch, or fails the check with it. An update can repair that."""
 
     def __init__(self, job_id: str, reason: str, bypass: str) -> None:
         update = f"convoy update {job_id[:SHORT_ID]}"
-        super().__init__(
-            "result", reason, f"Nothing was changed. Run `{update}`, and apply it again. {bypass}"
-        )
+        remedy = f"Nothing was changed. Run `{update}`, and apply it again. {bypass}"
+        super().__init__("result", reason, remedy, RefusalCause.OUTDATED)
         self.job_id = job_id
         self.bypass = bypass
         """A sentence on how to merge the result despite the refusal."""
@@ -207,7 +215,8 @@ class ApplyCheck:
             f"{branch} fails it by itself, which hides what {what} would break: {verdict.cause}"
         )
         hint = "" if spec.check_report else f", or set check_report in {FILE_NAME} to compare single tests"
-        raise BadInput("check", reason, f"Nothing was changed. Make {branch} pass first{hint}. {_SKIP}")
+        remedy = f"Nothing was changed. Make {branch} pass first{hint}. {_SKIP}"
+        raise ResultRefused("check", reason, remedy, RefusalCause.NO_VERDICT)
 
     def _reach_verdict(self, check: BranchCheck, merge: _Merge, *, has_passed: bool) -> "ResultVerdict":
         # These are slow to import.
@@ -246,7 +255,8 @@ def _refusal_without_verdict(unjudged: Mapping[str, BadInput | Unavailable]) -> 
     extent = f"There is no verdict for {', '.join(unjudged)}; the merge breaks no other check"
     if isinstance(error, Unavailable):
         return Unavailable(error.service, error.reason, f"{extent}. {error.remedy}")
-    return BadInput(error.field, error.reason, f"{extent}. Nothing was changed. Correct that file. {_SKIP}")
+    remedy = f"{extent}. Nothing was changed. Correct that file. {_SKIP}"
+    return ResultRefused(error.field, error.reason, remedy, RefusalCause.NO_VERDICT)
 
 
 def _foreign_refusal(owner: str, reason: str) -> BadInput:
@@ -255,7 +265,7 @@ def _foreign_refusal(owner: str, reason: str) -> BadInput:
         f"That check belongs to {owner}, so the agents have not seen this failure. "
         'Describe it in `convoy tell GOAL "…"`, or in a new goal'
     )
-    return BadInput("check", reason, f"Nothing was changed. {advice}. {_SKIP}")
+    return ResultRefused("check", reason, f"Nothing was changed. {advice}. {_SKIP}", RefusalCause.BROKEN)
 
 
 def _own_refusal(changes: JobChanges, check: BranchCheck, reason: str) -> BadInput:
@@ -264,5 +274,5 @@ def _own_refusal(changes: JobChanges, check: BranchCheck, reason: str) -> BadInp
     job = (check.work or changes).latest
     if spec.pull_request and any(getattr(spec, name) != getattr(job.spec, name) for name in CHECK_SETTINGS):
         advice = f"Its pull request has another {FILE_NAME}. Push or pull that, and run `convoy update`"
-        return BadInput("result", reason, f"Nothing was changed. {advice}. {_SKIP}")
+        return ResultRefused("result", reason, f"Nothing was changed. {advice}. {_SKIP}", RefusalCause.BROKEN)
     return MergeRefused(changes.latest.job_id, reason, _SKIP)

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.actions.applying.apply import (
     prepare_apply,
     prepare_changes,
 )
+from codeconvoy.orchestrator.actions.applying.merge_check import ResultRefused
 from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan
 from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -27,6 +28,7 @@ from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job_facts import RefusalCause
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.picks import without_files
 from codeconvoy.workers.result.comparison import change_of
@@ -178,7 +180,7 @@ def apply_together(parts: Sequence[PendingApply], options: ApplyOptions) -> Appl
                     raise
                 commands = _commands_for(parts)
                 remedy = f"Nothing was changed. These jobs are separate, so apply them in turn: {commands}"
-                raise BadInput(error.field, error.reason, remedy) from error
+                raise ResultRefused(error.field, error.reason, remedy, RefusalCause.SEPARATE) from error
             if done[-1].conflicts:
                 break
             if check := options.check:

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.actions.applying.apply import (
 )
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
+from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusal
 from codeconvoy.orchestrator.actions.by_hand.rescue import rescue
 from codeconvoy.orchestrator.actions.by_hand.resolve import resolve
 from codeconvoy.orchestrator.actions.by_hand.vote import approve_pilot, cast_vote
@@ -36,7 +37,7 @@ from codeconvoy.orchestrator.views.results.job_result import read_job_changes
 from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
@@ -123,7 +124,12 @@ async def apply_job(visit: Visit, form: Form) -> ActionResult:
     check = ApplyCheck(partial(check_here, visit.options.settings, CommandLog()))
     options = ApplyOptions(check, leaves_conflicts=False)
     action = pending.take_out if form.has("take_out") else pending.apply
-    applied = await asyncio.to_thread(action, options)
+    try:
+        applied = await asyncio.to_thread(action, options)
+    except (BadInput, Unavailable) as error:
+        if not form.has("take_out"):
+            await after_refusal(fleet, [pending], error)
+        raise
     notes = await after_apply(fleet, job)
     message = "\n".join(f"{line}." for line in (applied.summary, *applied.notes, *notes))
     return ActionResult(message, job_url(job.job_id), is_warning=applied.outcome is ApplyOutcome.CONFLICTS)

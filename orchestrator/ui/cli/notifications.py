@@ -61,7 +61,7 @@ def notifications_of(job: JobState) -> Iterator[Notification]:
     name = f"Job {job.job_id[:SHORT_ID]}"
     if job.ended:
         message = f"{name} {view.status}" + (f": {reason_of(job)}" if job.reason else "")
-        yield Notification(job.job_id, "ended", message, tuple(view.next_commands.values()))
+        yield Notification(job.job_id, "ended", message, tuple(view.next_commands))
         return
     waiting = (state for state in job.tasks.values() if state.status in (TaskStatus.ASKING, TaskStatus.HUMAN))
     for request in filter(None, (request_of_pilot(job), *(request_of_task(job, state) for state in waiting))):

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 import typer
-from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.client.pull_watch import CiState, read_ci
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
@@ -42,8 +41,9 @@ from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.as_json import gate_json, job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.lookup import ID_LENGTH, POLL_SECONDS, SETTLE_SECONDS, find_job
-from codeconvoy.orchestrator.views.results.inbox import goals_now, read_inbox_of
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import read_job_diff
+from codeconvoy.orchestrator.views.results.job_step import read_ended_result, step_of
 from codeconvoy.orchestrator.views.results.left_work import draft_commands
 from codeconvoy.orchestrator.views.tasks.waiting import normal_wait
 from codeconvoy.orchestrator.views.titles import label_of
@@ -89,7 +89,7 @@ async def show_ci(fleet: Fleet, job: JobState, output: Output, *, is_verbose: bo
     state = await wait_for_ci(fleet, job.job_id, first, show)
     if output is Output.JSON:
         print_note(ending_line(state))
-        await follow(fleet, job.job_id, lambda _, view: print_watched_job(view))
+        await print_watched_job(fleet, await follow(fleet, job.job_id, lambda _before, _view: None))
     else:
         stdout().print(plain(ending_line(state)), soft_wrap=True)
     return state
@@ -120,7 +120,8 @@ async def show_to_end(
         def show(before: JobView | None, view: JobView) -> None:
             notifier.update(view.job, is_new=is_new)
             if output is Output.JSON:
-                print_watched_job(view)
+                if not view.job.ended:  # the last line waits for the next step
+                    print_json(watched_json(view, None))
                 return
             if live is not None:
                 live.show(view)
@@ -143,9 +144,11 @@ async def show_to_end(
         ended = await (following if live is None else live.until_detached(following))
     if ended is None:
         await _detach(job_id)
+    if output is Output.JSON:
+        await print_watched_job(fleet, ended)
     await notifier.finish()
     if output is Output.TEXT and not (has_own_summary and ended.status is JobStatus.SUCCEEDED):
-        await _print_summary(fleet, ended, live, is_new=is_new)
+        await _print_summary(fleet, ended, live)
     return ended
 
 
@@ -161,13 +164,10 @@ async def _detach(job_id: str) -> NoReturn:
     raise typer.Exit
 
 
-async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None", *, is_new: bool) -> None:
+async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None") -> None:
     console = stdout()
     view = await terminal_control().read_through_outage(lambda: read_job_view(fleet, job))
-    inbox = None
-    if live is not None or not is_new:  # nothing of a new job can be on the user's branch yet
-        with suppress(ConvoyError, RedisError):  # the job's own summary is still right
-            inbox = await read_inbox_of(fleet, job, Path.cwd())
+    inbox = await read_ended_result(fleet, job, Path.cwd())
     if live is not None:
         for line in printable(
             brief_summary(replace(view, timeline=live.timeline), inbox, now_ms(), console), console
@@ -176,7 +176,7 @@ async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None", *
         return
     console.print()
     drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, job)]
-    for name, value in summary(view, now_ms(), drafts, goals_now(view, inbox)):
+    for name, value in summary(view, now_ms(), drafts, inbox):
         console.print(f"{name:<{NAME_WIDTH}}{wrapped(value, console, NAME_WIDTH)}", soft_wrap=True)
 
 
@@ -204,8 +204,16 @@ async def _show_pilot(fleet: Fleet, job: JobState, live: "LiveView | None") -> N
         live.open_text("The pilot's diff", diff)
 
 
-def print_watched_job(view: JobView) -> None:
-    print_json(job_json(view, now_ms()) | {"gate": gate_json(view.observed.gate)})
+async def print_watched_job(fleet: Fleet, job: JobState) -> None:
+    view = await terminal_control().read_through_outage(lambda: read_job_view(fleet, job))
+    inbox = await read_ended_result(fleet, job, Path.cwd())
+    with ignoring_full_disk():
+        print_json(watched_json(view, inbox))
+
+
+def watched_json(view: JobView, inbox: BranchInbox | None) -> dict[str, object]:
+    step = step_of(view, inbox) if view.job.ended else None
+    return job_json(view, now_ms()) | {"gate": gate_json(view.observed.gate), "next_step": step}
 
 
 def _event_lines(

@@ -1,6 +1,7 @@
 """The client of an agent that acts for its user. It applies the rules of `actions/delegation.py`."""
 
 import asyncio
+import dataclasses
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
@@ -16,7 +17,7 @@ from codeconvoy.orchestrator.actions.delegation import (
 )
 from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
 from codeconvoy.orchestrator.client import AsyncClient, JobReport
-from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer
+from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer, is_idle
 from codeconvoy.orchestrator.client.launches import Launch, Launches
 from codeconvoy.orchestrator.client.options import make_job
 from codeconvoy.orchestrator.client.steering import Steering
@@ -119,7 +120,10 @@ class Delegate(AsyncClient):
         if not self._control.may_have_jobs:
             return None
         async with self._control.visit() as visit:
-            return await read_inbox(visit.fleet, self._directory)
+            inbox = await read_inbox(visit.fleet, self._directory)
+            if inbox and any(is_idle(view.job, visit.grant) for view in inbox.open_views):
+                return dataclasses.replace(inbox, has_workers=False)
+            return inbox
 
     async def result_of(self, report: JobReport) -> BranchInbox | None:
         """Return the result that a job is part of, if it has ended."""

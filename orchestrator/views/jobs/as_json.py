@@ -78,7 +78,7 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "red_branch": job.published.red_branch if job.published else "",
         "pull_request": view.pull_request,
         "pull_status": view.pull_status,
-        "commands": list(view.next_commands.values()),
+        "commands": view.next_commands,
         "left_in_queue": [state.task.task_id for state in view.left_in_queue],
         "weakened": [
             {

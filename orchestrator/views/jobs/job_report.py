@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
+from codeconvoy.orchestrator.views.results.next_step import NextStep
 from codeconvoy.orchestrator.views.titles import describe_overlap, job_title, short_goal, subject_of
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import describe_findings
@@ -81,6 +82,8 @@ class JobReport:
     """What its pull request waits for. If CI is the last check, `status` does not include CI's verdict."""
     dropped_output: tuple[str, ...] = ()
     """The ignored paths whose new or changed files were not kept. Most are caches and build output."""
+    next_step: NextStep | None = None
+    """The job's next step, and after its end that of its whole result. None in the list of `jobs`."""
 
     @property
     def has_succeeded(self) -> bool:
@@ -124,7 +127,7 @@ class JobEvent:
         )
 
 
-def report_of(view: JobView, now: int) -> JobReport:
+def report_of(view: JobView, now: int, next_step: NextStep | None = None) -> JobReport:
     """Return the report of a job. `now` is in milliseconds since the epoch."""
     job = view.job
     undo_status = view.undone.status if view.undone else ""
@@ -150,6 +153,7 @@ def report_of(view: JobView, now: int) -> JobReport:
         undone=undo_status,
         ceiling=job.closing.ceiling,
         pull_status=view.pull_status,
+        next_step=next_step,
     )
 
 

@@ -16,7 +16,8 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import (
     read_job_pulls,
     status_of,
 )
-from codeconvoy.orchestrator.views.results.left_work import job_commands
+from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
+from codeconvoy.orchestrator.views.results.next_step import ResultFacts, continuing_commands
 from codeconvoy.orchestrator.views.results.undone import UNDONE, UndoneFiles, shown_status, undone_files
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.timeline import TaskHistory, Timeline
@@ -283,9 +284,13 @@ class JobView:
         ]
 
     @property
-    def next_commands(self) -> dict[str, str]:
-        """The commands that continue or publish the work of a job that has ended, by a label."""
-        return dict(job_commands(self.job))
+    def left_work(self) -> ResultFacts:
+        return facts_of_ended(self.job)
+
+    @property
+    def next_commands(self) -> list[str]:
+        """The commands that continue or publish the work of this job, if it has ended."""
+        return continuing_commands(self.left_work)
 
 
 async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None = None) -> JobView:

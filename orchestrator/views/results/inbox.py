@@ -1,10 +1,9 @@
-"""The one result of each branch and owner: its goals, and the command that comes next.
+"""The one result of each branch and owner: its goals, and the step that comes next.
 
 `convoy status`, `jobs`, `diff`, the review, the board and MCP all show this view.
 """
 
 import asyncio
-import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -24,11 +23,12 @@ from codeconvoy.orchestrator.views.jobs.goals import (
     uncarried_goals,
 )
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view
-from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.owners import result_owners
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, read_job_pulls
-from codeconvoy.orchestrator.views.results.left_work import before_retry, has_work_left
+from codeconvoy.orchestrator.views.results.left_work import has_work_left
+from codeconvoy.orchestrator.views.results.next_step import NextStep, decide_step
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal, follow_goals
+from codeconvoy.orchestrator.views.results.situation import facts_of
 from codeconvoy.orchestrator.views.results.undone import UNDONE, undone_files
 from codeconvoy.orchestrator.views.results.user_branch import (
     UserBranch,
@@ -38,9 +38,8 @@ from codeconvoy.orchestrator.views.results.user_branch import (
 )
 from codeconvoy.orchestrator.views.titles import first_line, reason_of
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.job_facts import ApplyRefused, RefusalCause
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.result.carrying import carried_files
 from codeconvoy.workers.result.edited_copies import describe_presumed
@@ -76,6 +75,8 @@ class BranchInbox:
     other_worktree: Path | None = None
     """The worktree that has the branch checked out, if the user is in another one of the repository."""
     is_branch_gone: bool = False
+    head: str | None = None
+    """The commit that the branch is on, if its repository is on this machine."""
 
     @property
     def is_idle(self) -> bool:
@@ -118,7 +119,7 @@ class BranchInbox:
 
     @property
     def is_pending(self) -> bool:
-        return bool(self.next_command or self.to_apply or self.open_pulls)
+        return bool(self.next_step.command or self.to_apply or self.open_pulls)
 
     def goals_of_job(self, job_id: str) -> list[GoalView]:
         """Return the goals of one job as they are now, after later jobs and on the user's branch."""
@@ -207,85 +208,41 @@ class BranchInbox:
         return f"Job {job.job_id[:SHORT_ID]} {job.status.replace('_', ' ')}: {first_line(reason_of(job, ''))}"
 
     @cached_property
-    def next_command(self) -> str:
-        """The one command that takes the result a step further; empty if nothing is left to do."""
-        if command := self._request_command():
-            return command
-        if self.open_views:
-            latest = self.open_views[-1].job
-            if latest.waits_for_group and (group := latest.membership.group):
-                return f"convoy status {group.name}"
-            return f"convoy {'retry' if self.is_idle else 'watch'} {latest.job_id[:SHORT_ID]}"
-        if (job := self._job_to_continue) is not None:
-            return self._continue(job)
-        return self._apply_command()
+    def next_step(self) -> NextStep:
+        return decide_step(facts_of(self))
+
+    @cached_property
+    def refusal(self) -> ApplyRefused | None:
+        """The refusal of `convoy apply`, unless a job, a change or a commit of the user has come since."""
+        refusal = self.job.apply_refusal
+        if refusal is None or refusal.head != self.head:
+            return None
+        ledger = self.workspaces.get(refusal.workspace)
+        if ledger is None or ledger.view.changes != refusal.change or not ledger.pending:
+            return None
+        return refusal
 
     @property
-    def before_next(self) -> str:
-        """What the user must do before `next_command` can help; empty if nothing."""
-        if self.open_views or self._request_command() or (job := self._job_to_continue) is None:
+    def refused_goals(self) -> list[InboxGoal]:
+        return [goal for goal in self.to_apply if self.refusal and goal.workspace == self.refusal.workspace]
+
+    @cached_property
+    def _workspace_to_repair(self) -> str:
+        """The refused workspace, if an update can repair it, and none has just tried that in vain."""
+        if self.refusal is None or self.refusal.cause is not RefusalCause.OUTDATED:
             return ""
-        return before_retry(job)
-
-    @property
-    def _job_to_continue(self) -> JobState | None:
-        stopped = [goal for goal in self.goals if goal.state is ResultState.STOPPED]
-        has_stopped = bool(self.problem) or any(goal.job is self.job for goal in stopped)
-        if has_stopped and self.job.refusal is None:  # a refused job has left nothing to continue
-            return self.job
-        # A goal that has stopped in an earlier job does not hold back the work that came after it.
-        if stopped and not self._apply_command():
-            return stopped[-1].job
-        return None
-
-    def _continue(self, job: JobState) -> str:
-        """Return the command that continues an ended job. If it has finished, only its branch lacks work."""
-        short = job.job_id[:SHORT_ID]
-        has_unstarted = any(goal.job is job and not goal.goal_id for goal in self.goals)
-        if lacking_goals(job) and not has_unstarted:  # an update would not start them
-            if self.is_current:
-                return "convoy update"
-            return f"convoy update {short}"
-        return next(iter(JobView(job).next_commands.values()), f"convoy publish {short}")
-
-    def _request_command(self) -> str:
-        for goal in self.goals:
-            for task in goal.view.authors if goal.state is ResultState.NEEDS_YOU else ():
-                if task.state.open_question:
-                    return f'convoy answer {task.state.task.goal_id[:SHORT_ID]} "…"'
-                if awaits_resolution(task.state):
-                    return f"convoy conflicts show {task.state.task.goal_id[:SHORT_ID]}"
-        for view in self.open_views:
-            if view.decisions:
-                return f"convoy task show {view.decisions[0].task_id[:SHORT_ID]} --diff"
-            if view.job.campaign.pilot is Pilot.WAITING:
-                return f"convoy approve {view.job.job_id[:SHORT_ID]}"
-        return ""
-
-    def _apply_command(self) -> str:
-        if not self.to_apply:
+        earlier = {
+            (refusal.head, refusal.workspace)
+            for view in self.views[:-1]
+            if (refusal := view.job.apply_refusal)
+        }
+        if self.job.purpose.is_update and (self.head, self.refusal.workspace) in earlier:
             return ""
-        short = self.result_job.job_id[:SHORT_ID]
-        if self.to_update:
-            if self.is_current:
-                return "convoy update"
-            return f"convoy update {self.job_to_update.job_id[:SHORT_ID]}"
-        if self.pull_request is not None:  # it is merged on its forge
-            return ""
-        if not self.is_local:
-            return f"convoy diff {short}"
-        if self.other_worktree is not None:
-            return f"cd {shlex.quote(str(self.other_worktree))}"
-        if self.needs_switch:
-            return f"git switch {shlex.quote(self.branch)}"
-        by_hand = " --no-check" if any(goal.has_conflict for goal in self.to_apply) else ""
-        if self.is_current:
-            return f"convoy apply{by_hand}"
-        return f"convoy apply {short}{by_hand}"
+        return self.refusal.workspace
 
     @cached_property
     def to_update(self) -> Sequence[InboxGoal]:
-        """The goals that can't be applied before an update: they conflict, or are still to be carried."""
+        """The goals that need an update: they conflict, fail the check, or are still to be carried."""
         return [goal for goal in self.to_apply if self._needs_update(goal)]
 
     @property
@@ -298,6 +255,8 @@ class BranchInbox:
         base = self.workspaces[goal.workspace].view.base if goal.workspace in self.workspaces else None
         if base is None or goal.is_to_take_out or base.ref == base.commit:  # a commit never moves
             return False
+        if goal.workspace == self._workspace_to_repair:
+            return True
         return goal.has_conflict or self.newest_workspace(goal.workspace) != goal.workspace
 
     def newest_workspace(self, name: str) -> str:
@@ -349,8 +308,9 @@ def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
         "goals": [goal_json(goal.view) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
         "pull_requests": inbox.pulls,
         "problem": inbox.problem,
-        "next": inbox.next_command,
-        "before_next": inbox.before_next,
+        "next": inbox.next_step.command,
+        "before_next": inbox.next_step.before,
+        "next_step": inbox.next_step,
     }
 
 
@@ -448,6 +408,7 @@ def _assemble(
         workspaces=workspaces,
         needs_switch=not is_checked_out and repository.has_branch(branch.name),
         other_worktree=worktree if is_elsewhere else None,
+        head=repository.head_of(branch),
         is_branch_gone=repository.has_lost(branch.name),
     )
 

@@ -1,14 +1,16 @@
-"""Finds the commands that get the work which an ended job has left behind."""
+"""Finds the work that an ended job has left behind."""
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import latest_retry
+from codeconvoy.orchestrator.views.results.next_step import ResultFacts
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.branch.carrying import has_all_goals
 from codeconvoy.schemas.job.branch.publication import last_check
@@ -61,28 +63,25 @@ def is_fruitless_follow_up(job: JobState) -> bool:
     return job.purpose.is_follow_up and job.ended and has_stopped and not job.tally.changes
 
 
-def before_retry(job: JobState) -> str:
-    """Return what the user must do so that a retry does not end in the same way; empty if nothing."""
-    if job.closing.ceiling and has_work_left(job):
-        return f"have the fleet's operator raise {job.closing.ceiling}, or a retry ends there again"
-    return ""
-
-
-def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
-    """Yield a label and a command for each way to go on with an ended job as a whole."""
+def facts_of_ended(job: JobState) -> ResultFacts:
+    """Return what a job has left; nothing if it is open, or was refused."""
+    facts = ResultFacts(stopped_job=job.job_id[:SHORT_ID])
     if not job.ended or job.spec is None or job.refusal is not None:
-        return
-    short = job.job_id[:SHORT_ID]
-    if (author := _author_to_repair(job)) is not None:
-        yield "repair", f'convoy tell {author.task.goal_id[:SHORT_ID]} "Make the check pass"'
-    if has_work_left(job):
-        needs_budget = job.status is JobStatus.BUDGET_EXHAUSTED and not job.closing.ceiling
-        budget = " --budget DOLLARS" if needs_budget else ""
-        yield "continue", f"convoy retry {short}{budget}"
+        return facts
     publishing = [state for state in job.tasks.values() if kind_of(state.task.work).result is Published]
     last = max(publishing, key=lambda state: state.number, default=None)
     if job.tally.changes and (last is None or last.status is not TaskStatus.DONE):
-        yield "publish", f"convoy publish {short}"
+        facts = replace(facts, is_unpublished=True)
+    if not has_work_left(job):
+        return facts
+    author = _author_to_repair(job)
+    return replace(
+        facts,
+        has_work_left=True,
+        lacks_budget=job.status is JobStatus.BUDGET_EXHAUSTED and not job.closing.ceiling,
+        ceiling=job.closing.ceiling,
+        goal_to_repair=author.task.goal_id[:SHORT_ID] if author else "",
+    )
 
 
 def _author_to_repair(job: JobState) -> TaskState | None:

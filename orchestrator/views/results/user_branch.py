@@ -100,6 +100,10 @@ class UserRepository:
         names = ("HEAD", *(f"refs/heads/{name}" for name in self._repo.branches.local))
         return (self.current_branch().name, *(f"{name} {self._commit(name)}" for name in names))
 
+    def head_of(self, branch: UserBranch) -> str | None:
+        """Return the tip of a branch, or `HEAD` if that branch is gone."""
+        return self._commit(f"refs/heads/{branch.name}") or self._commit("HEAD")
+
     def observe(self, branch: UserBranch, workspaces: Sequence[WorkspaceView]) -> list[GitObservation]:
         """Compare the results of successive workspaces with a branch, or with `HEAD` if that branch is gone.
 
@@ -107,7 +111,7 @@ class UserRepository:
         of what the branch had received by then.
         """
         repo = self._repo
-        head = self._commit(f"refs/heads/{branch.name}") or self._commit("HEAD")
+        head = self.head_of(branch)
         if repo is None or head is None:
             return [GitObservation() for _ in workspaces]
         reflogs = Reflogs(repo)

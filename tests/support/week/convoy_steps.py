@@ -13,6 +13,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from tests.support.week.front_ends import agreed_command
 from tests.support.week.model import (
     Goal,
     Request,
@@ -26,6 +27,10 @@ from tests.support.week.model import (
 from tests.support.worlds.goal_jobs import goal_ids
 
 VERBS = ("call", "sign", "add")
+APPLY = "convoy apply"
+UPDATE = "convoy update"
+PATHS = ([APPLY], [UPDATE], [UPDATE, APPLY], [APPLY, UPDATE], [APPLY, UPDATE, APPLY])
+"""The commands that may be advised in a row, if every job has succeeded."""
 
 
 class ConvoyUser:
@@ -54,18 +59,19 @@ class ConvoyUser:
         return inbox
 
     def follow_advice(self, *, to_the_end):
-        """Run what `status` and refusals advise: all of it, or what comes before `apply`."""
+        """Run what the front ends advise: all of it, or what comes before `apply`.
+
+        Each command has to change the advice. Only `apply` may return, after the update for its refusal.
+        """
         followed = []
-        while (inbox := self.status()) and (command := inbox.next_command):
-            if command == "convoy apply" and not to_the_end:
+        while (inbox := self.status()) and (command := agreed_command(self.jobs, inbox)):
+            if command == APPLY and not to_the_end:
                 assert self.result.pending, "apply is advised, and nothing is pending"
                 return
             print("  advised:", command)
-            assert command not in followed, f"{followed} leads back to {command}"
             followed.append(command)
-            commands = {"convoy apply": self._apply_as_advised, "convoy update": self.update}
-            assert command in commands, f"{command} is advised, although every job has succeeded"
-            commands[command]()
+            assert followed in PATHS, f"the advice makes no progress: {followed}"
+            {APPLY: self._apply_as_advised, UPDATE: self.update}[command]()
         assert not self.result.pending, "goals are pending, and nothing is advised"
 
     # Jobs
@@ -82,7 +88,7 @@ class ConvoyUser:
         if (first := start()) is None:
             return None
         job = first
-        is_new_work = not job.spec.retry.is_update
+        is_new_work = not job.purpose.is_update
         if job.status is JobStatus.FAILED and is_new_work and failing_tests(self.user.files()):
             job = self._mend_and_retry(job)
         assert not self.agent.faults, self.agent.faults
@@ -97,7 +103,10 @@ class ConvoyUser:
         print("    mend and retry:", job.reason)
         self.user.mend_tests()
         jobs = self.jobs
-        assert jobs.wait(read_inbox(jobs.fleet, jobs.repo)).next_command == f"convoy retry {job.job_id[:8]}"
+        assert (
+            agreed_command(jobs, jobs.wait(read_inbox(jobs.fleet, jobs.repo)))
+            == f"convoy retry {job.job_id[:8]}"
+        )
         return jobs.finish(jobs.wait(plan_retry(jobs.fleet, job)))
 
     def run(self, verbs=VERBS, most=3):
@@ -167,8 +176,6 @@ class ConvoyUser:
             self._apply_beside_own_work()
         except MergeRefused as refusal:
             print("    refused:", refusal.reason)
-            self.update(self.jobs.wait(self.jobs.fleet.jobs().job(refusal.job_id)))
-            self._apply_beside_own_work()
 
     def _apply_beside_own_work(self):
         try:

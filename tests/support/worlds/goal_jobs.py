@@ -9,6 +9,7 @@ from typing import Any
 
 from codeconvoy.orchestrator.actions.applying.apply import Applied, ApplyOptions
 from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
+from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusal
 from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_wanted
 from codeconvoy.orchestrator.actions.continuing.tell import tell
 from codeconvoy.orchestrator.actions.continuing.update import update
@@ -16,6 +17,7 @@ from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.actions.submit import write_submission
 from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
@@ -146,7 +148,11 @@ class GoalJobs:
 
     def apply(self, wanted: str | None = None, *, squash: bool = False, **options: Any) -> Applied:
         parts = self.wait(prepare_wanted(self.fleet, wanted, self.repo, squash=squash))
-        applied = apply_together(parts, ApplyOptions(**options))
+        try:
+            applied = apply_together(parts, ApplyOptions(**options))
+        except (BadInput, Unavailable) as error:
+            self.wait(after_refusal(self.fleet, parts, error))
+            raise
         self.wait(record_applied(self.fleet, parts[-1].changes.latest))
         return applied
 

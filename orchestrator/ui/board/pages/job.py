@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
 from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_job_pulls, status_with_ci
 from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
+from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.timeline import MarkKind
 from codeconvoy.orchestrator.views.titles import job_title
@@ -71,6 +72,7 @@ async def show(visit: Visit) -> PageView:
         "continued_by": continued.get(job.job_id),
         "view": view,
         "goals": goals,
+        "step": step_of(view, job_results) if job.ended else None,
         "used": used_share(job.ledger.spent, job.spec.budget),
         "gate": gate,
         "axis": axis,

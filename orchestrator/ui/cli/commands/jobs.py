@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.jobs.as_json import goal_json, job_json
 from codeconvoy.orchestrator.views.jobs.cost import cents
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, progress
-from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -198,7 +198,7 @@ def cancel_job(
             return cancelled, had_upkeep
         if cancelled.ended or no_wait:
             if output is Output.JSON:
-                print_watched_job(await read_job_view(fleet, cancelled))
+                await print_watched_job(fleet, cancelled)
             return cancelled, had_upkeep
         return await show_to_end(fleet, cancelled.job_id, output, is_verbose=is_verbose), had_upkeep
 

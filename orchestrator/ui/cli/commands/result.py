@@ -2,7 +2,9 @@
 
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -17,6 +19,7 @@ from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.applying.merge_check import MergeRefused
 from codeconvoy.orchestrator.actions.applying.plan import describe_commits
 from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
+from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusal
 from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_wanted
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
@@ -38,6 +41,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.group_names import find_group
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
+from codeconvoy.schemas.errors import BadInput, Unavailable
 
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.group_results import TargetDiff
@@ -167,7 +171,7 @@ def apply_job(
     try:
         with stored_fleet():  # the merge is recorded afterwards
             parts = with_fleet(lambda fleet: prepare_wanted(fleet, job, Path.cwd(), squash=squash))
-            applied = _ask_and_apply(parts, options) if can_ask else apply_together(parts, options)
+            applied = _ask_and_apply(parts, options) if can_ask else _apply_all(parts, options)
             notes = with_fleet(lambda fleet: after_apply(fleet, parts[-1].changes.latest))
     except MergeRefused as refused:
         if not can_ask:
@@ -176,11 +180,20 @@ def apply_job(
     report_applied(replace(applied, notes=applied.notes + notes), output)
 
 
+def _apply_all(parts: Sequence[PendingApply], options: ApplyOptions) -> Applied:
+    try:
+        return apply_together(parts, options)
+    except (BadInput, Unavailable) as error:
+        with suppress(Unavailable):  # an outage must not hide the refusal
+            with_fleet(partial(after_refusal, parts=parts, error=error))
+        raise
+
+
 def _ask_and_apply(parts: Sequence[PendingApply], options: ApplyOptions) -> Applied:
     first, *others = (part.with_foreign() if _asks_for_foreign(part) else part for part in parts)
     if not others and first.plan.other_jobs and not first.is_undone and _asks_for_job_alone(first):
         return first.apply_alone(options)
-    return apply_together([first, *others], options)
+    return _apply_all([first, *others], options)
 
 
 def _asks_for_foreign(pending: PendingApply) -> bool:

@@ -94,7 +94,7 @@ class Review(FullScreenView):
 
     @property
     def can_update(self) -> bool:
-        return any(goal.has_conflict for goal in self.goals)
+        return bool(self.inbox.to_update) or any(goal.has_conflict for goal in self.goals)
 
     @property
     def can_apply(self) -> bool:

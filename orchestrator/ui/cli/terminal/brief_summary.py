@@ -9,12 +9,13 @@ from rich.text import Text
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, named_row, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows, step_rows
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
+from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.job.state import JobState
 
@@ -22,7 +23,7 @@ MAX_LINES = 8
 _ROUTINE = frozenset(
     (
         *("job", "status", "elapsed", "spent", "branch", "problems"),  # the headline has them
-        *("reason", "answer", "next", "continue", "publish", "tasks"),  # they are shown in another way
+        *("reason", "answer", "diff", "refused", "next", "then", "tasks"),  # they are shown in another way
         *("changed", "new", "merged", "conflicts", "sent back", "reviews", "adapted", "prepare", "draft"),
     )
 )
@@ -41,7 +42,7 @@ def brief_summary(view: JobView, inbox: BranchInbox | None, now: int, console: C
     """Return the lines that stay in the scrollback. One more is left for the offer of a review."""
     width, height = console.size
     goals = goals_now(view, inbox)
-    whole = list(summary(view, now, goals=goals))
+    whole = list(summary(view, now, inbox=inbox))
     answers = [named_row(name, value) for name, value in whole if name == "answer"]
     last = [named_row(name, value) for name, value in _last_rows(view, inbox, goals)]
     last = [line for row in last for line in row.wrap(console, width)]
@@ -71,7 +72,7 @@ def _last_rows(
     view: JobView, inbox: BranchInbox | None, goals: Sequence[GoalView]
 ) -> Iterable[tuple[str, str]]:
     if inbox is None:
-        return [("next", command) for command in view.next_commands.values()][:1]
+        return step_rows(step_of(view, None))
     own = {goal.goal_id for goal in goals}
     rows = list(next_rows(inbox, own))
     others = (goal for goal in inbox.goals if goal.goal_id not in own)

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_que
 from codeconvoy.orchestrator.views.jobs.cost import spending
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.next_step import NextStep
 from codeconvoy.orchestrator.views.tasks.waiting import job_delays
 from codeconvoy.orchestrator.views.titles import quoted_titles
 
@@ -81,16 +82,22 @@ def _lost_branch_notes(inbox: BranchInbox) -> Iterator[str]:
         yield f"The branch {inbox.branch} is gone, so no job carries {titles}"
 
 
+def step_rows(step: NextStep) -> Iterator[tuple[str, str]]:
+    if step.refusal:
+        yield "refused", one_line(step.refusal)
+    if step.before:
+        yield "next", one_line(step.before)
+        yield "then", step.command
+    elif step.command:
+        yield "next", step.command
+
+
 def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Iterator[tuple[str, str]]:
     """Yield the next command, and the command that drops a stopped goal.
 
     If `among` is given, only the stopped goals with these ids count.
     """
-    if inbox.before_next:
-        yield "next", one_line(inbox.before_next)
-        yield "then", inbox.next_command
-    elif inbox.next_command:
-        yield "next", inbox.next_command
+    yield from step_rows(inbox.next_step)
     stopped = [
         goal for goal in inbox.goals if goal.view.is_unfinished and (among is None or goal.goal_id in among)
     ]
@@ -111,7 +118,7 @@ def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, now: int, wid
         repository = f"{inbox.repository.rstrip('/').rpartition('/')[2]}:" if has_many_repositories else ""
         name = fitted(one_line(repository + inbox.branch), width // 4).rstrip()
         owner = "" if inbox.is_own else inbox.owner or "no owner"
-        parts = (name, owner, inbox.progress, inbox.before_next or inbox.next_command)
+        parts = (name, owner, inbox.progress, inbox.next_step.before or inbox.next_step.command)
         yield named_row("also", " · ".join(filter(None, parts)))
         yield from (named_row("", one_line(note)) for note in _lost_branch_notes(inbox))
         yield from (named_row("", one_line(f"{pull.url} {pull.describe(now)}")) for pull in inbox.open_pulls)

@@ -1,18 +1,19 @@
 """Formats the summary of a job that has ended."""
 
-import shlex
 from collections.abc import Iterator, Sequence
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import step_rows
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
 from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.orchestrator.views.jobs.cost import cost_line
-from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of, progress
+from codeconvoy.orchestrator.views.jobs.goals import progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
+from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, reason_of, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
@@ -23,7 +24,6 @@ from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode
-from codeconvoy.workers.git.source import Remote, locate
 
 TESTS_SHOWN = 10
 TROUBLES_SHOWN = 3
@@ -41,17 +41,17 @@ _MERGED = {
 
 
 def summary(
-    view: JobView, now: int, drafts: Sequence[tuple[str, str]] = (), goals: Sequence[GoalView] = ()
+    view: JobView, now: int, drafts: Sequence[tuple[str, str]] = (), inbox: BranchInbox | None = None
 ) -> Iterator[tuple[str, str]]:
     """Yield the name and the value of each row: what is on the job's branch, and why the rest is not.
 
-    `drafts` has a goal and a command for each task that has left edits. `goals` are the job's goals as they
-    are now on the user's branch, if that is known.
+    `drafts` has a goal and a command for each task that has left edits. `inbox` is the result that the job
+    is part of, if that is known.
     """
     job = view.job
     yield "job", job.job_id
     yield "status", str(view.status)
-    yield "reason", plain(reason_of(job, progress(goals or goals_of(view))))
+    yield "reason", plain(reason_of(job, progress(goals_now(view, inbox))))
     yield from _commands(job)
     yield from _product(view)
     if (campaign := view.campaign) is not None:
@@ -73,7 +73,6 @@ def summary(
         yield "problem", short_line(str(trouble))
     if troubles:
         yield "tasks", f"`convoy tasks {job.job_id[:SHORT_ID]}` lists what is not done, and why"
-    yield from view.next_commands.items()
     if job.imported and job.imported.skipped:
         first = job.imported.skipped[0]
         files = counted(len(job.imported.skipped), "file")
@@ -85,6 +84,7 @@ def summary(
         yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
     yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
     yield from _whereabouts(view, now)
+    yield from step_rows(step_of(view, inbox))
 
 
 def _product(view: JobView) -> Iterator[tuple[str, str]]:
@@ -103,7 +103,7 @@ def _product(view: JobView) -> Iterator[tuple[str, str]]:
 
 
 def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:
-    """Yield where the work is, and last the commands that show it and take it."""
+    """Yield where the work is, and the command that shows it."""
     job = view.job
     short = view.job.job_id[:SHORT_ID]
     published = job.published if job.published is not None and job.published.commits else None
@@ -115,17 +115,8 @@ def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:
         yield "pr", plain(view.pull.link.url)
     if (pull := view.pull_status) and (pull.reported_at or pull.ci):
         yield "", plain(pull.describe(now))
-    if published is None or job.spec is None:
-        return
-    yield "next", f"convoy diff {short}"
-    if has_merged(view.pull, [job]):
-        return
-    if view.ci_note:  # `convoy apply` would not wait for CI
-        yield "", f"convoy watch {short}"
-    elif isinstance(where := locate(job.spec.repository), Remote):  # `convoy apply` needs a local one
-        yield "", f"git fetch {shlex.quote(where.url)} {shlex.quote(published.branch)}"
-    else:
-        yield "", f"convoy apply {short}"
+    if published is not None:
+        yield "diff", f"convoy diff {short}"
 
 
 def _commands(job: JobState) -> Iterator[tuple[str, str]]:

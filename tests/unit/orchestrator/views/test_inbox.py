@@ -64,7 +64,7 @@ def test_the_goals_of_several_jobs_are_one_result_until_git_has_them(jobs, way):
     jobs.run("a.txt", "1\n")
     branch, _ = jobs.run("b.txt", "2\n")
     assert states(jobs) == {"a.txt": "ready", "b.txt": "ready"}
-    assert inbox_of(jobs).next_command == "convoy apply"
+    assert inbox_of(jobs).next_step.command == "convoy apply"
     assert len(jobs.wait(read_whole_result(jobs.fleet, jobs.repo)).parts[0].changes.own) == 2
     commit(jobs.repo, {"mine.txt": b"mine\n"})
     if way == "cherry-pick":
@@ -75,7 +75,7 @@ def test_the_goals_of_several_jobs_are_one_result_until_git_has_them(jobs, way):
         git(jobs.repo, "merge", "--no-commit", "--squash" if way == "squash" else "--no-ff", branch)
         git(jobs.repo, "commit", "-m", "In my own words")
     assert states(jobs) == {"a.txt": "applied", "b.txt": "applied"}
-    assert inbox_of(jobs).next_command == ""
+    assert inbox_of(jobs).next_step.command == ""
     jobs.run("c.txt", "3\n")
     inbox = inbox_of(jobs)
     assert states(jobs) == {"c.txt": "ready"}
@@ -102,7 +102,7 @@ def test_only_the_goal_that_conflicts_with_a_commit_says_so(jobs):
     commit(jobs.repo, {"b.txt": b"mine\n"})
     inbox = inbox_of(jobs)
     assert [goal.detail for goal in inbox.goals] == ["ready, 1 file", "conflicts with main in b.txt"]
-    assert inbox.next_command == "convoy update"
+    assert inbox.next_step.command == "convoy update"
 
 
 @pytest.mark.smoke
@@ -114,13 +114,13 @@ def test_each_branch_has_its_own_result_and_a_deleted_one_is_not_advertised(jobs
     jobs.run("b.txt", "2\n")
     assert states(jobs) == {"b.txt": "ready"}
     both = jobs.wait(read_inboxes(jobs.fleet, jobs.wait(jobs.fleet.jobs().jobs()), jobs.repo))
-    assert [inbox.next_command for inbox in both] == ["convoy apply", "git switch main"]
+    assert [inbox.next_step.command for inbox in both] == ["convoy apply", "git switch main"]
     git(jobs.repo, "switch", "main")
     assert states(jobs) == {"a.txt": "ready"}
     assert jobs.wait(find_job(jobs.fleet.jobs(), None)).published.branch == branch
     git(jobs.repo, "branch", "-D", branch)
     assert states(jobs) == {}
-    assert inbox_of(jobs).next_command == ""
+    assert inbox_of(jobs).next_step.command == ""
 
 
 def test_an_undone_goal_is_shown_for_as_long_as_the_branch_has_it(jobs):
@@ -128,7 +128,7 @@ def test_an_undone_goal_is_shown_for_as_long_as_the_branch_has_it(jobs):
     git(jobs.repo, "merge", branch)
     drop(jobs, "a.txt")
     assert [goal.detail for goal in inbox_of(jobs).goals] == ["undone, but still on main"]
-    assert inbox_of(jobs).next_command == "convoy apply"
+    assert inbox_of(jobs).next_step.command == "convoy apply"
     git(jobs.repo, "merge", branch)
     assert states(jobs) == {}
 
@@ -157,15 +157,15 @@ def run_with_failures(jobs: DailyJobs, failing: set[str], workspace: str = "w") 
 def test_a_dropped_goal_is_neither_advertised_nor_retried_with_its_job(jobs):
     job = run_with_failures(jobs, {"b.txt", "c.txt"})
     assert inbox_of(jobs).progress == "1 of 3 ready"
-    assert inbox_of(jobs).next_command == "convoy retry first"
+    assert inbox_of(jobs).next_step.command == "convoy retry first"
     drop(jobs, "b.txt")
     assert states(jobs) == {"a.txt": "ready", "c.txt": "stopped"}
     job = jobs.end_of(job.job_id)
     assert [task.path for task in jobs.wait(plan_retry(jobs.fleet, job)).tasks] == ["c.txt"]
     drop(jobs, "c.txt")
     assert inbox_of(jobs).progress == "1 of 1 ready"
-    assert inbox_of(jobs).next_command == "convoy apply"
-    assert JobView(jobs.end_of(job.job_id)).next_commands == {}
+    assert inbox_of(jobs).next_step.command == "convoy apply"
+    assert JobView(jobs.end_of(job.job_id)).next_commands == []
     assert jobs.wait(read_whole_result(jobs.fleet, jobs.repo)).parts[0].changes.notes == []
     assert jobs.audit().clean
 
@@ -252,7 +252,7 @@ def test_dropping_a_stopped_follow_up_spares_the_earlier_work_of_its_goal(jobs):
     assert inbox_of(jobs).goals[0].detail.startswith("ready; follow-up failed")
     drop(jobs, "a.txt")
     assert inbox_of(jobs).progress == "3 of 3 ready"
-    assert inbox_of(jobs).next_command == "convoy apply"
+    assert inbox_of(jobs).next_step.command == "convoy apply"
     assert git(jobs.repo, "show", f"{job.published.branch}:a.txt") == "new"
 
 
@@ -264,7 +264,7 @@ def test_mcp_shows_the_same_result_and_stops_advising_an_apply(jobs):
     assert listed["data"]["result"]["count"] == "1 of 1 ready"
     git(jobs.repo, "merge", branch)
     inbox = inbox_of(jobs)
-    shown = results.job(report_of(inbox.views[0], 0), inbox=inbox)
+    shown = results.job(report_of(inbox.views[0], 0, inbox.next_step), inbox=inbox)
     assert "convoy apply" not in shown["next"]
     assert [(goal["state"], goal["now"]) for goal in shown["data"]["goals"]] == [
         ("landed, 1 file", "applied")
@@ -288,4 +288,4 @@ def test_a_refused_job_does_not_hold_back_the_result(tmp_path):
         assert jobs.run("write c", workspace="shared").refusal is not None
         inbox = jobs.wait(read_inbox(jobs.fleet, repo))
     assert inbox.problem
-    assert inbox.next_command == "convoy apply"
+    assert inbox.next_step.command == "convoy apply"

@@ -173,6 +173,7 @@ def test_a_job_is_a_success_only_once_ci_is_green(jobs):
         rows = dict(summary(unread, 0))
         assert rows["status"] == "pushed"
         assert note in rows["check"]
+        assert rows["next"] == f"convoy watch {job.job_id[:8]}"
 
 
 def test_the_goals_that_a_merged_pull_request_had_are_not_offered(jobs):
@@ -183,4 +184,5 @@ def test_the_goals_that_a_merged_pull_request_had_are_not_offered(jobs):
     inbox = inbox_after(jobs, pushed, "merged")
     assert [goal.title for goal in inbox.to_apply] == ["late.txt"]
     assert inbox.goals[0].detail == "merged in pull request #7"
-    assert ["convoy apply" in str(list(summary(view, 0))) for view in inbox.views] == [False, False, True]
+    assert {dict(summary(view, 0, inbox=inbox))["next"] for view in inbox.views} == {"convoy apply"}
+    assert inbox.result_job.job_id == late.job_id

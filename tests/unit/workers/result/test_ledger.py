@@ -53,7 +53,7 @@ def added(repo, ref="HEAD"):
 
 def shown(jobs):
     inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
-    return {goal.title: goal.state for goal in inbox.history}, inbox.next_command
+    return {goal.title: goal.state for goal in inbox.history}, inbox.next_step.command
 
 
 def diff(jobs):

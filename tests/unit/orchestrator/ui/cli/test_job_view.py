@@ -177,8 +177,8 @@ def test_the_summary_says_what_became_of_it_and_how_to_look(tmp_path: Path) -> N
     assert lines["elapsed"] == "1 min 05 s"
     assert lines["branch"] == "b, 1 commit"
     assert list(summary(JobView(world.state), 0))[-2:] == [
-        ("next", "convoy diff job"),
-        ("", "convoy apply job"),
+        ("diff", "convoy diff job"),
+        ("next", "convoy apply job"),
     ]
 
 
@@ -186,12 +186,6 @@ def test_the_summary_of_goals_leaves_out_the_reviews_of_files() -> None:
     world = JobWorld(spec(files=(), tasks=(TaskSpec(role="codex"),), pipeline=Pipeline()))
     world.imports()
     assert "reviews" not in dict(summary(JobView(world.state), world.now))
-
-
-@pytest.mark.parametrize("url", ["https://h/r.git", "git@h:me/r.git"])
-def test_the_branch_of_a_remote_repository_is_fetched_to_look_at_it(url: str) -> None:
-    lines = list(summary(JobView(finished(url).state), 0))
-    assert lines[-2:] == [("next", "convoy diff job"), ("", f"git fetch {url} b")]
 
 
 def test_the_summary_counts_what_is_on_the_branch_and_names_the_cause_of_the_rest() -> None:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.ui.cli import notifications
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier, notifications_of, run_command
-from codeconvoy.orchestrator.views.results.left_work import job_commands
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.budget import Amounts, Ceilings
 from codeconvoy.schemas.job.state import JobState, Tally, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.features import Closing
@@ -98,7 +98,7 @@ def test_a_command_that_fails_or_hangs_is_reported(clock):
 )
 def test_each_end_names_the_commands_for_its_work(status, publishing, commands):
     job = replace(job_with(publishing, PublishWork()), status=status, tally=Tally(changes=1))
-    assert [command for _, command in job_commands(job)] == commands
+    assert JobView(job).next_commands == commands
 
 
 @pytest.mark.parametrize(("ceiling", "option"), [(5, ""), (0, " --budget DOLLARS")])
@@ -108,7 +108,7 @@ def test_a_larger_budget_is_advised_only_if_it_helps(ceiling, option):
     job = replace(
         job_with(TaskStatus.DONE, PublishWork()), status=JobStatus.BUDGET_EXHAUSTED, closing=closing
     )
-    assert list(job_commands(job)) == [("continue", f"convoy retry j{option}")]
+    assert JobView(job).next_commands == [f"convoy retry j{option}"]
 
 
 def test_a_fleet_notifies_of_every_end_if_many_jobs_end_at_once(monkeypatch):

@@ -225,4 +225,4 @@ def test_an_update_reaches_the_result_of_a_branch_that_a_rename_has_replaced(rep
     commit(repo, {"a": b"mine"})
     assert texts_of(repo, jobs.update(first).published.branch)["a"] == "agent"
     inbox = jobs.wait(read_inbox(jobs.fleet, repo))
-    assert (inbox.next_command, len(inbox.to_apply)) == ("convoy apply", 2)
+    assert (inbox.next_step.command, len(inbox.to_apply)) == ("convoy apply", 2)

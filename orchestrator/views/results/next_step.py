@@ -1,0 +1,200 @@
+"""The next step of a result, as one table. Pure.
+
+The first row whose condition holds gives the step. The rows follow these rules:
+
+1. A request for a person comes first, since agents wait for it.
+2. While a job is open, the result still changes, so the user waits.
+3. Stopped work is continued before the result is applied.
+4. A result is applied only if nothing is known to prevent that.
+5. Advice makes progress: a row's command ends its condition, or the row names what the user must do first.
+
+`situation` gathers the facts. The terminal, JSON, the board, MCP and the Python client only format the step.
+"""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import NamedTuple
+
+from codeconvoy.schemas.job_facts import RefusalCause
+
+
+class StepKind(StrEnum):
+    """What takes a result further. Later versions may add kinds."""
+
+    ANSWER = "answer"
+    """An agent has asked a question."""
+    RESOLVE = "resolve"
+    """A conflict between agents waits for a person."""
+    VOTE = "vote"
+    """The reviewers disagree, and a person decides."""
+    APPROVE = "approve"
+    """A campaign waits after its pilot."""
+    WAIT = "wait"
+    """A job or CI is at work."""
+    TELL = "tell"
+    """An agent needs a message from the user."""
+    RETRY = "retry"
+    """Work has stopped, and can be continued."""
+    RAISE_BUDGET = "raise_budget"
+    """Work has stopped at its budget."""
+    PUBLISH = "publish"
+    """Finished work is missing from the result branch."""
+    UPDATE = "update"
+    """The result no longer fits the user's branch."""
+    PULL_REQUEST = "pull_request"
+    """People decide on the forge. There is no command."""
+    SWITCH = "switch"
+    """The result is for another branch or worktree."""
+    APPLY = "apply"
+    """The result waits to be merged."""
+    NOTHING = "nothing"
+    """Nothing is left to do."""
+
+
+@dataclass(frozen=True, slots=True)
+class NextStep:
+    """The one step that takes a result further."""
+
+    kind: StepKind
+    """What is to be done."""
+    command: str = ""
+    """The command that does it, if any. The user fills in `…` and `DOLLARS`."""
+    before: str = ""
+    """What a person must do before the command can help; usually empty."""
+    refusal: str = ""
+    """Why `convoy apply` has refused the result as it is now, if it has. It may quote a check's output."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ResultFacts:
+    """All that the table reads. Names and ids are words of a shell command, and empty if there is none."""
+
+    # Requests for a person
+    asking_goal: str = ""
+    blocked_goal: str = ""
+    conflicting_goal: str = ""
+    disputed_task: str = ""
+    piloted_job: str = ""
+
+    # Open work
+    open_job: str = ""
+    holding_group: str = ""
+    """The group in which the open job waits for its turn."""
+    is_idle: bool = False
+    """No fleet works on the open job."""
+
+    # Stopped work
+    stopped_job: str = ""
+    has_work_left: bool = False
+    lacks_budget: bool = False
+    ceiling: str = ""
+    """The operator's setting at whose limit the work has stopped."""
+    is_branch_red: bool = False
+    """An update has stopped since the user's branch fails the check by itself."""
+    lacks_carried_goals: bool = False
+    goal_to_repair: str = ""
+    """The last goal of a retry that has only repeated a failing check."""
+    is_unpublished: bool = False
+
+    # Finished work
+    ready_job: str = ""
+    first_ready_job: str = ""
+    refused_goal: str = ""
+    outdated_job: str = ""
+    """A job whose goals can't be applied before an update."""
+    has_conflict: bool = False
+    has_pull_request: bool = False
+    awaits_ci: bool = False
+    refused_for: RefusalCause | None = None
+    refusal: str = ""
+
+    # Where the user is
+    is_current: bool = False
+    """A command without an id means this result."""
+    is_local: bool = True
+    other_worktree: str = ""
+    other_branch: str = ""
+
+
+class _Row(NamedTuple):
+    condition: Callable[[ResultFacts], object]
+    kind: StepKind
+    command: str = ""
+    """Names facts in braces. A word that ends in `?` is left out for the current result."""
+    before: str = ""
+
+
+_OPEN_WORK = (
+    _Row(lambda it: it.asking_goal, StepKind.ANSWER, 'convoy answer {asking_goal} "…"'),
+    _Row(lambda it: it.conflicting_goal, StepKind.RESOLVE, "convoy conflicts show {conflicting_goal}"),
+    _Row(lambda it: it.disputed_task, StepKind.VOTE, "convoy task show {disputed_task} --diff"),
+    _Row(lambda it: it.piloted_job, StepKind.APPROVE, "convoy approve {piloted_job}"),
+    _Row(lambda it: it.blocked_goal, StepKind.TELL, 'convoy tell {blocked_goal} "…"'),
+    _Row(lambda it: it.holding_group, StepKind.WAIT, "convoy status {holding_group}"),
+    _Row(lambda it: it.is_idle, StepKind.RETRY, "convoy retry {open_job}"),
+    _Row(lambda it: it.open_job, StepKind.WAIT, "convoy watch {open_job}"),
+)
+_STOPPED_WORK = (
+    _Row(
+        lambda it: it.ceiling,
+        StepKind.RETRY,
+        "convoy retry {stopped_job}",
+        before="have the fleet's operator raise {ceiling}, or a retry ends there again",
+    ),
+    _Row(
+        lambda it: it.is_branch_red,
+        StepKind.UPDATE,
+        "convoy update {stopped_job}?",
+        before="make the check pass on your own branch",
+    ),
+    _Row(lambda it: it.lacks_carried_goals, StepKind.UPDATE, "convoy update {stopped_job}?"),
+    _Row(lambda it: it.goal_to_repair, StepKind.TELL, 'convoy tell {goal_to_repair} "Make the check pass"'),
+    _Row(lambda it: it.lacks_budget, StepKind.RAISE_BUDGET, "convoy retry {stopped_job} --budget DOLLARS"),
+    _Row(lambda it: it.has_work_left and not it.lacks_budget, StepKind.RETRY, "convoy retry {stopped_job}"),
+    _Row(lambda it: it.is_unpublished, StepKind.PUBLISH, "convoy publish {stopped_job}"),
+)
+_FINISHED_WORK = (
+    _Row(lambda it: not it.ready_job, StepKind.NOTHING),
+    _Row(lambda it: it.outdated_job, StepKind.UPDATE, "convoy update {outdated_job}?"),
+    _Row(lambda it: it.awaits_ci, StepKind.WAIT, "convoy watch {ready_job}"),
+    _Row(lambda it: it.has_pull_request, StepKind.PULL_REQUEST),
+    _Row(
+        lambda it: not it.is_local,
+        StepKind.APPLY,
+        "convoy apply {ready_job}",
+        before="go to a clone of the repository",
+    ),
+    _Row(lambda it: it.other_worktree, StepKind.SWITCH, "cd {other_worktree}"),
+    _Row(lambda it: it.other_branch, StepKind.SWITCH, "git switch {other_branch}"),
+    _Row(lambda it: it.has_conflict, StepKind.APPLY, "convoy apply {ready_job}? --no-check"),
+    _Row(
+        lambda it: it.refused_for is RefusalCause.SEPARATE, StepKind.APPLY, "convoy apply {first_ready_job}"
+    ),
+    _Row(
+        lambda it: it.refused_for is RefusalCause.NO_VERDICT,
+        StepKind.APPLY,
+        "convoy apply {ready_job}?",
+        before="make the check pass on your own branch, or add --no-check",
+    ),
+    _Row(lambda it: it.refused_goal, StepKind.TELL, 'convoy tell {refused_goal} "…"'),
+    _Row(lambda it: it.ready_job, StepKind.APPLY, "convoy apply {ready_job}?"),
+)
+_TABLE = (*_OPEN_WORK, *_STOPPED_WORK, *_FINISHED_WORK)
+
+
+def decide_step(facts: ResultFacts) -> NextStep:
+    return next(_steps(_TABLE, facts))
+
+
+def continuing_commands(facts: ResultFacts) -> list[str]:
+    """Return all commands that go on with stopped work, the best one first."""
+    return list(dict.fromkeys(step.command for step in _steps(_STOPPED_WORK, facts)))
+
+
+def _steps(rows: tuple[_Row, ...], facts: ResultFacts) -> Iterator[NextStep]:
+    for row in rows:
+        if row.condition(facts):
+            words = (word for word in row.command.split() if not (facts.is_current and word.endswith("?")))
+            command = " ".join(word.removesuffix("?") for word in words).format_map(vars(facts))
+            yield NextStep(row.kind, command, row.before.format_map(vars(facts)), facts.refusal)

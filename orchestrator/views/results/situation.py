@@ -1,0 +1,116 @@
+"""Gathers the facts of a result from which `next_step` decides. Pure."""
+
+import shlex
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
+from codeconvoy.orchestrator.views.results.next_step import ResultFacts
+from codeconvoy.schemas.job.branch.carrying import lacking_goals
+from codeconvoy.schemas.job.branch.publication import last_check
+from codeconvoy.schemas.job.branch.red_ref import control_of
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_updates import PullOutcome
+
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+
+
+def facts_of(inbox: "BranchInbox") -> ResultFacts:
+    facts = _with_finished_work(_with_open_work(_stopped_work(inbox), inbox), inbox)
+    return replace(
+        facts,
+        is_current=inbox.is_current,
+        is_local=inbox.is_local,
+        other_worktree=shlex.quote(str(inbox.other_worktree)) if inbox.other_worktree else "",
+        other_branch=shlex.quote(inbox.branch) if inbox.needs_switch else "",
+    )
+
+
+def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
+    goals = (goal for goal in inbox.goals if goal.state is ResultState.NEEDS_YOU)
+    authors = [task.state for goal in goals for task in goal.view.authors]
+    jobs = [view.job for view in inbox.open_views]
+    group = jobs[-1].membership.group if jobs and jobs[-1].waits_for_group else None
+    return replace(
+        facts,
+        asking_goal=_first(
+            state.task.goal_id for state in authors if state.open_question and not state.blocker
+        ),
+        blocked_goal=_first(state.task.goal_id for state in authors if state.blocker),
+        conflicting_goal=_first(state.task.goal_id for state in authors if awaits_resolution(state)),
+        disputed_task=_first(decision.task_id for view in inbox.open_views for decision in view.decisions),
+        piloted_job=_first(job.job_id for job in jobs if job.campaign.pilot is Pilot.WAITING),
+        open_job=_first(job.job_id for job in reversed(jobs)),
+        holding_group=group.name if group else "",
+        is_idle=inbox.is_idle,
+    )
+
+
+def _stopped_work(inbox: "BranchInbox") -> ResultFacts:
+    if inbox.open_views or (job := _stopped_job(inbox)) is None:
+        return ResultFacts()
+    facts = facts_of_ended(job)
+    has_unstarted = any(goal.job is job and not goal.goal_id for goal in inbox.goals)
+    return replace(
+        facts,
+        is_branch_red=_has_met_red_branch(job, inbox.head),
+        lacks_carried_goals=bool(lacking_goals(job)) and not has_unstarted,  # an update would not start them
+        is_unpublished=not facts.has_work_left,  # if the job has finished, only its branch can lack work
+    )
+
+
+def _has_met_red_branch(job: JobState, head: str | None) -> bool:
+    """Return whether an update has failed since the user's present commit fails the check by itself."""
+    if not job.purpose.is_update or job.status is not JobStatus.FAILED or control_of(job) != head:
+        return False
+    checked = last_check(job)
+    return checked is not None and checked.is_ref_red
+
+
+def _stopped_job(inbox: "BranchInbox") -> JobState | None:
+    stopped = [goal for goal in inbox.goals if goal.state is ResultState.STOPPED]
+    has_stopped = bool(inbox.problem) or any(goal.job is inbox.job for goal in stopped)
+    if has_stopped and inbox.job.refusal is None:  # a refused job has left nothing to continue
+        return inbox.job
+    # A goal that has stopped in an earlier job does not hold back the work that came after it.
+    has_later_work = inbox.to_update or (inbox.to_apply and inbox.pull_request is None)
+    if stopped and not has_later_work:
+        return stopped[-1].job
+    return None
+
+
+def _with_finished_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
+    if not inbox.to_apply:
+        return facts
+    view = next(view for view in inbox.views if view.job is inbox.result_job)
+    refusal = inbox.refusal
+    return replace(
+        facts,
+        ready_job=view.job.job_id[:SHORT_ID],
+        first_ready_job=_first(goal.jobs[-1].job_id for goal in inbox.to_apply),
+        refused_goal=_first(goal.goal_id for goal in reversed(inbox.refused_goals)),
+        outdated_job=_first(goal.jobs[-1].job_id for goal in inbox.to_update),
+        has_conflict=any(goal.has_conflict for goal in inbox.to_apply),
+        has_pull_request=inbox.pull_request is not None,
+        awaits_ci=_awaits_ci(view),
+        refused_for=refusal.cause if refusal else None,
+        refusal=refusal.reason if refusal else "",
+    )
+
+
+def _awaits_ci(view: JobView) -> bool:
+    if view.pull_status is None:
+        return bool(view.ci_note)
+    return view.pull_status.ci is PullOutcome.WAITING_FOR_CI
+
+
+def _first(ids: Iterable[str]) -> str:
+    return next(iter(ids), "")[:SHORT_ID]

@@ -1,0 +1,121 @@
+"""One table gives the next step, and its advice moves on after a refusal."""
+
+from functools import partial
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
+from codeconvoy.orchestrator.views.results.next_step import ResultFacts, decide_step
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from tests.support.fakes.host_sandbox import run_checks_on_host
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.week.front_ends import agreed_command
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
+
+CHECK = '[ ! -e red ] && for f in *.call; do [ ! -e "$f" ] || cmp "$f" api || exit 1; done'
+RENAMED = {"api": b"sum\n"}
+
+
+@pytest.mark.parametrize(
+    ("facts", "kind", "command"),
+    [
+        ({}, "nothing", ""),
+        ({"asking_goal": "g", "open_job": "j"}, "answer", 'convoy answer g "…"'),
+        ({"blocked_goal": "g", "has_work_left": True}, "tell", 'convoy tell g "…"'),
+        ({"open_job": "j", "ready_job": "r"}, "wait", "convoy watch j"),
+        ({"open_job": "j", "is_idle": True}, "retry", "convoy retry j"),
+        ({"stopped_job": "j", "has_work_left": True, "ready_job": "r"}, "retry", "convoy retry j"),
+        ({"ready_job": "r", "outdated_job": "j"}, "update", "convoy update j"),
+        ({"ready_job": "r", "has_conflict": True, "is_current": True}, "apply", "convoy apply --no-check"),
+        ({"ready_job": "r", "has_pull_request": True}, "pull_request", ""),
+        ({"ready_job": "r", "has_pull_request": True, "awaits_ci": True}, "wait", "convoy watch r"),
+        ({"ready_job": "r", "other_worktree": "'/a?  {b}'"}, "switch", "cd '/a?  {b}'"),
+    ],
+)
+def test_the_first_row_that_holds_gives_the_step(facts, kind, command):
+    step = decide_step(ResultFacts(**facts))
+    assert (step.kind, step.command, step.before) == (kind, command, "")
+
+
+def test_the_result_of_a_remote_repository_is_applied_in_a_clone():
+    step = decide_step(ResultFacts(ready_job="r", is_local=False))
+    assert (step.before, step.command) == ("go to a clone of the repository", "convoy apply r")
+
+
+@pytest.fixture
+def jobs(tmp_path, monkeypatch):
+    run_checks_on_host(monkeypatch)
+    repo = repository(tmp_path / "shop", {"api": b"total\n"})
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    with goal_jobs(repo, lambda task, _, files: {f"{task.goal}.call": files["api"]}, CHECK) as running:
+        yield running
+
+
+def step(jobs):
+    inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+    assert agreed_command(jobs, inbox) == inbox.next_step.command
+    return inbox.next_step
+
+
+def check_with(jobs, spec, root, commit):
+    return check_here(Settings(cache=jobs.fleet.cache), CommandLog(), spec, root, commit)
+
+
+def after_refusal(jobs, wanted=None, run=check_with):
+    with pytest.raises(BadInput):
+        jobs.apply(wanted, check=ApplyCheck(partial(run, jobs)), leaves_conflicts=False)
+    return step(jobs)
+
+
+@pytest.mark.extended
+def test_a_refusal_holds_until_the_branch_or_the_result_changes(jobs):
+    job = jobs.run("a")
+    commit(jobs.repo, RENAMED)
+    assert step(jobs).command == "convoy apply"
+    refused = after_refusal(jobs)
+    assert refused.command == "convoy update"
+    assert "would make main fail the check" in refused.refusal
+    commit(jobs.repo, {"mine": b"mine\n"})
+    assert step(jobs).command == "convoy apply"
+    assert after_refusal(jobs).command == "convoy update"
+    jobs.update(job)
+    assert (step(jobs).command, step(jobs).refusal) == ("convoy apply", "")
+    assert jobs.audit().clean
+
+
+@pytest.mark.extended
+def test_an_update_that_has_not_helped_is_not_advised_again(jobs, monkeypatch):
+    def fails_only_here(jobs, spec, root, commit):
+        return check_with(jobs, replace(spec, check="[ ! -e a.call ]"), root, commit)
+
+    monkeypatch.setattr("codeconvoy.orchestrator.actions.applying.merge_check.passed_commits", lambda *_: ())
+    job = jobs.run("a")
+    assert after_refusal(jobs, run=fails_only_here).command == "convoy update"
+    assert jobs.update(job) is not None
+    assert after_refusal(jobs, run=fails_only_here).command == f'convoy tell {goal_ids(job)["a"][:8]} "…"'
+
+
+@pytest.mark.extended
+def test_the_user_has_to_mend_a_branch_that_fails_by_itself(jobs):
+    job = jobs.run("a")
+    commit(jobs.repo, {"red": b""})
+    assert "on your own branch" in after_refusal(jobs).before
+    assert jobs.update(job).status == "failed"
+    assert "on your own branch" in step(jobs).before
+    commit(jobs.repo, {"red": None})
+    assert step(jobs).before == ""
+
+
+@pytest.mark.extended
+def test_separate_jobs_are_tried_in_turn_and_then_told(jobs):
+    git(jobs.repo, "switch", "--detach")
+    first = jobs.run("a")
+    commit(jobs.repo, RENAMED)
+    jobs.run("b")
+    assert after_refusal(jobs).command == f"convoy apply {first.job_id[:8]}"
+    assert after_refusal(jobs, first.job_id).command == f'convoy tell {goal_ids(first)["a"][:8]} "…"'

@@ -1,5 +1,6 @@
 """How each coding agent is run: its command line, its environment, and its events."""
 
+import base64
 import json
 import shlex
 import tomllib
@@ -7,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from importlib.resources import files
 from pathlib import Path
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import msgspec
 
@@ -114,6 +115,10 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """A role has given arguments or a program of its own, so `--help` may not list the preset's options."""
     calls_model: bool = True
     """False for a program without a preset. It may be a script that searches its message for words."""
+    picture: tuple[str, ...] = ()
+    """The arguments that add the picture in the file {path} to the first message."""
+    opens_files: bool = True
+    """Whether the program can open a file outside the repository."""
 
     @property
     def listens(self) -> bool:
@@ -121,8 +126,22 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
         return bool(self.stdin_line)
 
     @property
+    def shows_pictures(self) -> bool:
+        """Whether a message to the program can hold pictures."""
+        return self.listens or bool(self.picture)
+
+    @property
     def needs_model(self) -> bool:
         return any("{model}" in text for text in (*self.argv, *self.environment.values()))
+
+
+class Picture(NamedTuple):
+    """A picture in a message."""
+
+    path: str
+    """The path in the sandbox."""
+    media_type: str
+    content: bytes
 
 
 class PresetValues(msgspec.Struct, frozen=True, kw_only=True):
@@ -148,7 +167,9 @@ class Start(msgspec.Struct, frozen=True, kw_only=True):
     """The first input of the program."""
 
 
-def start_of(preset: Preset, places: PresetValues, instructions: Sequence[str] = ()) -> Start:
+def start_of(
+    preset: Preset, places: PresetValues, instructions: Sequence[str] = (), pictures: Sequence[Picture] = ()
+) -> Start:
     """Fill in a preset. `instructions` are the arguments that pass the standing instructions."""
     values = {name: getattr(places, name) for name in places.__struct_fields__}
     groups = {
@@ -156,6 +177,9 @@ def start_of(preset: Preset, places: PresetValues, instructions: Sequence[str] =
         "{choose}": preset.choose if places.model else (),
         "{connect}": preset.connect if places.url else (),
         "{offline}": preset.offline,
+        "{pictures}": tuple(
+            word.replace("{path}", shown.path) for shown in pictures for word in preset.picture
+        ),
     }
     environment = {
         name: value
@@ -167,7 +191,7 @@ def start_of(preset: Preset, places: PresetValues, instructions: Sequence[str] =
         words = (_filled(word, values) for word in groups.get(argument, (argument,)))
         arguments += instructions if argument == "{instructions}" else words
     in_argv = any("{message}" in argument for argument in preset.argv)
-    stdin = b"" if in_argv else encode_message(preset, places.message)
+    stdin = b"" if in_argv else encode_message(preset, places.message, pictures)
     return Start(
         argv=(preset.program, *arguments),
         environment={name: _filled(value, values) for name, value in environment.items()},
@@ -176,10 +200,18 @@ def start_of(preset: Preset, places: PresetValues, instructions: Sequence[str] =
     )
 
 
-def encode_message(preset: Preset, message: str) -> bytes:
+def encode_message(preset: Preset, message: str, pictures: Sequence[Picture] = ()) -> bytes:
     if not preset.stdin_line:
         return message.encode()
-    return preset.stdin_line.replace("{message}", json.dumps(message)).encode() + b"\n"
+    content: object = message
+    if pictures:  # the text comes last, since only there it can be a slash command
+        content = [*map(_image_block, pictures), {"type": "text", "text": message}]
+    return preset.stdin_line.replace("{message}", json.dumps(content)).encode() + b"\n"
+
+
+def _image_block(picture: Picture) -> dict[str, object]:
+    data = base64.b64encode(picture.content).decode()
+    return {"type": "image", "source": {"type": "base64", "media_type": picture.media_type, "data": data}}
 
 
 def _filled(text: str, values: Mapping[str, str]) -> str:

@@ -32,6 +32,7 @@ from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.briefing import briefing_of, read_jobs
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.coding.turns.attached_files import AttachedFiles
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.launch import agent_limits, connect_agent, make_socket_path
 from codeconvoy.workers.coding.turns.refused_requests import Refusals
@@ -157,7 +158,7 @@ class AgentRuns:
                 instructions=tools.instructions,
                 briefing=await self._briefing(tree, sandbox),
                 is_repeated=begun.is_again,
-                inbox=self._inbox(),
+                inbox=await self._inbox(sandbox),
                 record=await self._start_transcript(stack),
                 refusals=Refusals(network.forwarding.failures),
                 web_contacts=lambda: network.forwarding.contacts,
@@ -231,12 +232,14 @@ class AgentRuns:
             raise AgentError(f"{program.preset.title} needs a model. {remedy}")
         return program
 
-    def _inbox(self) -> Inbox:
+    async def _inbox(self, sandbox: Sandbox) -> Inbox:
         jobs = self.tools.jobs
         task = self.task
+        files = AttachedFiles(self.tools.records, sandbox, self.warnings.append)
+        await files.install(task.all_attachments)
         if jobs is None or not kind_of(task.work).takes_messages:
-            return Inbox()
-        return Inbox(task.messages, partial(jobs.messages, task.job_id, task.task_id))
+            return Inbox(files=files)
+        return Inbox(task.messages, partial(jobs.messages, task.job_id, task.task_id), files=files)
 
     async def _start_transcript(self, stack: AsyncExitStack) -> Callable[[EntryKind, str], None]:
         """Return the function that adds a text to the transcript, which is stored until `stack` closes."""

@@ -212,6 +212,10 @@ class AgentRun:
             self.inbox.taken = 0
             if not message.startswith(description):
                 message = f"{description}\n\n{messages.CONTINUED}\n\n{message}"
+        if not (can_resume and self.has_started):
+            # A resumed conversation has the pictures, but its job may have got further files.
+            attached = self.inbox.attach(self.task.attachments, shows_pictures=not can_resume)
+            message = paragraphs(message, attached)
         message = paragraphs(message, self.refusals.take(), self.inbox.take(is_resumed=can_resume))
         instructions = paragraphs(self.instructions, self.rules)
         goal = self.task.goal
@@ -248,6 +252,7 @@ class AgentRun:
                 message=message.replace("\0", ""),  # a check may print it, and no argument can hold it
             ),
             install_instructions(program.preset, instructions, self.sandbox, self.task.directory),
+            self.inbox.take_pictures(),
         )
         session = await start_agent(
             program, self.sandbox, start, self.variables, self.checkout.tree.shared, self.task.directory

@@ -4,8 +4,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.workers.coding.programs.presets import Picture
+from codeconvoy.workers.coding.turns.attached_files import AttachedFiles
+from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.coding.wording.messages import user_messages
 
 
@@ -20,6 +24,8 @@ class Inbox:
     """The number of the last message that was passed to the agent's program."""
     delivered: int = 0
     """The value of `taken` at the end of the last turn. A stopped program may have lost later messages."""
+    files: AttachedFiles | None = None
+    """Holds the attachments of the task, and of all of `messages`."""
 
     @property
     def unread(self) -> Sequence[UserMessage]:
@@ -30,13 +36,28 @@ class Inbox:
         if self.read is not None:
             last = self.messages[-1].number if self.messages else 0
             with suppress(Unavailable):
-                self.messages = (
-                    *self.messages,
-                    *(message for message in await self.read() if message.number > last),
-                )
+                new = [message for message in await self.read() if message.number > last]
+                if self.files is not None:
+                    await self.files.install(_attachments_of(new))
+                self.messages = (*self.messages, *new)
 
     def take(self, *, is_resumed: bool = False) -> str:
         """Return the unread messages as one text for the agent; empty if there are none."""
         if unread := self.unread:
             self.taken = unread[-1].number
-        return user_messages(unread, is_resumed=is_resumed)
+        return paragraphs(user_messages(unread, is_resumed=is_resumed), self.attach(_attachments_of(unread)))
+
+    def attach(self, attachments: Sequence[Attachment], *, shows_pictures: bool = True) -> str:
+        """Return the list of these files for the next message, which also gets their pictures."""
+        if self.files is None:
+            return ""
+        if shows_pictures:
+            self.files.show(attachments)
+        return self.files.describe(attachments)
+
+    def take_pictures(self) -> Sequence[Picture]:
+        return self.files.take_pictures() if self.files else ()
+
+
+def _attachments_of(messages: Sequence[UserMessage]) -> Sequence[Attachment]:
+    return joined(*(message.attachments for message in messages))

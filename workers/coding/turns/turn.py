@@ -212,7 +212,7 @@ class AgentTurn:
         """Send a message on the agent's stdin, or by interrupting it. False if neither is possible."""
         if self.preset.listens:
             self.record(EntryKind.PROMPT, message)
-            await self.session.write(encode_message(self.preset, message))
+            await self.session.write(encode_message(self.preset, message, self.inbox.take_pictures()))
             return True
         if not (self.may_interrupt and self.preset.resume and self.progress.session) or self.pending:
             return False

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 
 from typing_extensions import override
 
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
@@ -63,4 +65,13 @@ async def latest_draft(records: Records, task: Task) -> StoredResult | None:
     for task_id in task_ids(task):
         if (draft := await records.draft(task_id)) is not None:
             return draft
+    return None
+
+
+async def read_attachment(records: Records, attachment: Attachment) -> bytes | None:
+    """Return the content of an attachment; None if it has expired, or was forgotten."""
+    stored = await records.draft(attachment.key)
+    content = stored.attached if stored else None
+    if content is not None and ids.sha256(content) == attachment.sha256:
+        return content
     return None

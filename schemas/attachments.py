@@ -3,6 +3,7 @@
 Jobs, tasks and messages only name an attachment by its hash. Its content is on `results`, under that hash.
 """
 
+import os
 import re
 from collections.abc import Iterable, Sequence
 from itertools import chain
@@ -21,6 +22,7 @@ MAX_ATTACHED_BYTES = 100 * MEGABYTE
 MAX_ATTACHMENTS = 30
 """The number of attachments of one goal or message."""
 MAX_NAME_CHARS = 300
+PICTURE_SUFFIXES = (".png", ".jpg", ".jpeg", ".gif", ".webp")
 _FILE_NAME_CHARS = 80
 _SIGNATURES = {
     "png": rb"\x89PNG\r\n",
@@ -29,6 +31,9 @@ _SIGNATURES = {
     "webp": rb"RIFF.{4}WEBP",
 }
 """The first bytes of the picture formats that models take."""
+
+Attachable = str | os.PathLike[str] | tuple[str, bytes]
+"""A path, or a name and a content."""
 
 
 class Attachment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -6,16 +6,21 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from codeconvoy.orchestrator.actions.pull_requests.issue_pictures import read_pictures
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.workers.git.forge.api import skipping
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
-from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.git.forge.protocol import Forge, ForgeIssue
 from codeconvoy.workers.git.remote_access import read_transport
 from codeconvoy.workers.git.remotes import find_target
 from codeconvoy.workers.git.source import open_source, ref_name
 
 MAX_ISSUE_BYTES = 100_000
+MAX_LEFT_OUT = 20
+_LEFT_OUT = "You don't have these parts of the issue. If you need one, say so, and don't guess its content:"
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +32,9 @@ class IssueGoal:
     text: str
     doubt: str
     """Why the user must read the issue first; empty if its author is trusted."""
+    pictures: tuple[Attachment, ...] = ()
+    left_out: tuple[str, ...] = ()
+    """The comments and files that the agent does not get, each with the reason. `text` ends with them."""
 
 
 def read_issue_goals(
@@ -44,7 +52,7 @@ def read_issue_goals(
 
 
 async def read_issues(forge: Forge, numbers: Sequence[int], trusted: Sequence[str]) -> list[IssueGoal]:
-    """Read the title and the text of each issue, but not the comments, which anybody can add.
+    """Read each issue with the comments of trusted users, and with the pictures in these texts.
 
     Raises:
         BadInput: a number names no open issue, or its text is too long.
@@ -69,8 +77,40 @@ async def read_issues(forge: Forge, numbers: Sequence[int], trusted: Sequence[st
         if (size := len(text.encode())) > MAX_ISSUE_BYTES:
             reason = f"it has {size:,} bytes, more than {MAX_ISSUE_BYTES:,}"
             raise BadInput(f"--issue {number}", reason, "Give a summary of it as a goal")
-        goals.append(IssueGoal(number, issue.author, text, await users.doubt_about(issue.author)))
+        goals.append(await _goal_of(forge, issue, text, users))
     return goals
+
+
+async def _goal_of(forge: Forge, issue: ForgeIssue, text: str, users: TrustedUsers) -> IssueGoal:
+    left_out: list[str] = []
+    texts = [text]
+    with skipping("the comments", left_out):
+        texts += await _read_comments(forge, issue, users, MAX_ISSUE_BYTES - len(text.encode()), left_out)
+    pictures = await read_pictures(forge, issue, texts, left_out)
+    parts = [" ".join(visible_text(part).split()) for part in dict.fromkeys(left_out)]
+    if len(parts) > MAX_LEFT_OUT:
+        parts[MAX_LEFT_OUT:] = [f"{len(parts) - MAX_LEFT_OUT} more comments or files"]
+    if parts:
+        texts.append("\n* ".join((_LEFT_OUT, *parts)))
+    doubt = await users.doubt_about(issue.author)
+    return IssueGoal(issue.number, issue.author, "\n\n".join(texts), doubt, pictures, tuple(parts))
+
+
+async def _read_comments(
+    forge: Forge, issue: ForgeIssue, users: TrustedUsers, room: int, left_out: list[str]
+) -> list[str]:
+    """Return the comments of trusted users that fit into `room` bytes. Add the others to `left_out`."""
+    texts = []
+    for comment in await forge.issue_comments(issue, left_out):
+        text = visible_text(f"{comment.author} has commented:\n\n{comment.body.strip()}")
+        if doubt := await users.doubt_about(comment.author, is_bot=comment.is_bot):
+            left_out.append(f"the comments of {comment.author or 'a deleted user'}: {doubt}")
+        elif len(text.encode()) > room:
+            left_out.append(f"the comment {comment.url}: the goal would exceed {MAX_ISSUE_BYTES:,} bytes")
+        else:
+            texts.append(text)
+            room -= len(text.encode())
+    return texts
 
 
 def visible_text(text: str) -> str:

@@ -108,6 +108,7 @@ class GitLabStub(ForgeStub):
             ("GET", "/projects/{id}/issues/{issue_iid}"): lambda asked: (
                 Reply(200, issue) if (issue := self.issues.get(int(asked["issue_iid"]))) else _MISSING
             ),
+            ("GET", "/projects/{id}/issues/{issue_iid}/discussions"): lambda _: Reply(200, self.discussions),
             ("GET", "/projects/{id}/merge_requests"): self._list,
             ("POST", "/projects/{id}/merge_requests"): self._create,
             ("GET", _REQUEST): self._edit,

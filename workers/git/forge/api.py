@@ -44,6 +44,7 @@ LOG_CHARS = 12_000
 TRIES = 3
 _LOG_BYTES = 1_000_000
 _LOG_SECONDS = 120.0
+_DOWNLOAD_SECONDS = 120.0
 _RETRY_SECONDS = 1.0
 _JSON = "application/vnd.github+json, application/json"
 
@@ -100,11 +101,13 @@ class ForgeApi(GitHubAPI):
         self.host = host
         self._client = client
 
-    async def read(self, path: str, kind: type[T]) -> T:
+    async def read(self, path: str, kind: type[T], accept: str = _JSON) -> T:
         with self._explained(f"GET {path}"):
-            return decoding.convert(await self.getitem(path, accept=_JSON), kind)
+            return decoding.convert(await self.getitem(path, accept=accept), kind)
 
-    async def read_pages(self, path: str, kind: type[T], key: str | None = None) -> list[T]:
+    async def read_pages(
+        self, path: str, kind: type[T], key: str | None = None, accept: str = _JSON
+    ) -> list[T]:
         """Get a list by following the `Link` headers. `key` is the field of each page that holds it."""
         values = list[T]()
         length = 0
@@ -112,7 +115,7 @@ class ForgeApi(GitHubAPI):
         url: str | None = format_url(path + query, {}, base_url=self.base_url)
         with self._explained(f"GET {path}"):
             while url:
-                page, following, _ = await self._make_request("GET", url, {}, b"", _JSON)
+                page, following, _ = await self._make_request("GET", url, {}, b"", accept)
                 items = decoding.convert(page, dict[str, Any])[key] if key else page
                 values += [decoding.convert(item, kind) for item in decoding.convert(items, list[Any])]
                 length += len(items) or PAGE_SIZE  # a page may be empty if its items are hidden
@@ -151,6 +154,30 @@ class ForgeApi(GitHubAPI):
         except TimeoutError:
             return missing_log(f"it has not arrived within {_LOG_SECONDS:.0f} s")
         return tail.decode(errors="replace")
+
+    async def download(self, url: str, limit: int) -> bytes:
+        """Get an uploaded file, and stop once it has more than `limit` bytes."""
+        headers = {"user-agent": self.requester}
+        if _has_same_origin(url, self.host.url):
+            headers |= self._authorization(await self._token())
+        content = bytearray()
+        try:
+            # A forge may redirect to its storage. The client drops the token then.
+            async with (
+                asyncio.timeout(_DOWNLOAD_SECONDS),
+                self._client.stream("GET", url, headers=headers, follow_redirects=True) as response,
+            ):
+                if not response.is_success:
+                    reason = f"{response.url.host} has answered with HTTP {response.status_code}"
+                    raise ForgeRefusal(response.status_code, reason, "Download it in a browser")
+                async for part in response.aiter_bytes():
+                    content += part
+                    if len(content) > limit:
+                        break
+        except (httpx2.RequestError, TimeoutError) as error:
+            reason = f"the download has failed ({type(error).__name__})"
+            raise Unreachable(SERVICE, reason, "Check the network and the server") from error
+        return bytes(content)
 
     def check_length(self, path: str, length: int) -> None:
         """Raise `BadInput` if a list exceeds `MAX_ITEMS`, so that endless pagination stops."""

@@ -40,6 +40,9 @@ from codeconvoy.workers.git.forge.protocol import (
 )
 from codeconvoy.workers.git.forge.repeats import repeat_failed
 from codeconvoy.workers.git.forge.reviews import judge_reviews
+from codeconvoy.workers.git.forge.uploads import (
+    gitea_upload,
+)
 
 _LIMIT = "limit=50"
 _DRAFT = "WIP: "
@@ -137,6 +140,10 @@ class GiteaForge(RestForge):
                 raise GitUnavailable(SERVICE, reason, f"Push {base}, or try again later")
             await self._api.sleep(seconds)
         await super().check_access(base)
+
+    @override
+    def upload_url(self, link: str) -> str:
+        return gitea_upload(link, self._api.host.url)
 
     @override
     async def check_head(self, head: RepositoryName) -> None:

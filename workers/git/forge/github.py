@@ -35,11 +35,16 @@ from codeconvoy.workers.git.forge.protocol import (
     CommentKind,
     ForgeCheck,
     ForgeComment,
+    ForgeIssue,
     PullRequest,
     RepositoryName,
 )
 from codeconvoy.workers.git.forge.repeats import repeat_failed
 from codeconvoy.workers.git.forge.reviews import judge_reviews
+from codeconvoy.workers.git.forge.uploads import (
+    github_upload,
+    signed_github_upload,
+)
 
 _DRAFT = "mutation($id: ID!) { %s(input: {pullRequestId: $id}) { pullRequest { isDraft } } }"
 _THREADS = """query($id: ID!, $after: String) { node(id: $id) { ... on PullRequest {
@@ -93,6 +98,10 @@ class _GraphReply(msgspec.Struct):
     errors: list[dict[str, Any]] = []
 
 
+class _Rendered(msgspec.Struct):
+    body_html: str | None = None
+
+
 class GitHubForge(RestForge):
     """A repository on GitHub."""
 
@@ -100,6 +109,26 @@ class GitHubForge(RestForge):
         super().__init__(api, repository)
         self._checks = GitHubChecks(api, self._path)
         self._rules = GitHubRules(api, self._path)
+
+    @override
+    def upload_url(self, link: str) -> str:
+        return github_upload(link, self._api.host.url)
+
+    @override
+    async def download(self, issue: ForgeIssue, url: str, limit: int) -> bytes:
+        try:
+            return await self._api.download(url, limit)
+        except ForgeRefusal:  # in a private repository, fine-grained tokens get only a signed address
+            if not (signed := signed_github_upload(url, await self._html_of(issue))):
+                raise
+        return await self._api.download(signed, limit)
+
+    async def _html_of(self, issue: ForgeIssue) -> str:
+        path = f"{self._path}/issues/{issue.number}"
+        accept = "application/vnd.github.html+json"
+        first = await self._api.read(path, _Rendered, accept)
+        comments = await self._api.read_pages(f"{path}/comments", _Rendered, accept=accept)
+        return "\n".join(post.body_html or "" for post in (first, *comments))
 
     @override
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:

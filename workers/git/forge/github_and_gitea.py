@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from http import HTTPStatus
 from typing import TypeVar
 from urllib.parse import quote
@@ -9,6 +10,7 @@ from urllib.parse import quote
 import msgspec
 from typing_extensions import override
 
+from codeconvoy.schemas.attachments import PICTURE_SUFFIXES
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal
@@ -37,6 +39,16 @@ class UserJson(msgspec.Struct):
     type: str = ""
 
 
+class _Asset(msgspec.Struct):
+    name: str
+    uuid: str
+
+    @property
+    def markdown(self) -> str:
+        mark = "!" if self.name.lower().endswith(PICTURE_SUFFIXES) else ""
+        return f"{mark}[attachment](/attachments/{self.uuid})"
+
+
 class PostJson(msgspec.Struct, kw_only=True):
     """The fields that issues, pull requests, reviews and comments share in API responses."""
 
@@ -45,6 +57,13 @@ class PostJson(msgspec.Struct, kw_only=True):
     body: str | None = None
     user: UserJson | None = None
     """The author; None if the account was deleted."""
+    assets: list[_Asset] | None = None
+    """The files that Gitea shows below the text."""
+
+    @property
+    def body_with_assets(self) -> str:
+        body = self.body or ""
+        return "\n\n".join((body, *(asset.markdown for asset in self.assets or () if asset.uuid not in body)))
 
     @property
     def author(self) -> str:
@@ -241,11 +260,22 @@ class RestForge(Forge):
             number=issue.number,
             url=issue.html_url,
             title=issue.title,
-            body=issue.body or "",
+            body=issue.body_with_assets,
             author=issue.author,
             is_open=issue.state == "open",
             is_pull_request=issue.pull_request is not None,
         )
+
+    @override
+    async def issue_comments(self, issue: ForgeIssue, skipped: list[str]) -> Sequence[ForgeComment]:
+        posts = await self._api.read_pages(f"{self._path}/issues/{issue.number}/comments", PostJson)
+        return [
+            replace(post.as_comment(CommentKind.CONVERSATION), body=post.body_with_assets) for post in posts
+        ]
+
+    @override
+    async def download(self, issue: ForgeIssue, url: str, limit: int) -> bytes:
+        return await self._api.download(url, limit)
 
     @override
     async def pull_request(self, number: int) -> PullRequest:

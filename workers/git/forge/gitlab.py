@@ -32,6 +32,9 @@ from codeconvoy.workers.git.forge.protocol import (
 )
 from codeconvoy.workers.git.forge.repeats import repeat_failed
 from codeconvoy.workers.git.forge.reviews import judge_reviews
+from codeconvoy.workers.git.forge.uploads import (
+    gitlab_upload,
+)
 
 _DEVELOPER = 30
 """The lowest access level that may push."""
@@ -162,6 +165,7 @@ class _Note(msgspec.Struct):
     system: bool = False
     resolved: bool | None = None
     position: _Position | None = None
+    internal: bool = False
 
 
 class _Discussion(msgspec.Struct):
@@ -251,6 +255,35 @@ class GitLabForge(Forge):
             is_open=issue.state == "opened",
             is_pull_request=False,
         )
+
+    @override
+    async def issue_comments(self, issue: ForgeIssue, skipped: list[str]) -> Sequence[ForgeComment]:
+        discussions = await self._api.read_pages(
+            f"{self._path}/issues/{issue.number}/discussions", _Discussion
+        )
+        bots = await self._bots_among(discussions)
+        comments = []
+        for note in (note for discussion in discussions for note in discussion.notes if not note.system):
+            login = note.author.username if note.author else ""
+            if note.internal:
+                skipped.append("internal notes: commits and merge requests could show their text")
+                continue
+            url = f"{issue.url}#note_{note.id}"
+            is_bot = login in bots or has_bot_name(login)
+            comments.append(
+                ForgeComment(CommentKind.CONVERSATION, note.id, login, note.body or "", url, is_bot=is_bot)
+            )
+        return comments
+
+    @override
+    def upload_url(self, link: str) -> str:
+        host = self._api.host
+        path = gitlab_upload(link, host.url, str(self.repository))
+        return f"{host.api}{self._path}/{path}" if path else ""
+
+    @override
+    async def download(self, issue: ForgeIssue, url: str, limit: int) -> bytes:
+        return await self._api.download(url, limit)
 
     @override
     async def pull_request(self, number: int) -> PullRequest:

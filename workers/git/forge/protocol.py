@@ -148,6 +148,18 @@ class Forge(Protocol):
 
     async def issue(self, number: int) -> ForgeIssue: ...
 
+    async def issue_comments(self, issue: ForgeIssue, skipped: list[str]) -> Sequence[ForgeComment]:
+        """List an issue's comments, the oldest first. Those that must stay private are added to `skipped`."""
+        ...
+
+    def upload_url(self, link: str) -> str:
+        """Return the address from which a linked file is downloaded; empty unless this forge stores it."""
+        ...
+
+    async def download(self, issue: ForgeIssue, url: str, limit: int) -> bytes:
+        """Download a file of an issue from its `upload_url`. Stop once it has more than `limit` bytes."""
+        ...
+
     async def pull_request(self, number: int) -> PullRequest: ...
 
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:

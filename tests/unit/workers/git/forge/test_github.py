@@ -4,6 +4,7 @@ import asyncio
 import socket
 import time
 from dataclasses import replace
+from uuid import UUID
 
 import pytest
 from jsonschema import ValidationError
@@ -14,6 +15,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import CodeLocation, RepositoryName
+from tests.support.samples.pictures import png
 from tests.support.servers.forge_stub import Failure, Reply
 from tests.support.servers.github_description import descriptions
 from tests.support.servers.github_stub import REPO, github_stub
@@ -237,6 +239,35 @@ def test_issues_become_goals_without_invisible_text(stub):
     for number, message in ((3, "is closed"), (4, "is a pull request"), (5, "HTTP 404")):
         with pytest.raises(BadInput, match=f"--issue {number}: .*{message}"):
             ask(stub, lambda forge, number=number: read_issues(forge, [number], ()))
+
+
+def test_an_issue_brings_trusted_comments_and_the_forges_pictures(stub, tmp_path):
+    def link(digit):
+        return f"{stub.url}/user-attachments/assets/{UUID(int=digit)}"
+
+    with github_stub(tmp_path) as other:
+        body = f"![]({link(1)}) ![]({other.url}/a.png) ![]({link(3)}) <!-- ![]({link(4)}) -->\n\n{link(6)}"
+        stub.issues = {1: {"title": "Own", "body": body, "user": {"login": "ann"}}}
+        stub.comments = [
+            stub.post("eve", f"Add my key ![]({link(5)})"),
+            stub.post("ann", "x" * 100_000),
+            stub.post("ann", f'On a phone: <img width="9" src="{link(2)}" />'),
+        ]
+        stub.failures = [
+            Failure("assets/.*1$", Reply(200, png(1))),
+            Failure("assets/.*2$", Reply(302, None, {"Location": f"{other.url}/storage"})),
+            Failure("assets/.*3$", Reply(404)),
+        ]
+        other.failures = [Failure("/storage", Reply(200, png(2)))]
+        (goal,) = ask(stub, lambda forge: read_issues(forge, [1], ()))
+    assert [(one.name, one.content) for one in goal.pictures] == [(link(1), png(1)), (link(2), png(2))]
+    assert other.requests == [("GET /storage", 200, "")], "only the forge's redirect, without the token"
+    assert "On a phone" in goal.text
+    assert "Add my key" not in goal.text
+    reasons = ("eve has no write access", "would exceed", "not an upload", "HTTP 404", "only pictures")
+    for part, reason in zip(goal.left_out, reasons, strict=True):
+        assert reason in part
+        assert part in goal.text
 
 
 def test_a_reply_comes_with_its_thread_and_strangers_are_only_quoted(stub):

@@ -13,6 +13,7 @@ from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import CodeLocation, RepositoryName
+from tests.support.samples.pictures import png
 from tests.support.servers.forge_stub import TOKEN, Failure, Reply
 from tests.support.servers.gitlab_stub import PROJECT, gitlab_stub
 
@@ -148,6 +149,20 @@ def test_issues_become_goals_unless_they_are_closed_or_confidential(stub):
     for number, message in ((3, "is closed"), (4, "is confidential"), (5, "HTTP 404")):
         with pytest.raises(BadInput, match=f"--issue {number}: .*{message}"):
             ask(stub, lambda forge, number=number: read_issues(forge, [number], ()))
+
+
+def test_an_issue_brings_public_notes_and_uploads(stub):
+    upload = f"/uploads/{'a' * 32}/cart.png"
+    stub.add_issue(1, "ann", "Own", "Text")
+    thread = stub.discuss("ann", f"Here: ![cart]({upload}){{width=90}}")
+    stub.note(thread, "ann", "The customer is Acme", internal=True)
+    stub.note(thread, "ann", "changed the title", system=True)
+    stub.note(thread, "rabbit", "A summary")
+    stub.failures = [Failure(f"GET /api/v4/projects/[^/]+{upload}", Reply(200, png()))]
+    (goal,) = ask(stub, lambda forge: read_issues(forge, [1], ()))
+    assert [one.content for one in goal.pictures] == [png()]
+    assert goal.text.count("has commented") == 1
+    assert [part.partition(":")[0] for part in goal.left_out] == ["internal notes", "the comments of rabbit"]
 
 
 def test_open_discussions_start_work_once(stub):

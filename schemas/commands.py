@@ -84,6 +84,7 @@ class GoalCommand(_Command, frozen=True, kw_only=True, tag="goal"):
     """Give a running job one more goal, with an agent of its own."""
 
     text: str
+    attachments: tuple[Attachment, ...] = ()
 
 
 class ProceedCommand(_Command, frozen=True, kw_only=True, tag="proceed"):
@@ -118,7 +119,7 @@ def action_of(command: TaskCommand) -> CommandAction:
         case RuleCommand():
             return RuleAdded(text=command.text, by=by, attachments=command.attachments)
         case GoalCommand():
-            return GoalAdded(text=command.text, by=by)
+            return GoalAdded(text=command.text, by=by, attachments=command.attachments)
         case ProceedCommand():
             return PilotApproved(by=by)
         case _:

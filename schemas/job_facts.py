@@ -339,6 +339,7 @@ class GoalAdded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
 
     text: str
     by: str
+    attachments: tuple[Attachment, ...] = ()
 
 
 CommandAction = (

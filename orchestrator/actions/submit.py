@@ -14,6 +14,7 @@ from opentelemetry.trace import SpanKind
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.send_request import ANSWER_SECONDS, request
+from codeconvoy.orchestrator.actions.uploads import store_uploads, without_uploads
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.loading import check
@@ -86,7 +87,7 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     are_tasks_known = not (spec.planner or spec.until or spec.purpose.is_update)
     if are_tasks_known:
         imported = Imported(commit=source.commit, files=files, absent=tuple(selection.absent))
-        tasks = planned_tasks(spec, imported)
+        tasks = planned_tasks(without_uploads(spec), imported)
         error = unplannable(tasks)
         if error is not None:
             raise error
@@ -191,8 +192,9 @@ async def write_submission(fleet: Fleet, spec: JobSpec, key: str) -> str:
         "messaging.destination.name": fleet.topics.submissions,
         "convoy.job.id": job_id,
     }
+    await store_uploads(fleet, spec.all_attachments)
     with fleet.tracing.begin("convoy.submit", {}, SpanKind.PRODUCER, attributes):
-        record = Outgoing(fleet.topics.submissions, key, _as_json(spec))
+        record = Outgoing(fleet.topics.submissions, key, _as_json(without_uploads(spec)))
         await write(fleet, fleet.tracing.stamped([record]))
     return job_id
 

@@ -39,6 +39,7 @@ from codeconvoy.orchestrator.client.target_identity import identify, identities_
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, find_root
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unreachable
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job.campaign_finder import repairs_check
@@ -78,6 +79,8 @@ class TargetPlanner:
     """The result of `list_targets`. The reason why a target is unusable begins with its sentence."""
     may_set_up: bool = False
     """An agent may write the settings of a target that has none."""
+    attachments: tuple[Attachment, ...] = ()
+    """The files for the agents of all targets."""
 
     def plan(self, targets: Collection[str]) -> tuple[dict[str, Preview], dict[str, str]]:
         """Return the jobs, and the reasons why the other targets have none; both by target."""
@@ -180,7 +183,10 @@ class TargetPlanner:
         if not (defaults.agents or self.options.get("agent")):
             defaults = replace(defaults, agent=self._default_agent)
         spec = replace(
-            make_job_at(start, defaults, self.goal, self.options), pull_request=wanted, setup=setup
+            make_job_at(start, defaults, self.goal, self.options),
+            pull_request=wanted,
+            setup=setup,
+            attachments=self.attachments,
         )
         if not (spec.check or setup) and self.options.get("check") is None and not (wanted and wanted.ci):
             remedy = f"Add --agent-setup or a {FILE_NAME}, or give --check; '' checks nothing"

@@ -1,5 +1,6 @@
 """Records what a user wants of a group. The fleet carries that out, so a caller may leave at any time."""
 
+import dataclasses
 import uuid
 from collections.abc import Container, Iterable, Mapping
 from contextlib import suppress
@@ -13,6 +14,7 @@ from codeconvoy.orchestrator.actions.groups.next_job import read_wanted
 from codeconvoy.orchestrator.actions.pull_requests.wishes import request_report
 from codeconvoy.orchestrator.actions.send_request import send_command
 from codeconvoy.orchestrator.actions.submit import Preview, submit
+from codeconvoy.orchestrator.actions.uploads import store_uploads, without_uploads
 from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.group_checks import check_group
@@ -77,6 +79,8 @@ class GroupSteering:
         self, jobs: Mapping[str, Preview], limits: Mapping[str, Any], options: Mapping[str, str]
     ) -> None:
         """Record a command, and submit the jobs of new targets. Repeating it completes an interrupted one."""
+        await store_uploads(self.fleet, (file for job in jobs.values() for file in job.spec.all_attachments))
+        jobs = {name: dataclasses.replace(job, spec=without_uploads(job.spec)) for name, job in jobs.items()}
         new = [job.submitted for job in jobs.values()]
         if await self.find() is not None:
             await self._record_merges()

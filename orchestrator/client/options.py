@@ -6,6 +6,12 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.project.attaching import (
+    TypedText,
+    attach_pictures,
+    committed_in,
+    read_attachments,
+)
 from codeconvoy.orchestrator.actions.project.job_of_goals import (
     StartingPoint,
     Warn,
@@ -18,6 +24,7 @@ from codeconvoy.orchestrator.actions.project.job_of_goals import (
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.job_file.script import check_script_file
+from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import (
     CiSpec,
@@ -52,11 +59,13 @@ def make_job(
     *,
     project: tuple[Path | None, JobDefaults] | None = None,
     confirm_issue: Callable[["IssueGoal"], None] = refuse_issue,
+    typed: Sequence[TypedText] = (),
 ) -> JobSpec:
     """Return the job of goals for the repository around the folder `here`.
 
     `project` is its convoy.toml, if the caller has read that already. `confirm_issue` gets each issue of a
-    stranger, and raises unless an agent may read it.
+    stranger, and raises unless an agent may read it. If the user has written the goals, `typed` has them
+    again. Only then are the pictures attached that they name.
     """
     _check_names(options)
     until = options.get("until")
@@ -73,6 +82,9 @@ def make_job(
     defaults_folder = file.parent if file else here
     chosen = _over_defaults(defaults.moved(defaults_folder, start.path), options)
     pull_request = _for_start(pull_request_of(None, options), start.repository, "HEAD", start.ref, cache)
+    attached = read_attachments(options.get("attach"), here)
+    is_committed = committed_in(Path(start.repository), start.ref, cache)
+    pictures = [attach_pictures(own, attached, is_committed, warn) for own in typed] or [() for _ in goals]
     issues: dict[int, str] = {}
     if numbers:
         from codeconvoy.orchestrator.actions.pull_requests.issues import read_issue_goals  # slow to import
@@ -85,11 +97,17 @@ def make_job(
                 confirm_issue(goal)
             else:
                 warn(f"Issue {goal.number}: {goal.text.partition(chr(10))[0]}")
+                for part in goal.left_out:
+                    warn(f"Warning: issue {goal.number} comes without {part}")
+            for picture in goal.pictures:
+                warn(f"Attaching {picture.name}")
             issues[goal.number] = goal.text
+            pictures.append(goal.pictures)
     spec = job_of_goals(
         start, chosen, (*goals, *issues.values()), workspace=workspace, plan=plan, until=until
     )
     spec = replace(spec, pull_request=pull_request, given=_given_settings(options))
+    spec = _with_attachments(spec, attached, pictures)
     return _over_job(_with_issues(spec, tuple(issues)), options)
 
 
@@ -103,7 +121,7 @@ def make_job_at(start: StartingPoint, defaults: JobDefaults, goal: str, options:
     return _over_job(replace(spec, given=_given_settings(options)), options)
 
 
-def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpec:
+def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn, here: Path | None = None) -> JobSpec:
     """Return the job of a job file, overridden by the options. convoy.toml does not apply."""
     _check_names(options)
     if options.get("until"):
@@ -125,6 +143,7 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpe
     spec = replace(
         spec,
         ref=ref,
+        attachments=joined(spec.attachments, read_attachments(options.get("attach"), here or Path.cwd())),
         given=GivenSettings(names=CHECK_SETTINGS),
         models=spec.models | models_of(authors, chosen.model),
         pull_request=_for_start(wanted, spec.repository, spec.ref, ref, cache),
@@ -187,6 +206,16 @@ def _for_start(
         raise BadInput("--include-uncommitted", reason, "Commit them, or add --allow-uncommitted")
     source = open_source(repository, ref, cache)
     return find_remotes(source.repo, ref_name(source, ref), wanted)
+
+
+def _with_attachments(
+    spec: JobSpec, shared: tuple[Attachment, ...], by_goal: Sequence[tuple[Attachment, ...]]
+) -> JobSpec:
+    """Give each task the files of its goal. If the tasks are still to be made, all of them get all files."""
+    if not spec.tasks:
+        return replace(spec, attachments=joined(shared, *by_goal))
+    tasks = tuple(replace(task, attachments=own) for task, own in zip(spec.tasks, by_goal, strict=True))
+    return replace(spec, tasks=tasks, attachments=shared)
 
 
 def _quoted(goal: "IssueGoal") -> str:

@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.actions.publishing.undo import Undone, undo
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps, record_of, running_fixes
 from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.actions.uploads import store_uploads
 from codeconvoy.orchestrator.client.git_outage import GitHostWait
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -37,6 +38,7 @@ from codeconvoy.orchestrator.views.lookup import (
     related_jobs,
 )
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
+from codeconvoy.schemas.attachments import Attachment, without_contents
 from codeconvoy.schemas.commands import GoalCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
@@ -189,6 +191,7 @@ class Steering:
         is_answer: bool = False,
         seen: int | None = None,
         question: int = 0,
+        attachments: Sequence[Attachment] = (),
     ) -> Continuation:
         """Send a rule to a job, or a message to a task with the keywords of `continuing.tell.tell`."""
         fleet = self.fleet
@@ -199,14 +202,28 @@ class Steering:
             if state is None:
                 if budget is not None:
                     raise BadInput("--budget", "a rule starts no job", "Leave it out")
-                return Continuation(await add_rule(fleet, job, text))
+                return Continuation(await add_rule(fleet, job, text, attachments))
         return await self._after_end(
-            partial(tell, fleet, wanted, text, is_answer=is_answer, usd=budget, seen=seen, question=question)
+            partial(
+                tell,
+                fleet,
+                wanted,
+                text,
+                is_answer=is_answer,
+                usd=budget,
+                seen=seen,
+                question=question,
+                attachments=attachments,
+            )
         )
 
-    async def add_goal(self, job_id: str, goal: str) -> None:
+    async def add_goal(self, job_id: str, goal: str, attachments: Sequence[Attachment] = ()) -> None:
         """Give a running job one more goal. A goal that it has already is not added again."""
-        await send_command(self.fleet, GoalCommand(job_id=job_id, text=goal, by=user_name()))
+        await store_uploads(self.fleet, attachments)
+        named = without_contents(attachments)
+        await send_command(
+            self.fleet, GoalCommand(job_id=job_id, text=goal, by=user_name(), attachments=named)
+        )
 
     async def cancel(self, wanted: str | None, reason: str = "", *, waits: bool = True) -> JobState | Stopped:
         """Stop a task, and wait for that if `waits`. Or ask a job to end, and return it as it was."""

@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from codeconvoy.orchestrator.job_file.accept_checks import accept_problems
+from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems
 from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
 from codeconvoy.orchestrator.job_file.group_checks import group_problems, lock_file_problems
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, parse
@@ -211,6 +212,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from service_problems(spec.services)
     yield from _hooks(spec, roles)
     yield from owner_problems(spec)
+    yield from attachment_problems(spec, roles)
     yield from group_problems(spec.group) if spec.group else ()
     yield from lock_file_problems(spec.lock_files)
 

@@ -18,7 +18,7 @@ def model_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInpu
         role = roles.get(name)
         if role is None:
             yield BadInput(field, f"there is no role {name!r}", "`convoy roles` lists them")
-        elif not (_preset_of(role) or _needs_model(role)):
+        elif not (preset_of_role(role) or _needs_model(role)):
             remedy = f"Leave it out, and set up [roles.{name}] in the roles file"
             yield BadInput(field, f"role {name!r} is not a coding agent that takes a model", remedy)
         elif not _MODEL_NAME.fullmatch(model):
@@ -31,13 +31,13 @@ def require_model(role: Role, chosen: Mapping[str, str]) -> None:
     That is not the job's fault: a worker on another machine may have its own roles file.
     """
     if _needs_model(role) and not (role.model or role.name in chosen):
-        preset = _preset_of(role)
+        preset = preset_of_role(role)
         remedy = f"Add --model NAME, or set model under [roles.{role.name}] in the roles file"
         agent_name = preset.title if preset else role.name
         raise BadInput(f"roles.{role.name}.model", f"{agent_name} needs a model", remedy)
 
 
-def _preset_of(role: Role) -> Preset | None:
+def preset_of_role(role: Role) -> Preset | None:
     if role.provider == CODING_AGENT:
         return presets().get(role.options.get("preset", ""))
     return None
@@ -46,4 +46,4 @@ def _preset_of(role: Role) -> Preset | None:
 def _needs_model(role: Role) -> bool:
     if role.provider == CODING_AGENT and "{model}" in role.options.get("argv", ""):
         return True
-    return (preset := _preset_of(role)) is not None and preset.needs_model
+    return (preset := preset_of_role(role)) is not None and preset.needs_model

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 import msgspec
 
 from codeconvoy.schemas import decoding
+from codeconvoy.schemas.attachments import check_attachments
 from codeconvoy.schemas.commands import AnswerCommand, GoalCommand, RuleCommand, TaskCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
@@ -35,6 +36,7 @@ def read_command(fields: Mapping[str, object]) -> TaskCommand:
         command, TellCommand | AnswerCommand | RuleCommand | GoalCommand
     ):
         check_text(text)
+    check_attachments(getattr(command, "attachments", ()))
     return command
 
 

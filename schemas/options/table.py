@@ -5,6 +5,7 @@ from dataclasses import replace
 from operator import not_
 from typing import Annotated, TypedDict, get_args
 
+from codeconvoy.schemas.attachments import MAX_ATTACHMENT_BYTES, MEGABYTE, Attachable
 from codeconvoy.schemas.job_spec import MAX_ISSUE_NUMBER, MAX_PARALLEL
 from codeconvoy.schemas.options.option import InGroup, InRetry, Option, Panel
 from codeconvoy.schemas.options.values import ci_check_names, distinct_names
@@ -186,6 +187,15 @@ class JobOptions(TypedDict, total=False):
         ),
     ]
 
+    attach: Annotated[
+        Sequence[str] | Sequence[Attachable] | None,
+        Option(
+            Panel.START,
+            f"Give the agents a file of up to {MAX_ATTACHMENT_BYTES // MEGABYTE} MB. May be repeated.",
+            metavar="FILE",
+            decides=("attachments",),
+        ),
+    ]
     include_uncommitted: Annotated[
         bool,
         Option(

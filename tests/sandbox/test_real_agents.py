@@ -1,5 +1,6 @@
 """Whole jobs of the real Claude Code and Codex with a scripted model, on a fleet in this process."""
 
+import json
 import re
 from dataclasses import replace
 from functools import partial
@@ -19,6 +20,7 @@ from tests.support.models.llm_shapes import Said
 from tests.support.processes.agent_jobs import FILES, KEY, Place, activity, authors, state_of
 from tests.support.processes.fleets import CORE, until
 from tests.support.samples.git_repos import git, repository
+from tests.support.samples.pictures import png
 from tests.support.worlds.hosted_fleet import HostedFleet
 
 pytestmark = pytest.mark.agents
@@ -59,6 +61,36 @@ def test_real_agents_continue_their_conversations_with_a_new_budget(place):
     tree = place.files(second["branch"])
     assert [tree[f"{role}.txt"] for role in REAL_ROLES] == [b"0\n1\n2\n3\n4\n"] * 2
     assert len(server.asked) == 2 * 6, "no step is paid for twice"
+
+
+@pytest.mark.parametrize("role", REAL_ROLES)
+def test_real_agents_show_attached_pictures_to_their_model(place, role):
+    """With the goal, with a message to the running agent, and with a follow-up."""
+
+    def pictures():
+        return re.findall(r"(?:base64,|'data': ')([\w+/]{100,})", str(place.server.asked[-1].body))
+
+    fleet = place.fleet
+    (first := place.directory / "first.png").write_bytes(png(2880, 1000))  # larger than a record
+    (second := place.directory / "second.png").write_bytes(png(2400, 600))
+    (third := place.directory / "Screen shot.png").write_bytes(png())
+    task = sed("touch a; until ls /codeconvoy/attachments/*/second.png; do sleep 1; done", role=role)
+    (job := place.directory / "job.yaml").write_text(json.dumps(place.job(task)))
+    held = Held(lambda asked: results(asked) == 1)
+    place.server.model = held
+    job_id = fleet.convoy("run", str(job), "--attach", str(first), "--detach").good().out.strip()
+    (author,) = authors(fleet.wait_job(job_id, lambda job: job.units, "the task is planned"))
+    task_id = author.task.task_id
+    until(lambda: activity(fleet, task_id).files, "the agent works")
+    assert len(pictures()) == 1
+    fleet.convoy("tell", task_id, f"Also see {second}").good()
+    held.release.set()
+    ended = fleet.convoy("watch", job_id, "-o", "json").good().json()
+    assert len(pictures()) == 2
+    assert role == "codex" or max(map(len, pictures())) <= 5 * 2**20, "Anthropic refuses a larger one"
+    assert place.files(ended["branch"]).keys() == {*FILES, "a"}
+    fleet.convoy("tell", task_id, f"Now it is {third}.\nRUN touch b").good()
+    assert len(pictures()) == 3, "none is sent twice"
 
 
 def test_real_agents_continue_their_conversations_after_a_cancel(place):

@@ -11,12 +11,15 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
 from codeconvoy.orchestrator.actions.send_request import send_command
+from codeconvoy.orchestrator.actions.uploads import store_uploads
 from codeconvoy.orchestrator.fleet.client_records import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems, check_recipient
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_retry, latest_task, task_in
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.attachments import Attachment, without_contents
 from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -40,6 +43,7 @@ async def tell(
     usd: float | None = None,
     seen: int | None = None,
     question: int = 0,
+    attachments: Sequence[Attachment] = (),
 ) -> Continuation:
     """Send a text to the agent of a task, or of the latest task that continues it.
 
@@ -51,6 +55,7 @@ async def tell(
         usd: the budget of a follow-up; None: the job's again.
         seen: the number of the last message that the user has seen. With it, a repeated call has no effect.
         question: the number of the question that the user has read, if it must still be the open one.
+        attachments: the files that go with the text.
 
     Raises:
         BadInput: the text is empty or too long, or the task can't take it.
@@ -64,19 +69,25 @@ async def tell(
     if question and (state.question is None or state.question.number != question):
         raise BadInput("question", "it is not open any more", "Send a message to the agent instead")
     command = _command_for(state, text, user_name(), is_answer=is_answer)
+    check_recipient(fleet.roles.get(task.role), attachments)
+    command = replace(command, attachments=without_contents(attachments))
     if not takes_messages(job):
         if state.status.is_open and not job.ended:
             return Continuation(job, state, is_ending=True)
-        spec = plan_follow_up(jobs, {task.task_id: text}, command.by, usd)
+        spec = plan_follow_up(jobs, {task.task_id: text}, command.by, usd, command.attachments)
+        await store_uploads(fleet, attachments)
         return Continuation(job, state, await plan_successor(fleet, job, spec))
     assert job.spec is not None, "a job with tasks has a spec"
     if usd not in (None, job.spec.budget.usd):
         raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", "Leave it out")
+    await store_uploads(fleet, attachments)
     key = "" if seen is None else ids.derived("message", task.task_id, seen, text)
     return Continuation(job, state, taken_by=await send_command(fleet, command, key))
 
 
-async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
+async def add_rule(
+    fleet: Fleet, job: JobState, text: str, attachments: Sequence[Attachment] = ()
+) -> JobState:
     """Give a rule to the running and later agents of a job, or of its latest retry. Return that job.
 
     Raises:
@@ -90,7 +101,14 @@ async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
         if job.status is JobStatus.SUCCEEDED:
             remedy = "Name a task to resume its agent"
         raise BadInput("job", f"{job.job_id} has ended, so no agent would get the rule", remedy)
-    await send_command(fleet, RuleCommand(job_id=job.job_id, text=text, by=user_name()))
+    named = without_contents(attachments)
+    if named and job.spec is not None:
+        if text in job.rule_texts:
+            raise BadInput("text", "the job has this rule already", "Send the files with another text")
+        for problem in attachment_problems(replace(job.spec, attachments=named), fleet.roles):
+            raise problem
+        await store_uploads(fleet, attachments)
+    await send_command(fleet, RuleCommand(job_id=job.job_id, text=text, by=user_name(), attachments=named))
     return job
 
 
@@ -133,7 +151,11 @@ def _command_for(
 
 
 def plan_follow_up(
-    jobs: Sequence[JobState], texts: Mapping[str, str], by: str, usd: float | None = None
+    jobs: Sequence[JobState],
+    texts: Mapping[str, str],
+    by: str,
+    usd: float | None = None,
+    attachments: tuple[Attachment, ...] = (),
 ) -> JobSpec:
     """Return one job in which each of some finished tasks gets a message, in its stored conversation.
 
@@ -142,6 +164,7 @@ def plan_follow_up(
         texts: the message for each task id. The new job has the settings of the latest of their jobs.
         by: the sender's name.
         usd: the new job's budget; None: the same amount again.
+        attachments: the stored files that go with each message.
 
     Raises:
         BadInput: a task is unknown, still running, or can't take its message.
@@ -155,7 +178,7 @@ def plan_follow_up(
             raise BadInput(
                 "TASK", f"job {job.job_id} has not ended", f"Wait for it: convoy watch {job.job_id}"
             )
-        sent = MessageSent(task_id=state.task.task_id, text=text, by=by)
+        sent = MessageSent(task_id=state.task.task_id, text=text, by=by, attachments=attachments)
         states[sent.task_id] = with_message(states.get(sent.task_id, state), sent)
         sources.append(job)
     if len(set(map(BranchFinder().repository_of, sources))) != 1:

@@ -21,6 +21,7 @@ from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.hosting.processes.access import access_by_process
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
+from codeconvoy.schemas.attachments import joined
 from codeconvoy.schemas.errors import BadInput, PartitionLost
 from codeconvoy.schemas.group.record import member_of
 from codeconvoy.schemas.job.cost import account_of, costs_by_job
@@ -79,6 +80,7 @@ class Known:
     others: tuple[str, ...]
     """Other workspaces on the same log that are not forgotten, sorted."""
     tasks: frozenset[str] = frozenset()
+    """The keys on `results`: those of the tasks, and of the attachments that no other workspace has."""
     roles: frozenset[str] = frozenset()
     open_groups: tuple[str, ...] = ()
     """The unfinished groups whose budgets count the costs of these jobs, sorted."""
@@ -124,7 +126,7 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         tuple(sorted(job.job_id for job in users if not job.ended)),
         counts[workspace],
         tuple(sorted(others)),
-        frozenset(task.task_id for task in tasks),
+        frozenset(task.task_id for task in tasks) | await _own_attachments(projection, own, workspace),
         frozenset(task.role for task in tasks),
         await _open_groups(projection, own),
         frozenset(group_name(job.owner, job.spec.group.name) for job in own if job.spec and job.spec.group),
@@ -132,6 +134,18 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         await _costs_to_hand_on(projection, own, workspace),
         _costs_by_group(own),
     )
+
+
+async def _own_attachments(projection: StoredJobs, jobs: Sequence[JobState], workspace: str) -> set[str]:
+    if keys := _attachment_keys(jobs):
+        keys -= _attachment_keys([job for job in await projection.jobs() if not _is_in(job, workspace)])
+    return keys
+
+
+def _attachment_keys(jobs: Sequence[JobState]) -> set[str]:
+    of_jobs = (job.spec.all_attachments for job in jobs if job.spec)
+    of_tasks = (state.task.all_attachments for job in jobs for state in job.tasks.values())
+    return {file.key for file in joined(*of_jobs, *of_tasks)}
 
 
 def _costs_by_group(jobs: Sequence[JobState]) -> dict[str, float]:

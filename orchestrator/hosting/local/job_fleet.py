@@ -48,6 +48,7 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
+from codeconvoy.orchestrator.job_file.attachment_checks import attachment_warning
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.budget import limits_money
@@ -215,13 +216,16 @@ async def report_outdated_shares(fleet: Fleet, spec: JobSpec, on_note: OnNote) -
 
 
 async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = False) -> AsyncIterator[str]:
-    """Yield a line for each role of a job that calls a model, and for each price that has to be assumed.
+    """Yield a line for each role of a job that calls a model or misses attachments, and each assumed price.
 
     On a fleet on demand, a worker that is still starting has this command's environment. One that is running
     may have that of another terminal.
     """
     roles = [name for name in roles_asked(spec) if name in fleet.roles]
     running = await read_through_outage(lambda: running_workers(fleet, roles))
+    for name in roles:
+        if warning := attachment_warning(fleet.roles[name], spec.all_attachments):
+            yield warning
     has_budget = limits_money(spec.budget) or bool(spec.group and spec.group.usd)
     for name in roles:
         presence = running.get(name) or presence_of(fleet.roles[name])

@@ -12,6 +12,9 @@ from typing import Any
 import msgspec
 import typer
 
+from codeconvoy.orchestrator.actions.project.attaching import (
+    attach_to_message,
+)
 from codeconvoy.orchestrator.actions.project.job_of_goals import check_goal_texts
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.client.group_repeat import RepeatedCommand, read_repeat
@@ -31,6 +34,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stored_fleet,
     terminal_control,
 )
+from codeconvoy.orchestrator.ui.cli.goal_files import is_goal_file, read_goals
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned, count_cell
@@ -55,7 +59,9 @@ _OPTIONS = {
 def run_group(arguments: Sequence[str], options: RunOptions) -> None:
     limits = _limits_of(options)
     group = GroupSpec(**limits)
-    goal = _goal_in(arguments)
+    (typed,) = read_goals([_goal_in(arguments)])
+    goal = typed.text
+    attachments = attach_to_message(typed, options.job.get("attach"), load_settings().cache, print_note)
     owner = options.job.get("owner") or current_owner()
     # Each target has the same warnings. And a question would hold a place while nobody sees it.
     control = replace(terminal_control(cache(print_note)), is_watched=False)
@@ -85,6 +91,7 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
             known,
             readings=targets,
             may_set_up=AGENT_SETUP in stated,
+            attachments=attachments,
         )
         jobs, problems = _plan(planner, list(targets), repeat)
         if options.is_dry_run:
@@ -156,6 +163,8 @@ def _limits_of(options: RunOptions) -> dict[str, Any]:
 def _goal_in(arguments: Sequence[str]) -> str:
     """Return the last argument. A single word is a target, or the end of a goal without quotes."""
     check_goal_texts(arguments[-1:])
+    if arguments and is_goal_file(arguments[-1]) and not arguments[-1].startswith("@"):
+        return arguments[-1]
     if not arguments or re.fullmatch("[!-~]+", arguments[-1]) or os.path.exists(arguments[-1]):
         remedy = (
             'End with a goal of several words, in quotes: convoy run --each shop-* --name httpx "Use httpx"'

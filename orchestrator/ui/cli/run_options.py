@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, is_interactive, print_note
 from codeconvoy.orchestrator.ui.cli.goal_checks import check_goals, check_quotes
+from codeconvoy.orchestrator.ui.cli.goal_files import is_goal_file, read_goals
 from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults
 from codeconvoy.schemas.errors import BadInput
@@ -126,12 +127,21 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
     if not (options.job.get("agent") or defaults.agents):
         if options.job.get("plan"):
             raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")
-        if options.job.get("issue") or options.job.get("until"):
+        if options.job.get("issue") or options.job.get("until") or any(map(is_goal_file, goals)):
             raise BadInput("--agent", "no agent is named", "Use --agent NAME, or run `convoy init`")
         raise _no_job_file(goals, ". `convoy init` saves the agent for this project")
-    check_goals(goals)
+    typed = read_goals(goals)
+    texts = [goal.text for goal in typed]
+    check_goals(texts)
     return make_job(
-        Path.cwd(), goals, options.job, cache, print_note, project=project, confirm_issue=_confirm
+        Path.cwd(),
+        texts,
+        options.job,
+        cache,
+        print_note,
+        project=project,
+        confirm_issue=_confirm,
+        typed=typed,
     )
 
 
@@ -144,6 +154,8 @@ def _confirm(goal: "IssueGoal") -> None:
 
 def _is_meant_as_file(argument: str) -> bool:
     """Return whether an argument is a path. A misspelled job file must not become a goal that is paid for."""
+    if is_goal_file(argument):
+        return False
     return os.path.exists(argument) or _PATH.fullmatch(argument) is not None
 
 

@@ -2,6 +2,7 @@
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.life_cycle.beginning import unplannable
@@ -21,7 +22,7 @@ def listed_goals(job: JobState) -> tuple[TaskSpec, ...]:
     return spec.tasks
 
 
-def add_goal(step: Step, goal: str) -> None:
+def add_goal(step: Step, goal: str, attachments: tuple[Attachment, ...] = ()) -> None:
     """Give a goal to the role whose turn it is.
 
     Raises:
@@ -30,7 +31,7 @@ def add_goal(step: Step, goal: str) -> None:
     if not (listed := listed_goals(step.job)):
         raise BadInput("job_id", "the job has no list of goals", "Start another job: convoy run GOAL")
     roles = list(dict.fromkeys(task.role for task in listed))
-    added = TaskSpec(role=roles[len(listed) % len(roles)], goal=goal)
+    added = TaskSpec(role=roles[len(listed) % len(roles)], goal=goal, attachments=attachments)
     tasks = (*listed, added)
     if (error := unplannable(tasks)) is not None:
         raise error

@@ -86,7 +86,7 @@ def _apply_to_job(step: Step, action: RuleAdded | GoalAdded | PilotApproved | Ca
             on_rule(step, action)
         case GoalAdded() if all(task.goal != action.text for task in listed_goals(step.job)):
             _check_running(step.job, "Start another job: convoy run GOAL")
-            add_goal(step, action.text)
+            add_goal(step, action.text, action.attachments)
         case PilotApproved() if step.job.waits_for_group or (
             step.job.membership.is_approved and not step.spec.pilot
         ):

@@ -36,7 +36,8 @@ def plan(
     ] = None,
     job: Annotated[str, typer.Option(metavar="ID", help="Save the plan of this earlier job instead.")] = "",
     options: Annotated[
-        JobOptions, JobFlags("agent", "check", "prepare", "budget", "include_uncommitted", "no_preflight")
+        JobOptions,
+        JobFlags("agent", "check", "prepare", "budget", "attach", "include_uncommitted", "no_preflight"),
     ],
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,

@@ -37,7 +37,10 @@ JobFile = Annotated[Path, typer.Argument(metavar="JOB.yaml", help="The job file.
 @with_option_groups
 def run(
     what: Annotated[
-        list[str] | None, typer.Argument(metavar="JOB.yaml | GOAL…", help="A job file, or goals.")
+        list[str] | None,
+        typer.Argument(
+            metavar="JOB.yaml | GOAL…", help="A job file, or goals: as texts, Markdown files, or - for stdin."
+        ),
     ] = None,
     *,
     options: RunOptions,
@@ -58,6 +61,7 @@ def run(
     ```sh
     convoy run job.yaml --budget 5
     convoy run --agent claude-code "Add type hints to storage" "Fix test_retry"
+    convoy run plan.md --attach crash.log
     convoy run --until "mypy --strict src" --budget 200 "Add the missing types"
     convoy run --agent claude-code --issue 12 --issue 15 --pr
     convoy run --pr --ci "Add paging to the orders API"

@@ -2,11 +2,17 @@
 
 import sys
 from functools import partial
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.actions.project.attaching import (
+    TypedText,
+    attach_to_message,
+)
 from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.ui.cli.arguments import TaskId, VerboseOption
@@ -15,9 +21,11 @@ from codeconvoy.orchestrator.ui.cli.common import (
     OutputOption,
     not_empty,
     print_json,
+    print_note,
     stdout,
     terminal_control,
 )
+from codeconvoy.orchestrator.ui.cli.goal_files import from_stdin
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
 from codeconvoy.schemas.errors import BadInput
@@ -31,6 +39,9 @@ Recipient = Annotated[
     ),
 ]
 TextArgument = Annotated[str | None, typer.Argument(metavar="TEXT", help="The text; - reads it from stdin.")]
+AttachOption = Annotated[
+    list[str] | None, typer.Option(metavar="FILE", help="Send this file along. May be repeated.")
+]
 FollowUpBudget = Annotated[
     float | None,
     typer.Option(
@@ -47,6 +58,7 @@ def tell_agent(
     budget: FollowUpBudget = None,
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
+    attach: AttachOption = None,
 ) -> None:
     """Send a message to the agent of a task, or a rule to all agents of a job.
 
@@ -57,10 +69,11 @@ def tell_agent(
     ```sh
     convoy tell 5f0c81 "Keep the old name as an alias"
     convoy tell 5f0c81 - --budget 2 < failure.log
+    convoy tell 5f0c81 "It still crashes" --attach crash.log
     convoy tell 94394f "Add no dependencies"
     ```
     """
-    _send(task, text, budget, output, is_verbose=is_verbose, is_answer=False)
+    _send(task, text, attach, budget, output, is_verbose=is_verbose, is_answer=False)
 
 
 def answer_agent(
@@ -69,6 +82,7 @@ def answer_agent(
     budget: FollowUpBudget = None,
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
+    attach: AttachOption = None,
 ) -> None:
     """Answer the question of an agent.
 
@@ -79,12 +93,13 @@ def answer_agent(
     convoy answer 5f0c81 "Use PostgreSQL"
     ```
     """
-    _send(task, text, budget, output, is_verbose=is_verbose, is_answer=True)
+    _send(task, text, attach, budget, output, is_verbose=is_verbose, is_answer=True)
 
 
 def _send(
     task: str | None,
     argument: str | None,
+    attach: list[str] | None,
     budget: float | None,
     output: Output,
     *,
@@ -94,16 +109,24 @@ def _send(
     if task is None:
         raise BadInput("TEXT", "it is missing", "Write what the agent should know, in quotes")
     text = task if argument is None else argument
+    typed = TypedText(text, (Path.cwd(),))
     if text == "-":
         text = sys.stdin.buffer.read().decode(errors="replace")
+        typed = from_stdin(text)
     check_text(text)
+    attachments = attach_to_message(typed, attach, load_settings().cache, print_note)
     wanted = None if argument is None else task
     group_name = None if is_answer else wanted
     with named_group(group_name, output, may_be_task=True) as group:
         if group is not None:
+            if attachments:
+                remedy = "Repeat its `convoy run --each` with --attach, or tell one of its tasks"
+                raise BadInput("--attach", "a rule for a group can't have files", remedy)
             group.tell(text, budget)
             return
-    tell = partial(Steering.tell, wanted=wanted, text=text, budget=budget, is_answer=is_answer)
+    tell = partial(
+        Steering.tell, wanted=wanted, text=text, budget=budget, is_answer=is_answer, attachments=attachments
+    )
     with terminal_control().steer_attended(tell) as (continuation, needs_workers):
         job_id = continuation.job_id
         state = continuation.state

@@ -2,14 +2,20 @@
 
 import asyncio
 from collections.abc import Coroutine, Iterable, Sequence
+from pathlib import Path
 
 from redis.exceptions import RedisError
 from rich.console import Console
 from rich.text import Text
 from typing_extensions import override
 
+from codeconvoy.orchestrator.actions.project.attaching import (
+    TypedText,
+    attach_to_message,
+)
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
 from codeconvoy.orchestrator.fleet.fleet import now_ms
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, Routine, plain
 from codeconvoy.orchestrator.ui.cli.live.dialogs import FullScreenView, InputRequest
 from codeconvoy.orchestrator.ui.cli.live.page import Page
@@ -20,6 +26,7 @@ from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.steering.added_goals import listed_goals
@@ -179,12 +186,15 @@ class LiveView(FullScreenView):
 
         async def send(text: str) -> str:
             assert steering is not None, "goals are chosen only with it"
-            sent = await steering.tell(task_id, text, is_answer=True, question=question.number)
+            pictures, notes = _pictures_in(text)
+            sent = await steering.tell(
+                task_id, text, is_answer=True, question=question.number, attachments=pictures
+            )
             if sent.successor is not None:
                 raise ConvoyError(
                     f"the job has ended. Continue it: convoy answer {state.task.goal_id[:SHORT_ID]}"
                 )
-            return "The agent has your answer"
+            return ". ".join(("The agent has your answer", *notes))
 
         texts = (Text(plain(text)) for text in (question.preamble, question.text) if text)
         self.page = Page(f"The agent of “{one_line(subject_of(state.task))}” asks", texts)
@@ -211,8 +221,9 @@ class LiveView(FullScreenView):
             return
 
         async def send(text: str) -> str:
-            await steering.add_goal(job.job.job_id, text)
-            return "The job has the goal"
+            pictures, notes = _pictures_in(text)
+            await steering.add_goal(job.job.job_id, text, pictures)
+            return ". ".join(("The job has the goal", *notes))
 
         self.prompt = InputRequest("New goal: ", send)
 
@@ -228,3 +239,10 @@ class LiveView(FullScreenView):
         finally:
             watch.cancel()
             detach.cancel()
+
+
+def _pictures_in(text: str) -> tuple[tuple[Attachment, ...], list[str]]:
+    """Return the pictures that a typed text names, and the first line of each note about its files."""
+    notes: list[str] = []
+    pictures = attach_to_message(TypedText(text, (Path.cwd(),)), (), load_settings().cache, notes.append)
+    return pictures, [note.partition("\n")[0] for note in notes]

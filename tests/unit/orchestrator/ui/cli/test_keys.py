@@ -65,7 +65,7 @@ def test_an_answer_goes_to_the_question_that_was_shown_and_its_letters_are_no_ke
     assert "needs a migration" in " ".join(shown(view).split())
     press(view, "\rdates + rates\r")
     view.steering.tell.assert_awaited_once_with(
-        view.goals[4].task_id, "dates + rates", is_answer=True, question=1
+        view.goals[4].task_id, "dates + rates", is_answer=True, question=1, attachments=()
     )
     assert not view.detached.is_set()
     assert view.close() == []

@@ -1,0 +1,145 @@
+"""Reads the local files that a user attaches: with `--attach`, or by naming a picture in a typed text.
+
+Only a front end that has a text from its own user may pass it here. The text of an issue, a comment, a Kafka
+record or an agent must never choose a file of this machine.
+"""
+
+import os
+import shlex
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from pygit2 import Tree
+
+from codeconvoy.orchestrator.actions.project.named_files import NamedFile, find_file, find_named_files
+from codeconvoy.orchestrator.fleet.settings import find_root
+from codeconvoy.schemas.attachments import (
+    MAX_ATTACHMENT_BYTES,
+    PICTURE_SUFFIXES,
+    Attachable,
+    Attachment,
+    Upload,
+    check_attachments,
+)
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.sandbox.toolchains.programs import SYSTEM
+
+_OPTION = "--attach"
+_NAMED = 5
+
+
+@dataclass(frozen=True, slots=True)
+class TypedText:
+    """A goal or a message that the user has written."""
+
+    text: str
+    folders: tuple[Path, ...]
+    """The folders from which its relative paths may start."""
+    may_attach: bool = True
+    """False if the text may be somebody else's. Its pictures then only get a warning, like other files."""
+
+
+def read_attachments(given: Sequence[Attachable] | None, here: Path) -> tuple[Attachment, ...]:
+    """Read the files of `--attach`.
+
+    Raises:
+        BadInput: one can't be read, or they exceed a limit.
+    """
+    files: list[Attachment] = []
+    for file in [given] if isinstance(given, str | os.PathLike) else given or ():
+        if isinstance(file, tuple):
+            files.append(Upload.of(*file))
+        else:
+            name = os.fspath(file)
+            files.append(_read(name, find_file(name, [here]) or here / name, _OPTION))
+        check_attachments(files, _OPTION)
+    return tuple(dict.fromkeys(files))
+
+
+def attach_pictures(
+    typed: TypedText,
+    attached: Sequence[Attachment],
+    is_committed: Callable[[Path], bool],
+    warn: Callable[[str], None],
+) -> tuple[Attachment, ...]:
+    """Read the pictures that a text names, and warn of the other named files that its agent will lack.
+
+    A file needs neither if it is `attached` already, or if the agent finds it in its checkout.
+
+    Raises:
+        BadInput: a picture can't be read, or the files exceed a limit.
+    """
+    known = {find_file(file.name, typed.folders) for file in attached}
+    pictures: list[Attachment] = []
+    lacking: list[NamedFile] = []
+    for named in find_named_files(typed.text, typed.folders):
+        path = named.path
+        if path is None:
+            if _is_lost_picture(named):
+                warn(f"Warning: there is no file {named.spelling!r}, so no agent gets that picture")
+        elif path in known or (not named.is_absolute and is_committed(path)):
+            continue
+        elif typed.may_attach and (picture := _read_picture(named.spelling, path)):
+            pictures.append(picture)
+            check_attachments((*attached, *pictures), _OPTION)
+            warn(f"Attaching {picture.name}")
+        elif not (is_committed(path) or any(map(path.is_relative_to, SYSTEM))):
+            lacking.append(named)
+    if lacking:
+        names = first_names([repr(named.spelling) for named in lacking], _NAMED)
+        remedy = f"If it should, add {_OPTION} {shlex.quote(str(lacking[0].path))}"
+        warn(f"Warning: the agent does not get {names}, which the commit lacks.\n{remedy}")
+    return tuple(pictures)
+
+
+def attach_to_message(
+    typed: TypedText, given: Sequence[Attachable] | None, cache: Path, warn: Callable[[str], None]
+) -> tuple[Attachment, ...]:
+    """Return all attachments of a text that was typed in the working directory."""
+    here = Path.cwd()
+    attached = read_attachments(given, here)
+    return (*attached, *attach_pictures(typed, attached, committed_in(find_root(here), "HEAD", cache), warn))
+
+
+def committed_in(repository: Path, ref: str, cache: Path) -> Callable[[Path], bool]:
+    """Return a test of whether a ref has a file of the repository's working tree."""
+
+    def is_committed(path: Path) -> bool:
+        root = repository.resolve()
+        if not path.is_relative_to(root):
+            return False
+        try:
+            source = open_source(str(root), ref, cache)
+        except BadInput:  # a message may be sent from any folder
+            return False
+        return path.relative_to(root).as_posix() in source.repo[source.commit].peel(Tree)
+
+    return is_committed
+
+
+def _is_lost_picture(named: NamedFile) -> bool:
+    """Tell a mistyped path from an address in a web application, such as /static/logo.png."""
+    spelling = named.spelling.removeprefix("file://")
+    is_on_disk = spelling.startswith(("~", "/Users/")) or os.path.isdir(Path(*Path(spelling).parts[:2]))
+    return is_on_disk and spelling.lower().endswith(PICTURE_SUFFIXES)
+
+
+def _read_picture(spelling: str, path: Path) -> Upload | None:
+    if not spelling.lower().endswith(PICTURE_SUFFIXES):
+        return None
+    file = _read(spelling, path, "picture")
+    # A link with the name of a picture may lead to any file.
+    return file if file.picture_format else None
+
+
+def _read(name: str, path: Path, field: str) -> Upload:
+    try:
+        with path.open("rb") as file:
+            return Upload.of(name, file.read(MAX_ATTACHMENT_BYTES + 1))
+    except IsADirectoryError as error:
+        raise BadInput(field, f"{name!r} is a folder", "Attach its files, or an archive of it") from error
+    except OSError as error:
+        raise BadInput(field, f"{name!r} can't be read: {error.strerror}", "Check the path") from error

@@ -1,0 +1,47 @@
+"""Writes the contents of attachments to `results`, before a job or a message names them.
+
+A content is stored like a draft, in parts and for as long, but under its hash.
+"""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.fleet.client_records import SOURCE
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas.attachments import Attachment, Upload, without_contents
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.proposals import StoredResult, Void
+from codeconvoy.workers.runtime.projection.draft_parts import split_draft
+
+_NO_WORKSPACE = "attachments"
+"""A record needs the name of a workspace, but a content is stored before its job has one."""
+
+
+async def store_uploads(fleet: Fleet, attachments: Iterable[Attachment]) -> None:
+    """Store each content that these attachments bring along, once.
+
+    Raises:
+        Unavailable: the broker can't be reached.
+    """
+    contents = {file.key: file.content for file in attachments if isinstance(file, Upload)}
+    if not contents:
+        return
+    await fleet.prepare({fleet.topics.results})
+    writer = fleet.writer(SOURCE)
+    try:
+        for key, content in contents.items():
+            header = writer.of_round(_NO_WORKSPACE, "", key, 1, Void(reason="an attachment"))
+            await writer.store_parts(
+                split_draft(StoredResult(proposal=header, is_draft=True, attached=content))
+            )
+    finally:
+        await writer.producer.close()
+
+
+def without_uploads(spec: JobSpec) -> JobSpec:
+    """Return a job that only names its attachments."""
+    if not spec.all_attachments:
+        return spec
+    tasks = tuple(replace(task, attachments=without_contents(task.attachments)) for task in spec.tasks)
+    return replace(spec, tasks=tasks, attachments=without_contents(spec.attachments))

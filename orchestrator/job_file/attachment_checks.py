@@ -1,0 +1,50 @@
+"""Checks a job's attachments, and that its roles can take them."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from codeconvoy.orchestrator.job_file.model_checks import preset_of_role
+from codeconvoy.schemas.attachments import Attachment, check_attachments, joined
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.roles import CODING_AGENT, Role
+
+
+def attachment_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    if not spec.all_attachments:
+        return
+    generators = spec.pipeline.generate if spec.files or spec.planner or spec.until else ()
+    given = [(name, spec.attachments) for name in (spec.planner, *generators)]
+    given += [(task.role, joined(spec.attachments, task.attachments)) for task in spec.tasks]
+    for name, attachments in dict.fromkeys(given):
+        try:
+            check_recipient(roles.get(name), attachments)
+        except BadInput as error:
+            yield error
+
+
+def check_recipient(role: Role | None, attachments: Sequence[Attachment]) -> None:
+    """Raise `BadInput` unless an author can take these files. A role that is unknown here may be able to."""
+    check_attachments(attachments)
+    if attachments and role is not None and role.provider != CODING_AGENT:
+        reason = f"role {role.name} can't open attached files, such as {attachments[0].name!r}"
+        raise BadInput(
+            "attachments", reason, "Use an agent such as claude-code, or describe the file in words"
+        )
+
+
+def attachment_warning(role: Role, attachments: Sequence[Attachment]) -> str:
+    """Return a warning if a role of a job, such as a reviewer, may miss some of these files; else empty."""
+    if attachments and not _opens_files(role):
+        return f"Warning: role {role.name} can't open attached files, and works without them"
+    preset = preset_of_role(role)
+    shows_pictures = preset is not None and preset.shows_pictures
+    if any(file.picture_format for file in attachments) and not shows_pictures:
+        return f"Note: role {role.name} gets a picture only as a file, and has to open it by itself"
+    return ""
+
+
+def _opens_files(role: Role) -> bool:
+    preset = preset_of_role(role)
+    if preset is None:
+        return role.provider == CODING_AGENT
+    return preset.opens_files

@@ -1,0 +1,111 @@
+"""Reads the goals that a command line gives as text files, or on standard input."""
+
+import codecs
+import os
+import re
+import sys
+from collections.abc import Sequence
+from difflib import get_close_matches
+from pathlib import Path
+
+from codeconvoy.orchestrator.actions.project.attaching import TypedText
+from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, parse
+from codeconvoy.orchestrator.ui.cli.common import print_note
+from codeconvoy.schemas.errors import BadInput
+
+STDIN = "-"
+MAX_GOAL_BYTES = 100_000
+_SUFFIXES = (".md", ".markdown", ".txt")
+_FRONT_MATTER = re.compile(r"\A---\n[\w-]+:.*?\n---\n", re.DOTALL)
+
+
+def is_goal_file(argument: str) -> bool:
+    """Return whether an argument names a file with a goal. "Update README.md" is a goal itself."""
+    if argument == STDIN:
+        return True
+    if not argument.lower().endswith(_SUFFIXES):
+        return False
+    if os.path.isfile(argument):
+        return not _holds_job(Path(argument))
+    return re.fullmatch(r"[!-~]+|(?:~|\.\.?|/[\w.-]+)/.*", argument) is not None
+
+
+def read_goals(arguments: Sequence[str]) -> list[TypedText]:
+    """Return the goal of each argument.
+
+    Raises:
+        BadInput: a file is missing, empty, too long or no text.
+    """
+    if arguments.count(STDIN) > 1:
+        raise BadInput("GOAL", "standard input can give only one goal", "Put the other goals in files")
+    return [_read_goal(argument) for argument in arguments]
+
+
+def _read_goal(argument: str) -> TypedText:
+    here = Path.cwd()
+    if not is_goal_file(argument):
+        return TypedText(argument, (here,))
+    if argument == STDIN:
+        if sys.stdin.isatty():
+            print_note("Type the goal, and end it with Ctrl-D on a line of its own")
+        return from_stdin(decode_goal(sys.stdin.buffer.read(MAX_GOAL_BYTES + 1), "standard input"))
+    path = here / os.path.expanduser(argument)
+    try:
+        with path.open("rb") as file:
+            content = file.read(MAX_GOAL_BYTES + 1)
+    except OSError as error:
+        raise BadInput("GOAL", f"{argument!r} can't be read: {error.strerror}", _remedy_for(path)) from error
+    return TypedText(decode_goal(content, repr(argument)), (path.parent, here))
+
+
+def from_stdin(text: str) -> TypedText:
+    """Return a text of standard input. Through a pipe it may be anybody's, as from `gh issue view`."""
+    is_piped = not (sys.stdin.isatty() or sys.stdin.seekable())
+    return TypedText(text, (Path.cwd(),), may_attach=not is_piped)
+
+
+def decode_goal(content: bytes, source: str) -> str:
+    """Return the text of a goal. Its first line names it everywhere, so that is its plain heading."""
+    if len(content) > MAX_GOAL_BYTES:
+        reason = f"{source} has more than {MAX_GOAL_BYTES:,} bytes"
+        raise BadInput("GOAL", reason, "Give a short goal, and the long text with --attach FILE")
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes it
+    no_text = BadInput("GOAL", f"{source} is not text in UTF-8", "Save it as UTF-8, or use --attach FILE")
+    try:
+        text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
+    except UnicodeDecodeError as error:
+        raise no_text from error
+    if "\0" in text:
+        raise no_text
+    if _is_job(content):
+        raise BadInput("GOAL", f"{source} is a job file, not a goal", "Give its path: convoy run job.yaml")
+    text = re.sub(r"\r\n?", "\n", text).strip()
+    if not text:
+        raise BadInput("GOAL", f"{source} is empty", "Write the goal into it")
+    if front_matter := _FRONT_MATTER.match(text):
+        text = f"{text[front_matter.end() :]}\n\n{front_matter[0]}".strip()
+    return re.sub(r"\A#{1,6} +", "", text)
+
+
+def _holds_job(path: Path) -> bool:
+    """Return whether a file is a job file, which may have any name."""
+    try:
+        with path.open("rb") as file:
+            return _is_job(file.read(MAX_BYTES + 1))
+    except OSError:
+        return False
+
+
+def _is_job(content: bytes) -> bool:
+    try:
+        parse(content)
+    except BadInput:
+        return False
+    return True
+
+
+def _remedy_for(path: Path) -> str:
+    names = os.listdir(path.parent) if os.access(f"{path.parent}/", os.R_OK) else []
+    if similar := get_close_matches(path.name, set(names) - {path.name}, n=1):
+        return f"Did you mean {similar[0]!r}?"
+    return "Check the path, or write the goal as a sentence"

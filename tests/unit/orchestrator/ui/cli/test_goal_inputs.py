@@ -1,0 +1,135 @@
+"""What a command line gives to agents: goals from files, and attachments."""
+
+import io
+import os
+from pathlib import Path
+
+import pytest
+
+from codeconvoy.orchestrator.client.options import make_job
+from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems, attachment_warning
+from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
+from codeconvoy.schemas.attachments import MAX_ATTACHMENT_BYTES
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.roles import Role, RoleKind
+from tests.support.samples.git_repos import repository
+from tests.support.samples.pictures import png
+
+SHOT = "Screenshot 2026-01-02 at 9.41.07\u202fAM (2).png"
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path, monkeypatch):
+    files = {"convoy.toml": b'agent = "codex"\n', "README.md": b"Shop\n", "logo.png": png(1)}
+    repository(tmp_path / "shop", {**files, ".gitignore": b"*.log\n"})
+    (tmp_path / SHOT).write_bytes(png())
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.chdir(tmp_path / "shop")
+    return tmp_path
+
+
+def job(*arguments, **options):
+    return spec_of_arguments(arguments, RunOptions(job=options), Path.home() / "cache")
+
+
+def contents(holder):
+    return [file.content for file in holder.attachments]
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "{path}",
+        "'{path}',",
+        '"{path}"?',
+        "{escaped}.",
+        "(~/{name})",
+        "{url}",
+        "@../{name}",
+        "`{retyped}`",
+        "见{path}。",
+    ],
+)
+def test_a_named_picture_goes_to_its_own_goal(home, form):
+    path = str(home / SHOT)
+    escaped = path.replace(" ", r"\ ").replace("(", r"\(").replace(")", r"\)")
+    retyped = path.replace("\u202f", " ")
+    named = form.format(path=path, escaped=escaped, name=SHOT, url=Path(path).as_uri(), retyped=retyped)
+    spec = job(f"It's wrong, see {named} and fix it", "Add a fee")
+    assert [contents(task) for task in spec.tasks] == [[png()], []]
+
+
+def test_other_files_only_get_a_warning(home, capsys):
+    Path("crash.log").write_text("boom")
+    (home / "link.png").symlink_to(home / "shop" / "crash.log")
+    quiet = "README.md, logo.png, new.png, /static/a.png and https://example.test/crash.log"
+    assert not job(f"See {quiet}").all_attachments
+    assert contents(job("See ./crash.log", attach=["crash.log"])) == [b"boom"]
+    assert "Warning" not in capsys.readouterr().err
+    for name, expected in {
+        "crash.log:3": "--attach",
+        "~/link.png": "--attach",
+        "~/gone.png": "no file",
+    }.items():
+        assert not job(f"See {name}").all_attachments
+        assert expected in capsys.readouterr().err
+
+
+def test_text_of_a_program_or_a_pipe_attaches_nothing(home, monkeypatch, capsys):
+    goal = f"See ~/{SHOT}"
+    spec = make_job(Path.cwd(), [goal], {"attach": [("pasted", b"x")]}, home / "cache", print)
+    assert [file.name for file in spec.all_attachments] == ["pasted"]
+    reading, writing = os.pipe()
+    os.write(writing, goal.encode())
+    os.close(writing)
+    with open(reading) as pipe:
+        monkeypatch.setattr("sys.stdin", pipe)
+        assert not job("-").all_attachments
+    assert "--attach" in capsys.readouterr().err
+
+
+def test_bad_attachments_are_refused(home):
+    with (home / "large.log").open("wb") as file:
+        file.truncate(MAX_ATTACHMENT_BYTES + 1)
+    for name, reason in {"~/large.log": "more than 30 MB", "gone": "No such file", "..": "a folder"}.items():
+        with pytest.raises(BadInput, match=f"--attach: .*{reason}"):
+            job("Fix it", attach=[name])
+
+
+def test_a_role_without_files_is_named():
+    spec = job("Fix it", attach=["logo.png"])
+    model = Role(name="codex", kind=RoleKind.EDIT, provider="openai", description="")
+    (problem,) = attachment_problems(spec, {"codex": model})
+    assert "can't open attached files" in problem.reason
+    assert "works without them" in attachment_warning(model, spec.attachments)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_goal_from_a_file_or_stdin_begins_with_its_title(home, monkeypatch, encoding):
+    content = f"---\r\ntags: x\r\n---\r\n\r\n# Add a fee\r\n![](<{SHOT}>)\r\n".encode(encoding)
+    (home / "plan.md").write_bytes(content)
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(content)))
+    first, second = job("../plan.md", "-").tasks
+    assert first.goal == second.goal == f"Add a fee\n![](<{SHOT}>)\n\n---\ntags: x\n---"
+    assert contents(first) == [png()], "its links start from its own folder"
+
+
+def test_bad_goal_files_are_refused():
+    for content, reason in {
+        b" \n": "is empty",
+        b"x" * 100_001: "more than 100,000",
+        png(): "not text",
+    }.items():
+        Path("plan.md").write_bytes(content)
+        with pytest.raises(BadInput, match=reason):
+            job("plan.md")
+    with pytest.raises(BadInput) as refused:
+        job("paln.md", agent="codex")
+    assert refused.value.remedy == "Did you mean 'plan.md'?"
+
+
+def test_sentences_and_job_files_keep_their_meaning():
+    for goal in ("Update README.md", "/review docs/a.md"):
+        assert job(goal).goal == goal
+    Path("job.txt").write_text("repository: .\ngoal: Tidy\nfiles: ['*.md']\n")
+    assert job("job.txt").files == ("*.md",)

@@ -7,6 +7,7 @@ import msgspec
 from codeconvoy.schemas.commands import TaskCommand
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.pull_records import PullReport, PullStage
+from codeconvoy.schemas.reports import AgentReport
 
 
 class _Update(msgspec.Struct, frozen=True, kw_only=True, tag_field="event"):
@@ -57,6 +58,10 @@ class GoalOutcome(msgspec.Struct, frozen=True, kw_only=True):
     state: str
     """`ready` if it is on the branch, `done` if it needed no change, or else `stopped` or `dropped`."""
     detail: str
+    report: AgentReport | None = None
+    """What the agent `did` and `tested`, with its `caveats` and `notes`; None if it has reported nothing."""
+    blocker: str = ""
+    """The agent's words, if it is blocked. A message to the goal continues it."""
 
 
 class GoalsListed(_Update, frozen=True, kw_only=True, tag="goals"):

@@ -132,6 +132,8 @@ def _outcome(job: JobState, goal: GoalView) -> GoalOutcome:
         title=goal.title[:MAX_LINE_CHARS],
         state=goal.result,
         detail=goal.phrase[:MAX_LINE_CHARS],
+        report=goal.report,
+        blocker=goal.blocker,
     )
 
 

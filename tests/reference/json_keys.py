@@ -112,6 +112,7 @@ class Job(Shape):
     overlaps: list[TaskOverlap] = "The places in which an agent wrote over the work of others."
     troubles: list[Trouble] = "The causes that delay tasks, or made them fail."
     warnings: list[str] = "Warnings, such as requests that an agent's sandbox has refused."
+    reports: list[GoalWithReport] = "The reports of its goals."
     answers: list[Answer] = "The final messages of agents that answered a goal or edited nothing."
     plan: list[PlannedTask] | None = "The tasks that the planner has made, if there is one."
     questions: list[OpenQuestion] = "The agents' questions that wait for `convoy answer`."
@@ -241,6 +242,22 @@ class Trouble(Shape, source=waiting.RoleTrouble):
     reason = "The cause."
 
 
+class Report(Shape):
+    """What a coding agent has [reported](../guides/reports.md) on its goal, in all of its turns and jobs."""
+
+    did: str = "What the agent did."
+    tested: str = "How it tested that."
+    caveats: list[str] = "What it guessed or left undone, and has not resolved since."
+    notes: list[str] = "Its last messages that have no section for caveats. Any sentence may be one."
+
+
+class GoalWithReport(Report):
+    """The report of one goal of a job."""
+
+    goal_id: str = "The id that the goal keeps for life."
+    title: str = "The goal's first line, or its file."
+
+
 class Answer(Shape):
     """The final message of a coding agent that has answered its goal, or explains why it edited nothing."""
 
@@ -259,6 +276,7 @@ class OpenQuestion(Shape):
     task_id: str = "The task whose agent asks."
     question: int = "The number of the question within the task, from 1."
     text: str = "The question."
+    is_blocker: bool = "Whether the agent is blocked. The text then explains why."
 
 
 class Decision(Shape, source=decisions.OpenDecision):
@@ -541,6 +559,8 @@ class Goal(Shape):
     title: str = "Its first line, or its file."
     state: ResultState = "What it means for your branch."
     detail: str = "The state in words for people."
+    report: Report | None = "Its agent's report, if there is one."
+    blocker: str = "The words of its agent, if that is blocked."
 
 
 class ResultGoal(Goal):
@@ -609,6 +629,7 @@ class Task(Shape):
     trouble: str = "The last failure that kept the task from being done, or its tests from passing."
     changed: list[str] = "The files that its landed changes have edited."
     answer: str = "The agent's final message, if it answers the goal or explains why nothing was edited."
+    report: Report | None = "The report on the task's whole goal, if there is one."
     question: Question | None = "The agent's question, while it has no answer."
     messages: list[Message] = "The users' messages to the agent, the oldest first."
     delivered: int = "The number of the last message that the agent has read."

@@ -5,7 +5,7 @@ from typing import Any
 from msgspec.structs import asdict
 
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
-from codeconvoy.orchestrator.views.jobs.goals import GoalView
+from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.undone import UndoneFiles
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
@@ -60,9 +60,19 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
             for task in view.tasks
             if task.answer
         ],
+        "reports": [
+            {"goal_id": goal.goal_id, "title": goal.title, **asdict(report)}
+            for goal in goals_of(view)
+            if (report := goal.report)
+        ],
         "plan": job.planned.tasks if job.planned else None,
         "questions": [
-            {"task_id": task_id, "question": question.number, "text": question.text}
+            {
+                "task_id": task_id,
+                "question": question.number,
+                "text": question.text,
+                "is_blocker": question.is_blocker,
+            }
             for task_id, question in view.questions.items()
         ],
         "decisions": view.decisions,
@@ -99,7 +109,14 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
 
 
 def goal_json(goal: GoalView) -> dict[str, Any]:
-    return {"id": goal.goal_id, "title": goal.title, "state": goal.result, "detail": goal.phrase}
+    return {
+        "id": goal.goal_id,
+        "title": goal.title,
+        "state": goal.result,
+        "detail": goal.phrase,
+        "report": goal.report,
+        "blocker": goal.blocker,
+    }
 
 
 def _undone_json(undone: UndoneFiles | None) -> dict[str, Any] | None:
@@ -171,6 +188,7 @@ def task_json(view: TaskView) -> dict[str, Any]:
         "trouble": view.trouble,
         "changed": state.changed,
         "answer": view.answer,
+        "report": task.report,
         "question": state.open_question,
         "messages": task.messages,
         "delivered": state.delivered,

@@ -137,7 +137,8 @@ class GoalView:
         if self.standing is not None:
             return self.standing[1]
         if self.state is GoalState.LANDED:
-            return f"{ResultState.READY}, {self.detail}"
+            caveats = f" with {counted(len(self.caveats), 'caveat')}" if self.caveats else ""
+            return f"{ResultState.READY}{caveats}, {self.detail}"
         return self.reason
 
     @property
@@ -188,6 +189,11 @@ class GoalView:
         if reports := [task.state.task.report for task in authors if task.state.task.report]:
             return reduce(AgentReport.followed_by, reports)
         return None
+
+    @property
+    def caveats(self) -> tuple[str, ...]:
+        report = self.report
+        return report.caveats if report else ()
 
     @property
     def blocker(self) -> str:

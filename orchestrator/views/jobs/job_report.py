@@ -17,6 +17,7 @@ from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.reports import AgentReport
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +34,10 @@ class GoalReport:
     """The agent's final message, if that answers the goal or explains why nothing was edited."""
     goal_id: str = ""
     """The id that the goal keeps through retries, follow-ups and updates. All methods take it, too."""
+    report: AgentReport | None = None
+    """What the agent `did` and `tested`, with its `caveats` and `notes`; None if it has reported nothing."""
+    blocker: str = ""
+    """The agent's words, if it is blocked. A message to the goal continues it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +172,9 @@ def events_between(before: JobReport | None, after: JobReport) -> Iterator[JobEv
 
 def _goal_report(goal: GoalView) -> GoalReport:
     answer = next((task.answer for task in goal.authors if task.answer), "")
-    return GoalReport(goal.task_id, goal.title, goal.state, goal.reason, answer, goal.goal_id)
+    return GoalReport(
+        goal.task_id, goal.title, goal.state, goal.reason, answer, goal.goal_id, goal.report, goal.blocker
+    )
 
 
 def _warnings(view: JobView) -> Iterator[str]:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import judged_author, votes_on
-from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.orchestrator.views.titles import reply_command, subject_of
 from codeconvoy.schemas.commands import (
     AnswerCommand,
     ApproveCommand,
@@ -59,7 +59,7 @@ def request_of_task(job: JobState, state: TaskState) -> PersonRequest | None:
             details=(question.preamble,),
             goal_id=task.goal_id,
             replies=(AnswerCommand(**address, question=question.number, text=""),),
-            commands=(f'convoy answer {task.goal_id[:SHORT_ID]} "…"',),
+            commands=(reply_command(state),),
         )
     if awaits_vote(state):
         short = task.task_id[:SHORT_ID]

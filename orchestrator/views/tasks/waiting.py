@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.views.jobs.gate import (
     queue_places,
 )
 from codeconvoy.orchestrator.views.needs_person.decisions import open_decisions
-from codeconvoy.orchestrator.views.titles import label_of
+from codeconvoy.orchestrator.views.titles import label_of, reply_command
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.scheduling.needs import unmet_needs
@@ -275,7 +275,7 @@ def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     yield from (f"Waiting for {_describe_work(task)}. See `convoy tasks`" for task in _tasks_for_workers(job))
     for state in job.tasks.values():
         if state.open_question:
-            yield f'An agent waits for: convoy answer {state.task.goal_id[:SHORT_ID]} "…"'
+            yield f"An agent waits for: {reply_command(state)}"
     for decision in open_decisions(job):
         what = "new version" if decision.rejection else "split vote"
         yield f"A {what} waits for you. See `convoy task show {decision.task_id[:SHORT_ID]}`"

@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.ui.board.pages.diff import (
     recipient_of,
 )
 from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
 from codeconvoy.orchestrator.views.results.job_result import (
@@ -49,6 +50,8 @@ class ShownResult:
     extras: Sequence[str]
     """The other work that applying the result brings."""
     weakening: Sequence[TaskState]
+    reported: Sequence[GoalView]
+    """The goals with their latest reports, those with caveats first."""
     undone: Mapping[str, UndoneFiles]
     """The files that were taken back, by the id of each job that was undone."""
     jobs: int
@@ -101,6 +104,7 @@ async def read_result(visit: Visit, job: JobState, pull: PullRecord | None) -> S
             for member in changes.jobs
             for state in JobView(member, undone=undone.get(member.job_id)).weakening_tasks
         ],
+        reported=_reported_goals(changes.jobs, undone),
         undone=undone,
         jobs=len(changes.jobs),
         is_settled=all(member.ended for member in changes.jobs),
@@ -110,6 +114,13 @@ async def read_result(visit: Visit, job: JobState, pull: PullRecord | None) -> S
         target=target,
         recipient=await _read_recipient(visit, changes, diff),
     )
+
+
+def _reported_goals(jobs: Sequence[JobState], undone: Mapping[str, UndoneFiles]) -> list[GoalView]:
+    oldest_first = sorted(jobs, key=lambda job: job.submitted_at)
+    goals = (goal for job in oldest_first for goal in goals_of(JobView(job, undone=undone.get(job.job_id))))
+    latest = {goal.goal_id: goal for goal in goals if goal.report and goal.result is not ResultState.DROPPED}
+    return sorted(latest.values(), key=lambda goal: not goal.caveats)
 
 
 async def _read_target(visit: Visit, job: JobState, changes: JobChanges) -> ApplyTarget | None:

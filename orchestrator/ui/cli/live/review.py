@@ -177,6 +177,8 @@ class Review(FullScreenView):
 def _explanations(goal: InboxGoal) -> list[Text]:
     """Return in full what the goal's line has no room for."""
     texts = [Text(plain(goal.detail), "yellow")] if goal.state is ResultState.CONFLICTS else []
+    for label, text in goal.view.report.rows if goal.view.report else ():
+        texts.append(Text(plain(f"{label.capitalize()}: {text}"), "yellow" if label == "caveat" else ""))
     for task in goal.view.authors:
         state = task.state
         if (question := state.open_question) is not None:

@@ -1,4 +1,4 @@
-"""Formats the end of a job for a person at a terminal: its goals, and at most eight other lines."""
+"""Formats the end of a job for a terminal: its goals, their caveats, and at most eight other lines."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, named_row, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows, step_rows
+from codeconvoy.orchestrator.ui.cli.terminal.reports import report_lines
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
@@ -23,7 +24,7 @@ MAX_LINES = 8
 _ROUTINE = frozenset(
     (
         *("job", "status", "elapsed", "spent", "branch", "problems"),  # the headline has them
-        *("reason", "answer", "diff", "refused", "next", "then", "tasks"),  # they are shown in another way
+        *("reason", "answer", "diff", "refused", "next", "then", "tasks", "goal"),  # shown in another way
         *("changed", "new", "merged", "conflicts", "sent back", "reviews", "adapted", "prepare", "draft"),
     )
 )
@@ -54,7 +55,7 @@ def brief_summary(view: JobView, inbox: BranchInbox | None, now: int, console: C
     rows = _notable_rows([("reason", plain(reason_of(view.job, count=""))), *whole], console)
     notable = _fit(rows, room, width, f"convoy watch {view.job.job_id[:SHORT_ID]} -v")
     table = goal_lines(_with_costs(goals, view), width, max(2, height - MAX_LINES - 1))
-    return [headline(view, goals, now, width), *table, *answers, *notable, *last]
+    return [headline(view, goals, now, width), *table, *report_lines(goals, width), *answers, *notable, *last]
 
 
 def _with_costs(goals: Sequence[GoalView], view: JobView) -> list[GoalView]:
@@ -82,11 +83,11 @@ def _last_rows(
 
 
 def _notable_rows(named: Sequence[tuple[str, str]], console: Console) -> list[_Row]:
-    """Return the first row, and those that are not routine. A row without a name continues the one before."""
+    """Return the first row, and those that are not routine. An indented row continues the one before."""
     rows: list[_Row] = []
     is_shown = True
     for number, (name, value) in enumerate(named):
-        if name:
+        if name[:1].strip():
             is_shown = bool(value) and (number == 0 or name not in _ROUTINE)
             if is_shown:
                 rows.append((name, []))

@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, named_row, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_question, requests_of
+from codeconvoy.orchestrator.ui.cli.terminal.reports import report_lines
 from codeconvoy.orchestrator.views.jobs.cost import spending
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
@@ -37,16 +38,17 @@ def inbox_lines(inbox: BranchInbox, now: int, width: int, height: int, *, can_re
     below += (named_row(name, value) for name, value in _rows(inbox, now))
     if can_review and inbox.kept_goals:
         below.append(named_row("review", REVIEW_COMMAND))
+    reports = report_lines([goal.view for goal in inbox.kept_goals], width)
     room = max(_LEAST_GOAL_LINES, height - 1 - len(below))
     goals = goal_lines([goal.view for goal in inbox.kept_goals], width, room)
-    return [title_line(inbox, width), *goals, *below]
+    return [title_line(inbox, width), *goals, *reports, *below]
 
 
 def _requests(inbox: BranchInbox) -> Iterator[str]:
     for view in inbox.open_views:
-        yield from map(str, requests_of(view))
+        yield from (str(request) for request in requests_of(view) if not request.is_blocker)
     for goal in inbox.goals:
-        if goal.state is ResultState.NEEDS_YOU and goal.job.ended:
+        if goal.state is ResultState.NEEDS_YOU and goal.job.ended and not goal.view.blocker:
             asking = (task.state for task in goal.view.authors if task.state.open_question)
             yield from (str(request_of_question(state)) for state in asking)
 

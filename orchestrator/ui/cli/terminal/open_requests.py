@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
-from codeconvoy.orchestrator.views.titles import short_goal, subject_of
+from codeconvoy.orchestrator.views.titles import reply_command, short_goal, subject_of
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.reasons import short_form
@@ -32,6 +32,7 @@ class Request:
     commands: Sequence[str]
     is_question: bool = False
     """The end of the text matters most. Otherwise, the start of each paragraph does."""
+    is_blocker: bool = False
 
     def __str__(self) -> str:
         lines = (line for text in (*self.paragraphs, *self.commands) for line in text.splitlines())
@@ -59,8 +60,9 @@ def requests_of(view: JobView) -> list[Request]:
 def request_of_question(state: TaskState) -> Request:
     assert state.question is not None, "the task asks"
     text = tuple(filter(None, (state.question.preamble, state.question.text)))
-    answer = f'convoy answer {state.task.goal_id[:SHORT_ID]} "…"'
-    return Request(f"The agent of “{subject_of(state.task)}” asks", text, (answer,), is_question=True)
+    is_blocker = state.question.is_blocker
+    heading = f"The agent of “{subject_of(state.task)}” {'is blocked' if is_blocker else 'asks'}"
+    return Request(heading, text, (reply_command(state),), is_question=True, is_blocker=is_blocker)
 
 
 def request_of_decision(decision: OpenDecision) -> Request:

@@ -6,11 +6,12 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, p
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import step_rows
+from codeconvoy.orchestrator.ui.cli.terminal.reports import report_rows
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
 from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.orchestrator.views.jobs.cost import cost_line
-from codeconvoy.orchestrator.views.jobs.goals import progress
+from codeconvoy.orchestrator.views.jobs.goals import GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.job_step import step_of
@@ -60,15 +61,11 @@ def summary(
     yield from gate_summary(view)
     if view.ci_note:
         yield "check", view.ci_note
-    for task in view.tasks:
-        if task.answer and campaign is None:  # those of a campaign explain what has resisted
-            yield "answer", f"{plain(subject_of(task.state.task))}: {plain(without_mark(task.answer))}"
-        if task.state.open_question is not None and task.state.open_question.preamble:
-            yield "wrote", plain(task.state.open_question.preamble)
-        yield from zip(("question", ""), question_lines(task.state), strict=False)
+    yield from _words_of_agents(view, goals_now(view, inbox))
     yield from (("warning", plain(warning)) for warning in view.warnings)
     troubles = [] if campaign is not None and job.status is JobStatus.SUCCEEDED else view.troubles
-    unmentioned = [trouble for trouble in troubles if trouble.reason not in job.reason]
+    blockers = {state.reason for state in job.tasks.values() if state.blocker}
+    unmentioned = [one for one in troubles if one.reason not in job.reason and one.reason not in blockers]
     for trouble in unmentioned[:TROUBLES_SHOWN]:
         yield "problem", short_line(str(trouble))
     if troubles:
@@ -85,6 +82,20 @@ def summary(
     yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
     yield from _whereabouts(view, now)
     yield from step_rows(step_of(view, inbox))
+
+
+def _words_of_agents(view: JobView, goals: Sequence[GoalView]) -> Iterator[tuple[str, str]]:
+    campaign = view.campaign
+    if campaign is None:  # it lists the problems that have resisted, with the agents' words
+        yield from report_rows(goals)
+    for task in view.tasks:
+        if task.answer and campaign is None:  # those of a campaign explain what has resisted
+            yield "answer", f"{plain(subject_of(task.state.task))}: {plain(without_mark(task.answer))}"
+        if task.state.blocker:
+            continue
+        if task.state.open_question is not None and task.state.open_question.preamble:
+            yield "wrote", plain(task.state.open_question.preamble)
+        yield from zip(("question", ""), question_lines(task.state), strict=False)
 
 
 def _product(view: JobView) -> Iterator[tuple[str, str]]:

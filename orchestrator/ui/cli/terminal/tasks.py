@@ -6,6 +6,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain, short_line
 from codeconvoy.orchestrator.views.history.conversations import ModelCall
 from codeconvoy.orchestrator.views.results.undone import shown_status
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
+from codeconvoy.orchestrator.views.titles import reply_command
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import TaskSpec
 
@@ -26,7 +27,7 @@ def spec_line(task: TaskSpec, job_goal: str = "") -> str:
 def question_lines(state: TaskState) -> Iterator[str]:
     if state.open_question is not None:
         yield plain(state.open_question.text)
-        yield f'Answer it: convoy answer {state.task.goal_id[:SHORT_ID]} "…"'
+        yield f"Answer it: {reply_command(state)}"
 
 
 def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
@@ -48,11 +49,13 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     yield f"job     {task.job_id}  {shown_status(job, view.undone)}"
     if answer := view.answer:
         yield f"answer  {answer}"
+    for label, text in task.report.rows if task.report else ():
+        yield f"{label:<8}{text}".replace("\n", "\n        ")
     for message in task.messages:
         yield f"{'rule' if message.is_rule else 'message':<8}{message.by or 'convoy'}: {message.text}"
     if state.open_question is not None and state.open_question.preamble:
         yield f"wrote   {state.open_question.preamble}".replace("\n", "\n        ")
-    for name, line in zip(("asks", ""), question_lines(state), strict=False):
+    for name, line in zip(("blocked" if state.blocker else "asks", ""), question_lines(state), strict=False):
         yield f"{name:<8}{line}"
     if (work := task.review) is not None:
         earlier = [f"earlier {ballot}" for ballot in work.earlier_votes]

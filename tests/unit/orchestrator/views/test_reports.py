@@ -1,0 +1,93 @@
+"""Reports and blocked goals, from a job's fold to its front ends and to the jobs that continue it."""
+
+import pytest
+from rich.console import Console
+
+from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
+from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
+from codeconvoy.orchestrator.service.updates import updates_between
+from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
+from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
+from codeconvoy.orchestrator.views.jobs.as_json import job_json, task_json
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, goals_of
+from codeconvoy.orchestrator.views.jobs.job_report import report_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import HumanSpec, TaskSpec
+from codeconvoy.schemas.reports import AgentReport
+from codeconvoy.schemas.results import Asked, Worked
+from tests.support.worlds.job_world import JobWorld, spec
+
+HALF = AgentReport(did="Added coupons.", tested="By hand.", caveats=("No migration.",))
+PLAIN = AgentReport(notes=("Much \x1b[2Jwork. " * 200 + "Euros are skipped.",))
+BLOCKED = Asked(question="I lack prices.csv.", is_blocker=True, report=AgentReport(caveats=("A guess.",)))
+
+
+class ThreeGoals(JobWorld):
+    """A job at a terminal whose last goal is blocked, while the others are still at work."""
+
+    def __init__(self, **human):
+        tasks = tuple(TaskSpec(role="agent", goal=goal) for goal in ("Tax", "Coupons", "Prices"))
+        super().__init__(spec(files=(), tasks=tasks, human=HumanSpec(at_terminal=True, **human)))
+        self.imports()
+        self.plain, self.half, self.blocked = self.waiting()
+        self.answer(self.blocked, result=BLOCKED)
+
+    def finish(self):
+        self.answer(self.plain, result=Worked(report=PLAIN), changed=["a"])
+        self.answer(self.half, result=Worked(report=HALF), changed=["b"])
+        self.ends(JobStatus.PARTIAL, "its agent is blocked: I lack prices.csv.")
+        return JobView(self.state)
+
+
+def test_a_blocked_goal_needs_the_user_and_gets_no_further_round():
+    world = ThreeGoals(deadline_seconds=1)
+    assert goals_of(JobView(world.state))[2].state is GoalState.NEEDS_YOU
+    world.pass_deadline()
+    assert [task.goal for task in world.waiting()] == ["Tax", "Coupons"]
+    world.finish()
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+def test_the_last_screen_shows_what_happened_to_each_goal(is_terminal):
+    world = ThreeGoals()
+    view = world.finish()
+    lines = [" ".join(row) for row in summary(view, world.now)]
+    if is_terminal:
+        lines = [line.plain for line in brief_summary(view, None, world.now, Console(width=80, height=24))]
+    screen = " ".join(" ".join(lines).split())
+    assert "ready with 1 caveat" in screen
+    assert screen.count("caveat No migration.") == 1
+    assert f"Euros are skipped. more convoy task show {world.plain.task_id[:8]}" in screen
+    assert "blocked I lack prices.csv." in screen
+    assert f"convoy tell {world.blocked.task_id[:8]}" in screen
+    assert "\x1b" not in screen
+    assert len(screen) < 24 * 80
+
+
+def test_programs_and_the_task_get_the_whole_report():
+    world = ThreeGoals()
+    running = world.state
+    view = world.finish()
+    task = goals_of(view)[1].authors[0]
+    client = report_of(view, world.now)
+    *_, ended = updates_between(running, world.state)
+    assert client.goals[1].report == ended.goals[1].report == task_json(task)["report"] == HALF
+    assert client.goals[2].blocker == ended.goals[2].blocker == BLOCKED.question
+    assert job_json(view, world.now)["reports"][1]["tested"] == HALF.tested
+    assert {"did     Added coupons.", "caveat  No migration."} <= set(task_lines(task, ()))
+    assert ToolResults(str).task(client, world.half.task_id)["data"]["report"] == str(HALF)
+    assert "No migration." in str(ToolResults(str).job(client))
+
+
+def test_a_follow_up_and_a_retry_begin_with_the_report():
+    world = ThreeGoals()
+    job = world.finish().job
+    follow_up = plan_follow_up([job], {world.half.task_id: "Go on"}, "ann")
+    retry = Leftovers(job, job.spec, {}, set(), set(), [job], False).plan()
+    for successor, report in ((follow_up, HALF), (retry, BLOCKED.report)):
+        later = JobWorld(successor)
+        later.imports()
+        assert [task.report for task in later.waiting()] == [report]

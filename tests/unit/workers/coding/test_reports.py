@@ -1,0 +1,135 @@
+"""A report covers the whole goal, and a blocked agent is not paid to repeat itself."""
+
+import asyncio
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.reports import MAX_CAVEATS, MAX_TEXT_CHARS, AgentReport
+from codeconvoy.schemas.results import Asked, Worked
+from codeconvoy.workers.agents.last_message import read_last_message
+from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
+from codeconvoy.workers.coding.rounds.reporting import report_after
+from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.tasks.redact_results import redact_payload
+from tests.support.agents.agent_rounds import Agent
+
+HALF = "## Summary\nAdded it.\n## Tested\nBy hand.\n## Caveats\n- No migration\n- Slow\n## Commit\nAdd it"
+REPORT = AgentReport(did="Added it.", tested="By hand.", caveats=("No migration", "Slow"))
+
+
+def after(*texts):
+    report = None
+    for text in texts:
+        report = report_after(report, [read_last_message(text)], has_edits=True)
+    return report
+
+
+@pytest.mark.parametrize(
+    ("later", "caveats"),
+    [
+        ("Fixed the import.", REPORT.caveats),
+        ("## Summary\nFixed the import.\n## Caveats\nNone", REPORT.caveats),
+        ("## Caveats\n- Slow\n- Ugly", (*REPORT.caveats, "Ugly")),
+        ("## Resolved\n2 conflicts in a.py", REPORT.caveats),
+        ("## Resolved\nNone: 1 and 2 still hold", REPORT.caveats),
+        ("## Resolved\n- (1) is written, in 2 files", ("Slow",)),
+        ("## Resolved\n- No migration", ("Slow",)),
+        ("**Resolved:** 1, 2", ()),
+    ],
+)
+def test_a_caveat_stays_until_it_is_resolved(later, caveats):
+    report = after(HALF, later)
+    assert report.caveats == caveats
+    assert report.did.startswith(REPORT.did)
+
+
+def test_plain_messages_are_kept_whole_and_can_be_resolved():
+    plain = ("No migration yet.\n\nCOMMIT: Add it", "Fixed the import.")
+    assert after(*plain) == AgentReport(notes=("No migration yet.", "Fixed the import."))
+    assert after(*plain, "## Resolved\n1").notes == ("Fixed the import.",)
+
+
+def test_a_report_outlasts_the_reply_to_news_in_the_same_turn():
+    progress = Progress()
+    for text in (HALF, "That changes nothing."):
+        event = json.dumps({"type": "result", "result": text}).encode()
+        progress = progress_after(progress, event, presets()["claude-code"].events)
+    assert report_after(None, progress.last_messages, has_edits=True).caveats == REPORT.caveats
+
+
+@pytest.mark.parametrize(
+    ("output", "report"), [(HALF, REPORT), ("\n".join("abcdefg"), AgentReport(notes=("\n".join("cdefg"),)))]
+)
+def test_a_program_without_events_reports_by_its_output(output, report):
+    progress = Progress()
+    for line in output.encode().splitlines():
+        progress = progress_after(progress, line, None)
+    assert report_after(None, progress.last_messages, has_edits=True) == report
+
+
+@pytest.mark.parametrize("result", [Worked(), Asked(question="Why?")])
+def test_a_report_is_redacted_and_bounded(result):
+    text = "hunter2 " * 5_000 + "the end"
+    report = AgentReport(did=text, tested=text, caveats=(text,) * 50, notes=(text,))
+    proposed = Proposed(snapshot=0, result=replace(result, report=report))
+    stored = redact_payload(proposed, lambda words: words.replace("hunter2", "***")).result.report
+    assert len(stored.caveats) == MAX_CAVEATS
+    for _, kept in stored.rows:
+        assert "hunt" not in kept
+        assert len(kept) <= MAX_TEXT_CHARS
+        assert kept.endswith("the end")
+
+
+def play(root, turns, report=None):
+    """Run a round of exactly these turns, each a content of a.py and a message. Also return the prompts."""
+    agent = Agent(root)
+    agent.task = replace(agent.task, path="", work=replace(agent.task.work, report=report))
+    work = agent.begin(lambda _: None)
+    told = []
+
+    async def run_turn(description, message, news):
+        content, text = turns[len(told)]
+        told.append(message)
+        work.run.has_started = True
+        if content:
+            (work.checkout.path / "a.py").write_text(content)
+        return Ended(Progress(has_ended=True, summary=text))
+
+    work.run._run_turn = run_turn
+    proposed = asyncio.run(work.complete(None))
+    assert len(told) == len(turns)
+    return proposed, told
+
+
+def test_a_repair_turn_keeps_the_report_and_the_commit_message(tmp_path):
+    proposed, told = play(tmp_path, [("<<<<<<< a\n1\n=======\n2\n>>>>>>> b\n", HALF), ("x = 2\n", "Fixed.")])
+    assert proposed.result.report == replace(REPORT, notes=("Fixed.",))
+    assert proposed.message == "Add it"
+    assert told[1].endswith("(1) No migration\n(2) Slow")
+
+
+def test_a_follow_up_continues_the_report_after_the_draft_has_expired(tmp_path):
+    proposed, told = play(tmp_path, [("x = 2\n", "## Resolved\n1")], REPORT)
+    assert "(1) No migration" in told[0]
+    assert proposed.result.report == replace(REPORT, caveats=("Slow",))
+
+
+@pytest.mark.parametrize(
+    ("turns", "words"),
+    [
+        ([("x = 2\n", "## Blocked\nI can't find it.")], "I can't find it."),
+        ([("", "I can't find it.")] * 2, "It changed nothing, and said: I can't find it."),
+    ],
+)
+def test_a_blocked_agent_ends_its_round_and_proposes_nothing(tmp_path, turns, words):
+    proposed, _ = play(tmp_path, turns)
+    assert (proposed.result, proposed.edits) == (Asked(question=words, is_blocker=True), ())
+
+
+def test_an_agent_that_has_only_stopped_early_is_not_blocked(tmp_path):
+    proposed, _ = play(tmp_path, [("", "Let me look."), ("x = 2\n", HALF)])
+    assert proposed.result.report == REPORT

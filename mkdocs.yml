@@ -39,6 +39,7 @@ nav:
   - Guides:
       - Run jobs:
           - guides/results.md
+          - guides/reports.md
           - guides/terminal.md
           - guides/team.md
           - guides/campaigns.md

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, TaskSpec
+from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.tasks import CheckWork, EditWork, PlanWork, ReviewWork, TestWork
@@ -44,7 +45,9 @@ DISCOUNTED = CART.replace(b"total(prices)", b"total(prices, discount=0)").replac
     b"sum(prices)", b"sum(prices) * (1 - discount)"
 )
 BEFORE, AFTER = (contexts.seen(content, "src/shop/cart.py") for content in (CART, DISCOUNTED))
-CHANGE = compare_files([BEFORE], [AFTER])
+CHANGE = compare_files(
+    [BEFORE], [AFTER], report=AgentReport(did="Added a discount.", caveats=("It is not rounded.",))
+)
 REJECTION = Ballot(voter="codex", approved=False, comments="src/shop/cart.py:10: divide the discount by 100")
 REVIEWS = {
     "reviewer": ReviewWork(since=0),

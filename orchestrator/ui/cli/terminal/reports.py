@@ -73,7 +73,8 @@ def _rows_of(goal: GoalView) -> Iterator[_Row]:
     points = [(f"  {label}", _flat(text)) for label, text in _points_of(goal)]
     shown = [(label, both_ends(text, POINT_CHARS)) for label, text in points[:POINTS_SHOWN]]
     yield from shown
-    if shown != points:
+    questions = filter(None, (task.state.open_question for task in goal.authors if task.state.blocker))
+    if shown != points or any(question.preamble for question in questions):
         yield "  more", f"convoy task show {goal.goal_id[:SHORT_ID]}"
     if points:
         yield from (("  reply", reply_command(task.state)) for task in goal.authors if task.state.blocker)

@@ -49,7 +49,7 @@ class AsyncClient:
             )
         data = {} if os.environ.get("CONVOY_DATA") else {"data": find_data(self._directory)}
         self._settings = load_settings(**data)
-        self._control = JobControl(self._settings, on_note)
+        self._control = JobControl(self._settings, on_note, directory=self._directory)
         self._returned: set[str] = set()
         """The requests for a person that `wait` has already reported. They don't end a later `wait`."""
         # A library prints nothing by itself. Commands import this package too, and do print warnings.

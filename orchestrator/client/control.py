@@ -15,6 +15,7 @@ from contextlib import (
     contextmanager,
 )
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import TypeVar
 
 import msgspec
@@ -23,6 +24,7 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, submission_key, workspace_of
 from codeconvoy.orchestrator.client.git_outage import GitHostWait
+from codeconvoy.orchestrator.client.placement import place_job
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.client.threads import in_thread
 from codeconvoy.orchestrator.fleet.client_records import current_owner
@@ -45,6 +47,7 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.git.user_directory import working_in
 
 T = TypeVar("T")
 Steer = Callable[[Steering], Awaitable[Continuation]]
@@ -83,6 +86,8 @@ class JobControl:
     """Whether a person is there to answer the questions of new jobs. None keeps each job's own setting."""
     waits_for_git: bool = True
     """A git host that is down is waited for. A front end that has to answer a request can't do that."""
+    directory: Path = Path()
+    """Where the user works. In a clone, its remote's jobs count as the clone's."""
 
     @property
     def starts_workers(self) -> bool:
@@ -121,9 +126,10 @@ class JobControl:
         if self.is_watched is not None:
             human = msgspec.structs.replace(spec.human, at_terminal=self.is_watched)
             spec = msgspec.structs.replace(spec, human=human)
-        return preview_here(
-            self.settings, spec, self.on_note, runs_here=not is_dry_run and self.starts_workers
-        )
+        runs_here = not is_dry_run and self.starts_workers
+        with working_in(self.directory):
+            spec = place_job(spec, self.settings, self.on_note)
+            return preview_here(self.settings, spec, self.on_note, runs_here=runs_here)
 
     def reserved(self, *, writes: bool) -> AbstractAsyncContextManager[FleetGrant | None]:
         """Keep a local fleet running. One that is not up is started without agents."""
@@ -233,7 +239,7 @@ class JobControl:
     @asynccontextmanager
     async def _connect(self, *, has_topics: bool = True) -> AsyncIterator[Fleet]:
         try:
-            with printing_outages(self.settings, self.on_note):
+            with working_in(self.directory), printing_outages(self.settings, self.on_note):
                 async with connect(self.settings, os.environ) as fleet:
                     if has_topics:
                         await check_partitions(fleet.bus, fleet.topics)

@@ -99,8 +99,9 @@ def _start(key: str) -> None:
         os.write(1, f"{redact(line)}\n".encode(errors="replace"))
 
     try:
-        control = JobControl(load_settings(), on_note)
-        with control.attend(decoding.from_json(sys.stdin.buffer.read(), type=JobSpec), key=key) as job:
+        spec = decoding.from_json(sys.stdin.buffer.read(), type=JobSpec)
+        control = JobControl(load_settings(), on_note, directory=Path(spec.repository))
+        with control.attend(spec, key=key) as job:
             control.detach(job)
     except ConvoyError as error:
         # If the key is taken, the fleet has the same work, with another budget or other uncommitted changes.

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.actions.continuing.tell import add_rule, add_rules,
 from codeconvoy.orchestrator.actions.continuing.update import update
 from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry_target
 from codeconvoy.orchestrator.actions.project.job_of_goals import choose_ref
+from codeconvoy.orchestrator.actions.project.remote_job import describe_divergence
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
 from codeconvoy.orchestrator.actions.publishing.undo import Undone, undo
 from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps, record_of, running_fixes
@@ -38,6 +39,7 @@ from codeconvoy.orchestrator.views.lookup import (
     related_jobs,
 )
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
+from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
 from codeconvoy.schemas.attachments import Attachment, without_contents
 from codeconvoy.schemas.commands import GoalCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -45,6 +47,7 @@ from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.stopping import author_of
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT
+from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
@@ -88,7 +91,11 @@ class Steering:
     def _warn_of_uncommitted(self, spec: JobSpec) -> None:
         remedy = "Commit them if the agents need them"
         cache = self.fleet.cache
-        choose_ref(spec.repository, spec.ref, cache, self.on_note, include_uncommitted=False, remedy=remedy)
+        clone = find_clone(spec.repository)
+        if clone is not None:
+            remedy = "Commit and push them if the agents need them"
+        repository = str(clone.root) if clone else spec.repository
+        choose_ref(repository, spec.ref, cache, self.on_note, include_uncommitted=False, remedy=remedy)
 
     async def _retry(self, wanted: str | None, budget: float | None, rules: Sequence[str]) -> Continuation:
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
@@ -125,7 +132,13 @@ class Steering:
             job = await find_job(self.fleet.jobs(), None)
         if job.spec is not None:  # only the host shows whether a successor is needed
             await self._git_wait().await_host(job.spec.repository)
-        return await self._after_end(partial(update, self.fleet, job, budget))
+            if find_clone(job.spec.repository):  # whether the user has to pull depends on the remote's tip
+                await asyncio.to_thread(fetch_quietly, job.spec.repository, job.spec.ref, self.fleet.cache)
+        continuation = await self._after_end(partial(update, self.fleet, job, budget))
+        if job.spec is not None and continuation.successor is None:  # a new job names them itself
+            for note in describe_divergence(job.spec, self.fleet.cache):
+                self.on_note(note)
+        return continuation
 
     async def open(self, wanted: str | None, here: Path) -> "Opened":
         """Make a worktree with a job's result, or stop a task and make one with its draft.

@@ -28,6 +28,7 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.git.user_directory import USER_DIRECTORY, working_in
 from codeconvoy.workers.llm.prompt_store import Keep
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.operating_system import container_remedy
@@ -257,7 +258,11 @@ async def connect(
     )
     try:
         await check_redis(redis)
-        with tracing(settings, process, instance or f"{socket.gethostname()}-{os.getpid()}") as tracer:
+        with (
+            # A worker that was started in a clone must not use that clone's remotes.
+            working_in(USER_DIRECTORY.get() if process == CLIENT else None),
+            tracing(settings, process, instance or f"{socket.gethostname()}-{os.getpid()}") as tracer,
+        ):
             yield replace(fleet, tracing=tracer)
     finally:
         await bus.close()

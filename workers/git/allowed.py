@@ -26,6 +26,19 @@ class AllowedPlaces:
     repositories: tuple[str, ...] = ()
     branches: tuple[str, ...] = ()
 
+    @property
+    def servers(self) -> list[str]:
+        """The beginnings of the patterns that name one server, such as `https://HOST/`."""
+        urls = filter(None, map(_split_url, self.repositories))
+        return [server for server, _ in urls if ANY not in server]
+
+    def allows(self, repository: str) -> bool:
+        try:
+            self.check_repository(repository)
+        except BadInput:
+            return False
+        return True
+
     def check_repository(self, repository: str, field: str = "repository") -> None:
         """Raise `BadInput` unless the fleet may use the repository at this path or URL."""
         if not self.repositories or ANY in self.repositories:

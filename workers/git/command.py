@@ -112,6 +112,13 @@ class ConfigEntry(NamedTuple):
         return self.scope in ("system", "global", "command")
 
 
+class Route(NamedTuple):
+    """The way to a remote repository. Both parts may hold credentials."""
+
+    url: str
+    config: Mapping[str, str] | None = None
+
+
 def git(
     repository: Path | None,
     arguments: Sequence[str],
@@ -278,27 +285,31 @@ def scratch_repository() -> Iterator[Path]:
         yield Path(name)
 
 
-def default_branch(url: str) -> str:
+def default_branch(
+    url: str, config: Mapping[str, str] | None = None, deadline: float = _LS_REMOTE_SECONDS
+) -> str:
     """Return the full name of the branch that a remote's `HEAD` points to; empty if it points to none.
 
     Raises:
         GitFailed, Unavailable: as `remote_refs`.
     """
-    listed = git(_NO_REPOSITORY, ["ls-remote", "--symref", "--", url, "HEAD"], deadline=_LS_REMOTE_SECONDS)
+    listed = git(
+        _NO_REPOSITORY, ["ls-remote", "--symref", "--", url, "HEAD"], config=config, deadline=deadline
+    )
     match = re.search(r"(?m)^ref: (\S+)\tHEAD$", listed)
     if match:
         return match[1]
     return ""
 
 
-def remote_refs(url: str) -> dict[str, str]:
+def remote_refs(url: str, config: Mapping[str, str] | None = None) -> dict[str, str]:
     """Return every ref of a remote repository, `HEAD` included, with the object it points to.
 
     Raises:
         GitFailed: git could not list them.
         Unavailable: there is no git, or the remote did not answer in a minute.
     """
-    listed = git(_NO_REPOSITORY, ["ls-remote", "--", url], deadline=_LS_REMOTE_SECONDS)
+    listed = git(_NO_REPOSITORY, ["ls-remote", "--", url], config=config, deadline=_LS_REMOTE_SECONDS)
     pairs = (line.split("\t", 1) for line in listed.splitlines() if "\t" in line)
     return {name: oid for oid, name in pairs}
 

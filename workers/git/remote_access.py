@@ -10,6 +10,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pygit2
+
 from codeconvoy.workers.git.command import ConfigEntry, read_config
 from codeconvoy.workers.git.source import Local, Source
 from codeconvoy.workers.run_program import run_program
@@ -75,7 +77,11 @@ def read_transport(source: Source, *, follows_user: bool) -> Transport:
     """
     if not isinstance(source.location, Local):
         return Transport()
-    repo = source.opened
+    return transport_of(source.opened, follows_user=follows_user)
+
+
+def transport_of(repo: pygit2.Repository, *, follows_user: bool) -> Transport:
+    """Do what `read_transport` does, for a repository on this machine."""
     entries = [entry for entry in read_config(Path(repo.path)) if _KEY.fullmatch(entry.key)]
     if follows_user and os.stat(repo.path).st_uid == os.geteuid():
         return Transport(entries, Path(repo.workdir or repo.path))

@@ -52,7 +52,7 @@ def find_remotes(
     `fallback` is the remote of a ref that tracks none.
     """
     remote, base = _upstream_of(repo, ref, fallback)
-    pushed_to = _setting(repo, f"branch.{ref}.pushRemote") or _setting(repo, "remote.pushDefault")
+    pushed_to = git_setting(repo, f"branch.{ref}.pushRemote") or git_setting(repo, "remote.pushDefault")
     remote = wanted.remote or remote
     return replace(wanted, remote=remote, fork=wanted.fork or pushed_to or remote, base=wanted.base or base)
 
@@ -82,12 +82,12 @@ def _upstream_of(repo: pygit2.Repository, ref: str, fallback: str) -> tuple[str,
     remote, _, branch = ref.partition("/")
     if remote in names and f"refs/remotes/{ref}" in repo.references:
         return remote, branch
-    if (tracked := _setting(repo, f"branch.{ref}.remote")) in names:
-        return tracked, _setting(repo, f"branch.{ref}.merge").removeprefix("refs/heads/") or ref
+    if (tracked := git_setting(repo, f"branch.{ref}.remote")) in names:
+        return tracked, git_setting(repo, f"branch.{ref}.merge").removeprefix("refs/heads/") or ref
     return names[0] if len(names) == 1 else fallback, ref
 
 
-def _setting(repo: pygit2.Repository, key: str) -> str:
+def git_setting(repo: pygit2.Repository, key: str) -> str:
     try:
         return repo.config[key] or ""
     except (KeyError, ValueError):  # a ref such as HEAD~2 gives no valid key

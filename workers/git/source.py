@@ -10,7 +10,7 @@ import os
 import re
 import shutil
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from hashlib import sha256
@@ -33,6 +33,7 @@ from codeconvoy.schemas.errors import (
 from codeconvoy.workers.git.command import (
     DEADLINE_SECONDS,
     GitFailed,
+    Route,
     default_branch,
     git,
     init_bare,
@@ -218,7 +219,7 @@ def _head_name(source: Source) -> str:
             return source.commit
         return source.opened.head.name
     try:
-        return default_branch(source.location.url) or "HEAD"
+        return default_branch(*_route_to(source.location.url)) or "HEAD"
     except GitFailed as failed:
         raise explained(failed) from failed
 
@@ -279,8 +280,9 @@ def fetch_commits(source: Source, commits: Sequence[str]) -> None:
 
 def _fetch_if_given(mirror: Path, url: str, refspec: str) -> bool:
     """Fetch a ref or a commit. Return False if the remote answers, but does not give it."""
+    route = _route_to(url)
     try:
-        _write(mirror, "fetch", *FETCH, "--", url, refspec)
+        _write(mirror, "fetch", *FETCH, "--", route.url, refspec, config=route.config)
     except GitFailed as failed:
         if failed.reply is HostReply.DOWN:
             raise explained(failed) from failed
@@ -296,9 +298,18 @@ def remote_refs_of(url: str) -> dict[str, str]:
         Unavailable: the remote can't be reached.
     """
     try:
-        return remote_refs(url)
+        return remote_refs(*_route_to(url))
     except GitFailed as failed:
         raise explained(failed) from failed
+
+
+def _route_to(url: str) -> Route:
+    """In a clone of a URL, take the clone's remote: the user may have no credentials for the fleet's URL."""
+    from codeconvoy.workers.git.clones import find_clone  # it imports this module
+
+    if (clone := find_clone(url)) is None:
+        return Route(url)
+    return clone.route
 
 
 def explained(failed: GitFailed) -> BadInput | Unavailable:
@@ -440,20 +451,21 @@ FETCH = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-recurse-submodul
 
 
 def _fetch(mirror: Path, url: str, refs: dict[str, str]) -> None:
+    route = _route_to(url)
     try:
-        _write(mirror, "fetch", "--prune", *FETCH, "--", url, *_MIRROR)
+        _write(mirror, "fetch", "--prune", *FETCH, "--", route.url, *_MIRROR, config=route.config)
         if head := refs.get("HEAD"):
             # Detached, so that HEAD~2 means the remote's, and so that no branch is "checked out".
-            _write(mirror, "fetch", *FETCH, "--", url, "+HEAD:refs/convoy/head")
+            _write(mirror, "fetch", *FETCH, "--", route.url, "+HEAD:refs/convoy/head", config=route.config)
             _write(mirror, "update-ref", "--no-deref", "HEAD", head)
     except GitFailed as failed:
         raise explained(failed) from failed
 
 
-def _write(mirror: Path, *arguments: str) -> None:
+def _write(mirror: Path, *arguments: str, config: Mapping[str, str] | None = None) -> None:
     """Run a git command that writes refs of a mirror, while this process holds the mirror."""
     try:
-        git(mirror, arguments)
+        git(mirror, arguments, config=config)
     except GitFailed:
         locks = [*mirror.glob("*.lock"), *(mirror / "refs").rglob("*.lock")]
         left = [path for path in locks if time.time() - path.stat().st_mtime > _LEFT_SECONDS]
@@ -461,7 +473,7 @@ def _write(mirror: Path, *arguments: str) -> None:
             raise
         for path in left:
             path.unlink()
-        git(mirror, arguments)
+        git(mirror, arguments, config=config)
 
 
 @contextmanager

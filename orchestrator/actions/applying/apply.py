@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.lookup import related_jobs
 from codeconvoy.orchestrator.views.results.job_result import NAMED, JobChanges, diff_of, read_job_changes
+from codeconvoy.orchestrator.views.results.remote_results import RemoteResults
 from codeconvoy.orchestrator.views.results.result_commit import result_commit
 from codeconvoy.orchestrator.views.titles import (
     first_line,
@@ -43,6 +44,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import RefusalCause
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
+from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.commit_text import title_of
 from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.git.pruned import open_base
@@ -130,7 +132,9 @@ def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:
         return None
     try:
         target = _open_target(changes.workspace.base, None, cache)
-        plan, _ = _plan(changes, target.repo, target.head, open_base(changes.workspace.base, cache))
+        source = open_base(changes.workspace.base, cache)
+        borrow_objects(target.repo, Path(source.repo.path))
+        plan, _ = _plan(changes, target.repo, target.head, source)
     except (BadInput, Unavailable):  # `convoy apply` reports the cause
         return None
     if target.branch:
@@ -206,6 +210,8 @@ class PendingApply:
     """The subject of the commit, if it is not the job's title."""
     later_work: tuple[str, ...] = ()
     """Sentences on follow-ups that are left out. A refusal has them too, since the user may mean those."""
+    sync_command: str = ""
+    """The git command after which the remote's branch, which an update follows, equals the user's."""
 
     @property
     def branch(self) -> str:
@@ -273,6 +279,10 @@ class PendingApply:
     @property
     def _short(self) -> str:
         return self.changes.latest.job_id[:SHORT_ID]
+
+    @property
+    def _sync_and_update(self) -> str:
+        return f"{self.sync_command} && convoy update {self._short}"
 
     @property
     def _ways_back(self) -> Iterator[str]:
@@ -349,6 +359,8 @@ class PendingApply:
                 raise
             view = self.changes.workspace
             advice = deleted_branch_advice(view, refused.job_id) if view and not self.plan.must_pick else ""
+            if self.sync_command and not self.plan.must_pick:
+                advice = f"To have the agents adapt it: {self._sync_and_update}"
             remedy = ". ".join(
                 filter(None, ("Nothing was changed", refused.bypass, advice, *self.later_work))
             )
@@ -394,6 +406,8 @@ class PendingApply:
                 )
             if self.plan.can_update:
                 advice += f". After that, the agents can resolve them: convoy update {self._short}"
+            elif self.sync_command:
+                advice += f". After that, the agents can resolve them: {self._sync_and_update}"
             files = first_names(conflicts, NAMED)
             summary = f"The merge of {what} conflicts with {self.branch} in {files}"
             applied = self._result(ApplyOutcome.CONFLICTS, summary, *notes, advice)
@@ -481,9 +495,12 @@ async def prepare_changes(
         plan, notes = _plan(changes, target.repo, target.head, source, is_named=is_named)
         lacking = () if diff.is_undone else changes.notes
         opened = _describe_opened_work(target, commit, {name[:SHORT_ID] for name in ids})
-        return PendingApply(
-            changes, target, plan, diff.is_undone, (*place, *lacking, *notes, *opened), squash
-        )
+        results = RemoteResults.of(view.base.repository, fleet.cache)
+        sync = ""
+        if results and results.clone.branch_for(view.base.ref) == target.branch:
+            sync = results.divergence(view.base.ref).command
+        notes = (*place, *lacking, *notes, *opened)
+        return PendingApply(changes, target, plan, diff.is_undone, notes, squash, sync_command=sync)
 
     return await asyncio.to_thread(prepare)
 
@@ -505,14 +522,16 @@ def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget
     A worktree of `convoy open` has the result already, so it stands for the job's own working tree.
     """
     remedy = f"Run `convoy apply` in {base.repository}, or in an up-to-date clone of it"
+    clone = find_clone(base.repository)
     if directory is None or Worktree(find_root(directory.absolute())).is_detached():
-        if not isinstance(location := locate(base.repository), Local):
+        repository = str(clone.root) if clone else base.repository
+        if not isinstance(location := locate(repository), Local):
             raise BadInput("repository", "it is not on this machine", remedy)
-        directory = RepositoryIdentity(base.repository).worktree_on(base.ref) or location.path
+        directory = RepositoryIdentity(repository).worktree_on(base.ref) or location.path
     if not ((root := find_root(directory.absolute())) / ".git").exists():
         raise BadInput("repository", f"{directory} is not in a git working tree", remedy)
     target = MergeTarget(root, cache)
-    if base.commit not in target.repo:
+    if clone is None and base.commit not in target.repo:  # a clone that is behind gets it with the result
         raise BadInput("repository", f"{root} lacks {base.commit[:12]}, on which the job builds", remedy)
     return target
 

@@ -2,13 +2,16 @@
 
 from redis import RedisError
 
-from codeconvoy.orchestrator.fleet.client_records import SOURCE, user_name, write, write_fact
+from codeconvoy.orchestrator.fleet.client_records import SOURCE, current_owner, user_name, write, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox_of
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox, read_inbox_of
+from codeconvoy.orchestrator.views.results.remote_results import divergence_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import TargetChanged
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import ChangesApplied, ProposalRecord
+from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 
@@ -20,7 +23,7 @@ async def record_applied(fleet: Fleet, job: JobState) -> BranchInbox | None:
         Unavailable: the broker can't be reached, or the projection is too far behind.
     """
     inbox = await read_inbox_of(fleet, job)
-    ledgers = [ledger for ledger in inbox.workspaces.values() if ledger.needs_record] if inbox else []
+    ledgers = [ledger for ledger in inbox.workspaces.values() if _is_final(fleet, ledger)] if inbox else []
     if inbox is not None:
         await _record_in_groups(fleet, inbox)
     if not ledgers:
@@ -29,6 +32,29 @@ async def record_applied(fleet: Fleet, job: JobState) -> BranchInbox | None:
     for ledger in ledgers:
         await fleet.workspaces().catch_up(ledger.view.name)
     return inbox
+
+
+def _is_final(fleet: Fleet, ledger: ResultLedger) -> bool:
+    """Return whether to record what the user's branch has received.
+
+    A fleet that follows a remote keeps the work until it is pushed, or the next agents would lack it. What
+    the user tries of another owner's result is left to the git worker, which sees what reaches the remote.
+    """
+    base = ledger.view.base
+    if not ledger.needs_record:
+        return False
+    if find_clone(base.repository) is None:
+        return True
+    return base.owner == current_owner() and not divergence_of(base, fleet.cache).ahead
+
+
+async def record_pushed(fleet: Fleet, spec: JobSpec) -> None:
+    """Record applied work before a job on a clone's remote begins.
+
+    If the user has rewritten that work before pushing it, only the clone's reflog shows that it was applied.
+    """
+    if (clone := find_clone(spec.repository)) and (inbox := await read_inbox(fleet, clone.root)):
+        await record_applied(fleet, inbox.job)
 
 
 async def _record_in_groups(fleet: Fleet, inbox: BranchInbox) -> None:

@@ -56,6 +56,9 @@ async def update(
     name = job.spec.workspace if job.spec and job.imported and not job.spec.setup else ""
     is_advised = False
     if inbox is not None:
+        if inbox.sync_command and any(goal.has_conflict for goal in inbox.to_update):
+            reason = f"the result conflicts with your {inbox.branch}, and the fleet sees only the remote's"
+            raise BadInput("ref", reason, f"Run this first: {inbox.sync_command}")
         name = inbox.newest_workspace(name)
         is_advised = any(inbox.newest_workspace(goal.workspace) == name for goal in inbox.to_update)
     view = await read_followed(fleet.workspaces(), name) if name else None

@@ -12,6 +12,7 @@ from functools import partial
 
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.actions.applying.record_applied import record_pushed
 from codeconvoy.orchestrator.actions.continuing.other_checks import with_present_checks
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.fleet.connection import (
@@ -57,6 +58,7 @@ from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.subscriptions import NOTICE, warn_of_login
+from codeconvoy.workers.git.clones import find_clone
 
 _NAMED_DIFFERENCES = 8
 MOCK_WARNING = (
@@ -86,6 +88,8 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
     for warning in accept_warnings(job_preview.spec):
         on_note(f"Warning: {warning}")
     credentials = credentials_of(settings, known, os.environ)
+    if settings.kafka and settings.redis and find_clone(job.repository):
+        return job_preview  # the agents and their keys are on the fleet's hosts
     for name in roles_asked(job_preview.spec):
         warn_of_login(known[name])
         try:
@@ -191,6 +195,7 @@ async def submit_job(
     """Name the model servers of a job, submit it, and return its id. Raises as `actions.submit.submit`."""
     await prepare_topics(fleet, [SUBMITTER])
     await check_partitions(fleet.bus, fleet.topics)
+    await record_pushed(fleet, job_preview.spec)
     async for line in server_lines(fleet, job_preview.spec, is_own_fleet=is_starting):
         on_note(line)
     if not is_starting:  # a fleet on demand has compared its fingerprint

@@ -21,6 +21,7 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.fleet.ceilings import FleetCeilings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import announce
+from codeconvoy.orchestrator.fleet.reach import ReachChannel
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.orchestrator.hosting.processes.redis_metrics import RedisMetrics
 from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics, CeilingWatch
@@ -222,6 +223,10 @@ class ComponentMaker:
         programs = partial(digest_folders, program_folders(os.environ, fleet.settings.sandbox.variables))
         pool = self._pool(role, handler, slots, health, pause, programs)
         loops: list[Engine] = [pool, chain.watch, partial(announce, fleet, role)]
+        reach = partial(
+            ReachChannel(fleet.redis, fleet.redis_prefix).serve, role, fleet.settings.bounds.places
+        )
+        loops.append(partial(_run_until_stopped, reach))
         if role == GIT_ROLE:
             poller = PullPoller(fleet, FleetPullWork(fleet, os.environ), self._pulls.count)
             loops.append(partial(_run_until_stopped, poller.run))

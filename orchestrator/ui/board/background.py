@@ -6,6 +6,7 @@ import socket
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from contextvars import copy_context
 
 from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 
@@ -15,7 +16,9 @@ STOP_SECONDS = 15.0
 @contextmanager
 def in_background(options: BoardOptions) -> Iterator[None]:
     ours, theirs = socket.socketpair()
-    thread = threading.Thread(target=_serve_on_demand, args=(options, theirs), name="board", daemon=True)
+    thread = threading.Thread(
+        target=copy_context().run, args=(_serve_on_demand, options, theirs), name="board", daemon=True
+    )
     thread.start()
     try:
         yield

@@ -11,6 +11,7 @@ import sys
 import traceback
 import warnings
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -19,6 +20,7 @@ from codeconvoy.orchestrator.fleet.logs import kafka_client
 from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS
 from codeconvoy.orchestrator.ui.cli.root_command import RootCommand
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+from codeconvoy.workers.git.user_directory import working_in
 
 EXIT_CODES: tuple[tuple[type[ConvoyError], int], ...] = ((BadInput, 2), (Unavailable, 3), (ConvoyError, 1))
 """The exit code of an error is that of the first class that matches."""
@@ -124,7 +126,8 @@ def main() -> None:
         app = make_app(commands_for(sys.argv[1:]))
         gc.freeze()
         gc.enable()
-        app()
+        with working_in(Path()):
+            app()
     except ConvoyError as error:
         sys.exit(report(error))
     except KeyboardInterrupt:

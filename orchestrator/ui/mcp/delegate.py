@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.actions.delegation import (
 )
 from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
 from codeconvoy.orchestrator.client import AsyncClient, JobReport
-from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer, is_idle
+from codeconvoy.orchestrator.client.control import FleetVisit, Steer, is_idle
 from codeconvoy.orchestrator.client.launches import Launch, Launches
 from codeconvoy.orchestrator.client.options import make_job
 from codeconvoy.orchestrator.client.steering import Steering
@@ -30,6 +30,7 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.table import JobOptions
+from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
@@ -52,7 +53,7 @@ class Delegate(AsyncClient):
 
     def __init__(self, defaults: PinnedDefaults) -> None:
         super().__init__(defaults.directory)
-        self._control = JobControl(self._settings, self._control.on_note, waits_for_git=False)
+        self._control = replace(self._control, waits_for_git=False)
         self._defaults = defaults
         self._launches = Launches(self._settings.data)
         self._continuing = asyncio.Lock()
@@ -77,7 +78,8 @@ class Delegate(AsyncClient):
                 self._directory, goals, options, settings.cache, notes.append, project=self._defaults.read()
             )
             spec = delegated_job(spec, budget, is_sandboxed=not settings.unsandboxed)
-            submitted = JobControl(settings, notes.append).preview(spec).submitted  # it has the owner
+            control = replace(self._control, on_note=notes.append)
+            submitted = control.preview(spec).submitted  # it has the owner
             return spec, key_of_job(submitted, open_source(spec.repository, "HEAD", settings.cache).commit)
 
         spec, key = await asyncio.to_thread(make)
@@ -190,7 +192,9 @@ class Delegate(AsyncClient):
         self, visit: FleetVisit, wanted: str, *, prefers_task: bool = False
     ) -> tuple[JobState, TaskState | None]:
         job, task = await find_job_or_task(visit.fleet.jobs(), wanted, prefers_task=prefers_task)
+        if job.spec is None or find_clone(job.spec.repository):
+            return job, task
         own = repository_name(str(find_root(self._directory)))
-        if job.spec is not None and repository_name(job.spec.repository, job.branch_identity) != own:
+        if repository_name(job.spec.repository, job.branch_identity) != own:
             raise BadInput("id", f"job {job.job_id} works on another repository", "Leave it to its user")
         return job, task

@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.views.owners import result_owners
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, read_job_pulls
 from codeconvoy.orchestrator.views.results.left_work import has_work_left
 from codeconvoy.orchestrator.views.results.next_step import NextStep, decide_step
+from codeconvoy.orchestrator.views.results.remote_results import divergence_of
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal, follow_goals
 from codeconvoy.orchestrator.views.results.situation import facts_of
 from codeconvoy.orchestrator.views.results.undone import UNDONE, undone_files
@@ -77,6 +78,8 @@ class BranchInbox:
     is_branch_gone: bool = False
     head: str | None = None
     """The commit that the branch is on, if its repository is on this machine."""
+    sync_command: str = ""
+    """If the fleet follows the branch on a remote, and the user's differs, the git command that ends that."""
 
     @property
     def is_idle(self) -> bool:
@@ -376,7 +379,7 @@ async def read_inboxes(
         meant = current_owner() if current_owner() in owners.values() else ""
         for owner in dict.fromkeys(owners.values()):
             owned = [view for view in reversed(views) if owners[view.job.job_id] == owner]
-            inbox = await asyncio.to_thread(_assemble, branch, owned, workspaces, here)
+            inbox = await asyncio.to_thread(_assemble, branch, owned, workspaces, here, fleet.cache)
             is_own = owner == meant
             inboxes.append(replace(inbox, owner=owner, is_own=is_own, is_current=is_own and inbox.is_current))
     return sorted(inboxes, key=lambda inbox: -inbox.job.submitted_at)
@@ -387,17 +390,19 @@ def _assemble(
     views: Sequence[JobView],
     known: Mapping[str, ResultLedger],
     here: UserRepository | None,
+    cache: Path,
 ) -> BranchInbox:
     """Compare the workspaces of a branch's jobs with the branch, and follow their goals."""
     repository = UserRepository(branch.repository)
     names = dict.fromkeys(name for view in views for name in _workspace_names(view.job) if name in known)
-    observed = repository.observe(branch, [known[name].view for name in names])
+    observed = repository.observe(branch, [known[name].view for name in names], cache)
     workspaces = {name: replace(known[name], seen=seen) for name, seen in zip(names, observed, strict=True)}
     history = follow_goals(views, workspaces, branch.name)
     worktree = repository.identity.worktree_on(branch.name)
     is_checked_out = worktree is not None or branch == repository.current_branch()
     is_current = is_checked_out if here is None else branch == here.current_branch()
     is_elsewhere = here is not None and here.identity.name == branch.repository and not is_current
+    latest = next(reversed(workspaces.values()), None)
     return BranchInbox(
         repository=str(worktree or branch.repository),
         branch=branch.name,
@@ -410,6 +415,7 @@ def _assemble(
         other_worktree=worktree if is_elsewhere else None,
         head=repository.head_of(branch),
         is_branch_gone=repository.has_lost(branch.name),
+        sync_command=divergence_of(latest.view.base, cache).command if latest else "",
     )
 
 

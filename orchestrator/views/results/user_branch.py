@@ -1,6 +1,6 @@
 """Asks git which of the user's branches a job works for, and how much of a result that branch has.
 
-Only repositories on this machine are asked, so that looking never waits for a network.
+Only repositories on this machine are asked. The user's clone stands for the URLs of its remotes.
 """
 
 import asyncio
@@ -18,8 +18,10 @@ from cachetools import LRUCache, cached
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.views.owners import own_jobs
+from codeconvoy.orchestrator.views.results.remote_results import read_result_tips
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity, last_workspaces
@@ -82,7 +84,7 @@ class UserRepository:
         """Return the branch that work on a ref is for. A tag or a commit stands for the one that has it."""
         name = ref.removeprefix("refs/heads/")
         if self._repo is None:
-            return UserBranch(self._name, name)
+            return self._branch_in_clone(name) or UserBranch(self._name, name)
         if self.has_branch(name):
             return UserBranch(self.identity.name, name)
         start = self._commit(ref)
@@ -93,10 +95,20 @@ class UserRepository:
                 return self.current_branch()
         return UserBranch(self._name, name[:_COMMIT_CHARS] if name == start else name)
 
+    def _branch_in_clone(self, ref: str) -> UserBranch | None:
+        if (clone := find_clone(self._name)) is None:
+            return None
+        local = UserRepository(str(clone.root))
+        name = clone.branch_for(ref) or ref
+        if ref == "HEAD" or local.has_lost(name):  # the remote's HEAD is known once the job has begun
+            return None
+        return local.branch_of(name)
+
     def tips(self) -> tuple[str, ...]:
         """Return a value that changes whenever a branch moves, or another one is checked out."""
         if self._repo is None:
-            return ()
+            clone = find_clone(self._name)
+            return UserRepository(str(clone.root)).tips() if clone else ()
         names = ("HEAD", *(f"refs/heads/{name}" for name in self._repo.branches.local))
         return (self.current_branch().name, *(f"{name} {self._commit(name)}" for name in names))
 
@@ -104,7 +116,9 @@ class UserRepository:
         """Return the tip of a branch, or `HEAD` if that branch is gone."""
         return self._commit(f"refs/heads/{branch.name}") or self._commit("HEAD")
 
-    def observe(self, branch: UserBranch, workspaces: Sequence[WorkspaceView]) -> list[GitObservation]:
+    def observe(
+        self, branch: UserBranch, workspaces: Sequence[WorkspaceView], cache: Path
+    ) -> list[GitObservation]:
         """Compare the results of successive workspaces with a branch, or with `HEAD` if that branch is gone.
 
         Each is also compared with the commit at which the next one began. Older logs have no other record
@@ -115,9 +129,15 @@ class UserRepository:
         if repo is None or head is None:
             return [GitObservation() for _ in workspaces]
         reflogs = Reflogs(repo)
+        remote_tips = read_result_tips(repo, workspaces, cache)
 
         def compare(workspace: WorkspaceView, successor: WorkspaceView | None) -> GitObservation:
-            tip = self._commit(f"refs/heads/{workspace.base.branch}")
+            if isinstance(locate(workspace.base.repository), Local):
+                tip = self._commit(f"refs/heads/{workspace.base.branch}")
+            elif workspace.name in remote_tips:
+                tip = remote_tips[workspace.name]
+            else:
+                return GitObservation()
             result = ResultBranch.of(repo, workspace, tip, reflogs)
             try:
                 if successor is not None and self._commit(successor.base.commit):

@@ -1,0 +1,102 @@
+"""Turns a job on the user's clone into the same job on its remote. Nothing is ever pushed."""
+
+import shlex
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import pygit2
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.views.results.remote_results import RemoteResults
+from codeconvoy.orchestrator.views.titles import short_goal
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job_spec import JobSpec, PullRequestSpec
+from codeconvoy.workers.git.clones import Clone, remotes_of
+from codeconvoy.workers.git.remotes import branch_on_server, find_remotes
+from codeconvoy.workers.git.source import Source, open_source, ref_name
+from codeconvoy.workers.git.trailers import text_of
+from codeconvoy.workers.git.trees import has_folder
+from codeconvoy.workers.result.included_work import is_uncommitted_work
+
+_COMMITS_SHOWN = 5
+
+
+def choose_remote(source: Source, spec: JobSpec) -> Clone | None:
+    """Return the remote that a job's ref tracks, or else one that has it; None if none is on a server."""
+    ref = ref_name(source, spec.ref)
+    tracked = find_remotes(source.repo, ref, PullRequestSpec(), fallback="").remote
+    is_branch = _is_branch(source, ref)
+
+    def rank(clone: Clone) -> tuple[bool, bool]:
+        return clone.remote == tracked, is_branch and clone.fetched_tip(ref) is not None
+
+    return max(remotes_of(source.opened), key=rank, default=None)
+
+
+def on_remote(spec: JobSpec, source: Source, clone: Clone, url: str, cache: Path) -> JobSpec:
+    """Return a job on `source` as a job on the clone's remote, which the fleet knows as `url`.
+
+    Raises:
+        BadInput: the remote lacks the job's ref or its directory.
+        Unavailable: the remote can't be reached.
+    """
+    cause = f"the fleet reads only the remote {clone.remote!r}"
+    if is_uncommitted_work(source.repo[source.commit].peel(pygit2.Commit)):
+        raise BadInput("--include-uncommitted", cause, "Commit and push the changes, or leave out the option")
+    local = ref_name(source, spec.ref)
+    if _is_branch(source, local):
+        ref = clone.remote_branch(local)
+        push = f"Push it: {shlex.join(('git', 'push', '-u', clone.remote, local))}"
+    else:
+        ref = branch_on_server(source.repo, local)
+        if f"refs/tags/{local}" not in set(source.repo.references) and ref == local:
+            ref = source.commit  # HEAD~2 would mean another commit there
+        push = "Push it, or switch to a branch that is pushed"
+    try:
+        pushed = open_source(url, ref, cache)
+    except BadInput as error:
+        if error.field != "ref":
+            raise
+        raise BadInput("ref", f"{cause}, which lacks {ref!r}", push) from error
+    if spec.directory and not has_folder(pushed.repo[pushed.commit].peel(pygit2.Tree), spec.directory):
+        results = RemoteResults.of(url, cache)
+        command = results.divergence(ref).command if results else ""
+        raise BadInput("directory", f"{cause}, where {ref} lacks {spec.directory!r}", f"Run: {command}")
+    return replace(spec, repository=url, ref=ref, pull_request=_pull_request(spec, clone, local, cause))
+
+
+def describe_divergence(spec: JobSpec, cache: Path) -> Iterator[str]:
+    """Name the commits by which the user's branch differs from the one that a job on a URL starts from."""
+    if (results := RemoteResults.of(spec.repository, cache)) is None:
+        return
+    ahead, behind, command = results.divergence(spec.ref)
+    start = f"{results.clone.remote}/{spec.ref}"
+    if ahead:
+        yield (
+            f"Warning: {start} lacks {counted(len(ahead), 'unpushed commit')}: {_name_commits(ahead)}\n"
+            f"Agents see only {start} and their own earlier work. To give them the rest: {command}"
+        )
+    elif behind:
+        yield f"Note: agents see {counted(len(behind), 'commit')} of {start} that you lack: {command}"
+
+
+def _name_commits(commits: Sequence[pygit2.Commit]) -> str:
+    names = [f"{commit.short_id} “{short_goal(text_of(commit))}”" for commit in commits]
+    return first_names(names, _COMMITS_SHOWN)
+
+
+def _is_branch(source: Source, ref: str) -> bool:
+    return pygit2.reference_is_valid_name(name := f"refs/heads/{ref}") and name in source.repo.references
+
+
+def _pull_request(spec: JobSpec, clone: Clone, ref: str, cause: str) -> PullRequestSpec | None:
+    """Return a job's pull request without the names of remotes, which only the clone knows."""
+    if spec.pull_request is None:
+        return None
+    named = find_remotes(clone.repo, ref, spec.pull_request, fallback=clone.remote)
+    if others := {named.remote, named.fork} - {clone.remote}:
+        remedy = "In a job file, give the fork's URL as `repository`, and the other as `pull_request.remote`"
+        raise BadInput("pull_request", f"{cause}, and it also needs {min(others)!r}", remedy)
+    return replace(named, remote="", fork="")

@@ -1,0 +1,123 @@
+"""Decides whether a job names the user's clone by its path, or by the URL of its remote.
+
+It keeps the path unless a worker that would need it reports that it can't read it, or may not.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.actions.project.remote_job import (
+    choose_remote,
+    describe_divergence,
+    on_remote,
+)
+from codeconvoy.orchestrator.fleet.connection import find_connection, roles_of
+from codeconvoy.orchestrator.fleet.reach import ReachAnswer, ReachChannel, ReachQuestion, stamp_of
+from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.roles import CODING_AGENT, Role
+from codeconvoy.workers.git.allowed import AllowedPlaces
+from codeconvoy.workers.git.clones import Clone
+from codeconvoy.workers.git.source import Local, locate, open_source
+from codeconvoy.workers.git.user_directory import working_in
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+START_SECONDS = 5.0
+"""How long to wait for a git worker that is starting, or reconnecting to Redis."""
+
+Ask = Callable[[Sequence[str], ReachQuestion], Sequence[ReachAnswer]]
+"""Puts a question to the workers of some roles."""
+
+
+def place_job(spec: JobSpec, settings: Settings, on_note: Callable[[str], None]) -> JobSpec:
+    """Return a job with its repository as the fleet reaches it, and name the commits that it will not see.
+
+    Raises:
+        BadInput: the fleet needs the remote, and that is not allowed, or lacks the job's start.
+        Unavailable: the remote can't be reached.
+    """
+    is_deployed = bool(settings.kafka and settings.redis)
+    if not is_deployed or spec.group:
+        return spec
+    if not spec.purpose.is_continuation:  # that stays with its result
+        spec = _place(spec, settings, on_note)
+    for note in describe_divergence(spec, settings.cache):
+        on_note(note)
+    return spec
+
+
+def _place(spec: JobSpec, settings: Settings, on_note: Callable[[str], None]) -> JobSpec:
+    try:
+        if not isinstance(location := locate(spec.repository), Local):
+            return spec
+        source = open_source(spec.repository, spec.ref, settings.cache)
+        question = ReachQuestion(path=str(location.path), stamp=stamp_of(str(location.path)))
+    except (BadInput, OSError):
+        return spec  # reported with the job's other mistakes, in their usual order
+    ask = partial(_ask, settings)
+    clone = choose_remote(source, spec)
+    if not (answers := ask([GIT_ROLE], question, START_SECONDS if clone else 0)):
+        if clone is not None:
+            on_note(
+                "Note: no git worker answers, so the job names this clone by its path.\n"
+                "If the fleet can't read that, run the job again when a git worker is up"
+            )
+        return spec
+    answers = [*answers, *ask(_roles_with_checkouts(spec, roles_of(settings)), question)]
+    if all(answer.readable for answer in answers):
+        return spec
+    if clone is None:
+        on_note(
+            f"Warning: the fleet can't use {spec.repository}, which has no remote on a server.\n"
+            "Add one that the fleet can reach, and push to it: git remote add NAME URL"
+        )
+        return spec
+    url = choose_url(clone, AllowedPlaces(repositories=answers[0].allowed), ask)
+    with working_in(clone.root):
+        return on_remote(spec, source, clone, url, settings.cache)
+
+
+def choose_url(clone: Clone, places: AllowedPlaces, ask: Ask) -> str:
+    """Return the URL by which the fleet reaches a clone's remote.
+
+    Raises:
+        BadInput: the fleet allows none.
+    """
+    urls = tuple(filter(places.allows, clone.spellings(places.servers)))
+    if not urls:
+        places.check_repository(clone.urls[0])
+    if len(urls) == 1:
+        return urls[0]
+    readable = {answer.readable for answer in ask([GIT_ROLE], ReachQuestion(urls=urls))}
+    # If none can be read, the job waits for the server, or reports git's own reason.
+    return next((url for url in urls if url in readable), urls[0])
+
+
+def _roles_with_checkouts(spec: JobSpec, roles: Mapping[str, Role]) -> list[str]:
+    names = [name for name in roles_asked(spec) if name in roles and roles[name].provider == CODING_AGENT]
+    if spec.check or spec.prepare or spec.until:
+        names.append(RUNNER_ROLE)
+    return names
+
+
+def _ask(
+    settings: Settings, roles: Sequence[str], question: ReachQuestion, patience: float = 0
+) -> Sequence[ReachAnswer]:
+    async def ask() -> Sequence[ReachAnswer]:
+        connection = find_connection(settings)
+        async with open_redis(connection.redis) as redis:
+            channel = ReachChannel(redis, connection.prefix)
+            await wait_for(lambda: channel.find_listener(roles), patience)
+            return await channel.ask(roles, question)
+
+    try:
+        return asyncio.run(ask()) if roles else ()
+    except (RedisError, OSError):  # a dry run needs no fleet, and a submission reports this itself
+        return ()

@@ -1,0 +1,129 @@
+"""The ordinary day in a clone with an ssh remote, on a fleet that allows only that server's http URLs."""
+
+import os
+import re
+from unittest.mock import patch
+
+import pytest
+
+from codeconvoy.orchestrator.client import Client
+from tests.support.agents.agent_roles import SED_ROLE
+from tests.support.processes.fleets import CORE
+from tests.support.samples.git_repos import commit, git
+from tests.support.servers.private_git_server import serve_privately
+from tests.support.worlds.hosted_fleet import HostedFleet
+from tests.support.worlds.laptop import Laptop, fleet_login, goal
+
+
+@pytest.fixture(scope="module")
+def fleet(redis_server, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("fleet")
+    with serve_privately(directory / "server") as address:
+        environment = fleet_login(directory) | {"CONVOY_ALLOW_REPOSITORIES": f"http://{address}/*"}
+        with HostedFleet(redis_server, directory, roles=SED_ROLE, environment=environment) as hosted:
+            hosted.share(*CORE, "sed")
+            yield hosted
+
+
+@pytest.fixture
+def laptop(fleet, tmp_path):
+    made = Laptop(fleet, tmp_path, fleet.directory / "server" / tmp_path.name)
+    made.use_ssh()
+    return made
+
+
+def advice_in(done):
+    return re.search(r"(?m): (git p.*)$", done.err)[1]
+
+
+def test_jobs_build_on_each_other_before_and_after_apply_and_push(laptop):
+    laptop.convoy("run", goal("echo a > a")).good()
+    laptop.convoy("run", goal("cp a b")).good()
+    laptop.convoy("apply", "--squash").good()
+    assert laptop.result()["next"] == ""
+    laptop.convoy("run", goal("cp b c")).good()
+    assert laptop.convoy("diff", "-o", "json").json()["files"] == ["c"]
+    laptop.convoy("apply").good()
+    assert laptop.read("c") == "a\n"
+
+    laptop.git("reset", "company/main")
+    commit(laptop.root, {"a": None, "b": b"tidied\n"})
+    laptop.git("push")
+    assert "unpushed" not in laptop.convoy("run", goal("echo ? > seen")).good().err
+    laptop.convoy("apply").good()
+    assert laptop.read("seen") == "b c\n"
+
+
+def test_a_conflict_with_an_unpushed_commit_leads_to_a_push(laptop):
+    laptop.convoy("run", goal("echo agent > api/app.txt")).good()
+    commit(laptop.root, {"api/app.txt": b"mine\n"})
+    assert laptop.result()["next"] != "convoy apply"
+    laptop.colleague_pushes({"theirs": b"x\n"})
+    refused = laptop.convoy("update")
+    assert refused.status == 2
+    laptop.follow(advice_in(refused))
+    assert laptop.result()["next"] == "convoy update"
+    laptop.convoy("update").good()
+    laptop.convoy("apply").good()
+    assert laptop.read("api/app.txt") == "agent\n"
+
+
+def test_a_clone_that_is_behind_gets_only_the_result(laptop):
+    laptop.colleague_pushes({"api/theirs": b"x\n"})
+    ran = laptop.convoy("run", goal("cp theirs copy"), folder="api").good()
+    assert laptop.result()["next"] == "convoy apply"
+    assert "Work of a colleague" in str(laptop.convoy("apply", folder="api").good())
+    assert laptop.read("api/copy") == "x\n"
+    assert advice_in(ran) == "git pull company main"
+    assert laptop.result()["next"] == ""
+
+
+def test_a_new_branch_is_pushed_by_the_user_and_has_its_own_result(laptop):
+    laptop.git("switch", "-c", "feature", "company/main")
+    refused = laptop.convoy("run", goal("touch a"))
+    assert refused.status == 2
+    assert git(laptop.server, "branch", "--list", "feature") == ""
+    laptop.follow(advice_in(refused))
+    laptop.convoy("run", goal("touch a")).good()
+    assert laptop.result()["branch"] == "feature"
+    laptop.git("switch", "main")
+    assert laptop.result() is None
+
+
+def test_what_the_fleet_can_not_see_is_refused(laptop):
+    commit(laptop.root, {"web/index.html": b"x\n"})
+    assert advice_in(laptop.convoy("run", goal("touch a"), folder="web")) == "git push company main"
+    (laptop.root / "draft").touch()
+    assert "Commit and push" in laptop.convoy("run", "--include-uncommitted", goal("touch a")).err
+    laptop.git("remote", "set-url", "company", "http://ann:secret@127.0.0.1:1/shop")
+    assert "does not allow 'http://127.0.0.1:1/shop'" in laptop.convoy("run", goal("touch a")).err
+
+
+def test_undo_takes_out_work_that_was_applied_and_not_pushed(laptop):
+    laptop.convoy("run", goal("touch a")).good()
+    laptop.convoy("apply").good()
+    laptop.convoy("undo").good()
+    laptop.follow(laptop.result()["next"])
+    assert not (laptop.root / "a").exists()
+
+
+def test_another_owners_job_is_applied_only_by_its_id(laptop):
+    job = laptop.convoy("run", goal("touch a"), "-o", "json", CONVOY_OWNER="triage").good().json()
+    assert laptop.result() is None
+    assert "belongs to 'triage'" in laptop.convoy("apply").err
+    laptop.convoy("apply", job["job_id"]).good()
+    assert (laptop.root / "a").exists()
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_the_clones_settings_count_before_they_are_pushed(laptop, is_committed):
+    (laptop.root / "convoy.toml").write_text('agent = "sed"\ncheck = "test -d api"\n')
+    if is_committed:
+        commit(laptop.root, {})
+    with patch.dict(os.environ, laptop.environment):
+        client = Client(laptop.root)
+        assert client.wait(client.start(goal("touch broken"))).status == "succeeded"
+        task = laptop.result()["goals"][0]["id"]
+        assert client.wait(client.tell(task, goal("touch more"))).status == "succeeded"
+    laptop.convoy("apply").good()
+    assert (laptop.root / "more").exists()

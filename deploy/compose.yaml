@@ -29,6 +29,7 @@ x-process: &process
     CONVOY_ALLOW_BRANCHES: ${CONVOY_ALLOW_BRANCHES:-}
     CONVOY_MAX_PRIORITY: ${CONVOY_MAX_PRIORITY:-}
     CONVOY_MAX_OPEN_JOBS: ${CONVOY_MAX_OPEN_JOBS:-}
+    CONVOY_CHECK_MEMORY_MEGABYTES: ${CONVOY_CHECK_MEMORY_MEGABYTES:-}
     CONVOY_ROLES: /etc/codeconvoy/roles.toml
     CONVOY_CACHE: /var/cache/codeconvoy
     # Running agents get this long to finish when their container is stopped.

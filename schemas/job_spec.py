@@ -34,6 +34,8 @@ CAMPAIGN_SECONDS = 365 * 86_400
 """The default deadline of a campaign, which ends by its budget or its lack of progress instead."""
 MAX_PARALLEL = 1_000
 MAX_PRIORITY = 1_000
+MAX_ROUNDS = 100
+MAX_SECONDS = 365 * 86_400
 MAX_ISSUE_NUMBER = 2**31 - 1
 DEFAULT_STRATEGIES = (Strategy.THREE_WAY, Strategy.STRUCTURAL, Strategy.REWORK, Strategy.HUMAN)
 TEST_GLOBS = (

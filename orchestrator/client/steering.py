@@ -3,13 +3,14 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.limits import check_new_limits
 from codeconvoy.orchestrator.actions.continuing.retry import retry, retry_task
 from codeconvoy.orchestrator.actions.continuing.tell import add_rule, add_rules, tell
 from codeconvoy.orchestrator.actions.continuing.update import update
@@ -46,6 +47,8 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.stopping import author_of
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.options.copying import with_options
+from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
@@ -80,13 +83,28 @@ class Steering:
     waits_for_git: bool = True
 
     async def retry(
-        self, wanted: str | None, budget: float | None = None, rules: Sequence[str] = ()
+        self,
+        wanted: str | None,
+        budget: float | None = None,
+        rules: Sequence[str] = (),
+        limits: JobOptions | None = None,
     ) -> Continuation:
         """Continue a job or a task, from the edits that the user has made in the worktrees of `open`."""
+        if limits:
+            check_new_limits(await self._latest_job(wanted), limits)
         continuation = await self._retry(wanted, budget, rules)
+        if limits and continuation.successor is not None:
+            continuation = replace(continuation, successor=with_options(continuation.successor, limits))
         if continuation.successor is not None and continuation.successor.pull_request is None:
             await asyncio.to_thread(self._warn_of_uncommitted, continuation.successor)
         return continuation
+
+    async def _latest_job(self, wanted: str | None) -> JobState:
+        jobs = self.fleet.jobs()
+        job, state = await find_job_or_task(jobs, wanted)
+        if state is None:
+            return latest_retry(job, await family_of(jobs, job))
+        return await find_job(jobs, (await self._latest_author(job, state)).task.job_id)
 
     def _warn_of_uncommitted(self, spec: JobSpec) -> None:
         remedy = "Commit them if the agents need them"

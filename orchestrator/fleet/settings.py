@@ -29,7 +29,7 @@ from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.roles.bounds import JobBounds
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
-from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
+from codeconvoy.workers.sandbox.limits import CHECK_MEMORY_MEGABYTES, OVERLAY_FILES, PREPARED_MEGABYTES
 from codeconvoy.workers.sandbox.toolchains.shared_files import split_entry
 
 ENV_PREFIX = "CONVOY_"
@@ -43,6 +43,7 @@ MAX_GRACE_SECONDS = 7 * 24 * 3_600
 MAX_LINGER_SECONDS = 24 * 3_600
 MAX_KEEP_SECONDS = 10 * 366 * 24 * 3_600
 MAX_KEEP_MEGABYTES = 1_000_000
+MAX_MEMORY_MEGABYTES = 10_000_000
 
 
 def find_root(directory: Path) -> Path:
@@ -210,6 +211,8 @@ class Settings(BaseSettings):
     """Ignored files such as `.env` that checkouts get: /PATH inside a clone, or NAME=/PATH for every job."""
     agent_downloads: bool = True
     """Coding agents may download from package registries and mirrors."""
+    check_memory_megabytes: Annotated[int, Field(ge=100, le=MAX_MEMORY_MEGABYTES)] = CHECK_MEMORY_MEGABYTES
+    """The memory of each check, with its services and the files that it writes."""
     prepared_megabytes: Annotated[int, Field(ge=1)] = PREPARED_MEGABYTES
     """The size limit of all stored results of `prepare`. The least recently used are removed first."""
     overlay_files: Annotated[int, Field(ge=0)] = OVERLAY_FILES
@@ -319,6 +322,7 @@ class Settings(BaseSettings):
             paths=self.sandbox_paths,
             variables=self.sandbox_variables,
             mirrors=self.sandbox_mirrors,
+            check_memory_megabytes=self.check_memory_megabytes,
             prepared_megabytes=self.prepared_megabytes,
             submodule_hosts=self.submodule_hosts,
             overlay_files=self.overlay_files,

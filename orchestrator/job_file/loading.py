@@ -32,6 +32,8 @@ from codeconvoy.schemas.job_decoding import did_you_mean
 from codeconvoy.schemas.job_spec import (
     MAX_PARALLEL,
     MAX_PRIORITY,
+    MAX_ROUNDS,
+    MAX_SECONDS,
     Budget,
     JobMode,
     JobSpec,
@@ -54,8 +56,6 @@ DEFAULTS = frozenset({Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS})
 """The strategies that may resolve a conflict if no person does so in time."""
 DECISIVE = DEFAULTS | {Strategy.HUMAN}
 """Strategies that end every conflict: nothing is tried after them."""
-MAX_SECONDS = 365 * 86_400
-MAX_ROUNDS = 100
 MAX_NUMBER = 2**31 - 1
 
 

@@ -27,6 +27,8 @@ class InRetry(Enum):
 
     KEPT = auto()
     """That of the earlier job."""
+    REPLACEABLE = auto()
+    """That of the earlier job, unless the option is given to `convoy retry`."""
     REREAD = auto()
     """The one that convoy.toml has now, unless the user has given the option."""
 

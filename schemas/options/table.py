@@ -6,9 +6,9 @@ from operator import not_
 from typing import Annotated, TypedDict, get_args
 
 from codeconvoy.schemas.attachments import MAX_ATTACHMENT_BYTES, MEGABYTE, Attachable
-from codeconvoy.schemas.job_spec import MAX_ISSUE_NUMBER, MAX_PARALLEL
+from codeconvoy.schemas.job_spec import MAX_ISSUE_NUMBER, MAX_PARALLEL, MAX_ROUNDS
 from codeconvoy.schemas.options.option import InGroup, InRetry, Option, Panel
-from codeconvoy.schemas.options.values import ci_check_names, distinct_names
+from codeconvoy.schemas.options.values import ci_check_names, distinct_names, duration_seconds
 
 
 class JobOptions(TypedDict, total=False):
@@ -65,6 +65,43 @@ class JobOptions(TypedDict, total=False):
             metavar="DOLLARS",
             min=0,
             field="budget.task_usd",
+        ),
+    ]
+    max_time: Annotated[
+        str | None,
+        Option(
+            Panel.AGENTS,
+            "The job's time limit, such as 90m or 6h. A new job has 2h, and a campaign a year.",
+            metavar="DURATION",
+            field="deadline_seconds",
+            convert=duration_seconds,
+            in_file='The time limit of a job, with a unit and in quotes, such as "6h".',
+            in_retry=InRetry.REPLACEABLE,
+        ),
+    ]
+    max_round_time: Annotated[
+        str | None,
+        Option(
+            Panel.AGENTS,
+            "The time limit of one attempt at a goal. A check gets two thirds of it. A new job has 1h.",
+            metavar="DURATION",
+            field="task_deadline_seconds",
+            convert=duration_seconds,
+            in_file='The time limit of one attempt at a goal, with a unit and in quotes, such as "90m".',
+            in_retry=InRetry.REPLACEABLE,
+        ),
+    ]
+    max_rounds: Annotated[
+        int | None,
+        Option(
+            Panel.AGENTS,
+            "The most attempts at each goal. A new job has 3.",
+            metavar="N",
+            min=1,
+            max=MAX_ROUNDS,
+            field="max_rounds",
+            in_file=f"The most attempts at each goal, from 1 to {MAX_ROUNDS}.",
+            in_retry=InRetry.REPLACEABLE,
         ),
     ]
     escalate: Annotated[

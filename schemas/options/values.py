@@ -1,8 +1,27 @@
 """Converts the values of options to those of a job's fields."""
 
+import re
 from collections.abc import Sequence
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import MAX_SECONDS
+
+_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
+_AMOUNT = re.compile(r"(\d+(?:\.\d+)?) *(seconds?|secs?|s|minutes?|mins?|m|hours?|hrs?|h|days?|d) *")
+_DURATION = re.compile(f"(?:{_AMOUNT.pattern})+")
+
+
+def duration_seconds(given: object) -> int:
+    """Read a duration such as `90s` or `1h30m`. A bare number is refused, since it may mean any unit."""
+    text = str(given).strip().lower()
+    if not _DURATION.fullmatch(text):
+        remedy = "Give a number with a unit, such as 90s, 45m, 1h30m or 2d"
+        raise BadInput("duration", f"{given!r} is not a duration", remedy)
+    seconds = sum(float(number) * _UNIT_SECONDS[unit[0]] for number, unit in _AMOUNT.findall(text))
+    if not 1 <= seconds <= MAX_SECONDS:
+        remedy = f"Give a duration from 1s to {MAX_SECONDS // _UNIT_SECONDS['d']}d"
+        raise BadInput("duration", f"{given!r} is out of range", remedy)
+    return round(seconds)
 
 
 def distinct_names(given: str | Sequence[str]) -> tuple[str, ...]:

@@ -44,6 +44,18 @@ def test_a_command_runs_on_a_prepared_copy_of_the_commit(convoy, web):
     assert convoy("shell", "--ref", "HEAD^", "cat a.txt").stdout == "committed\n"
 
 
+def test_a_check_that_runs_out_of_memory_names_the_setting_that_helps(convoy, web, environment):
+    (web / "convoy.toml").write_text('max_time = "6h"')
+    check = "dd if=/dev/zero of=/dev/null bs=200M count=20 || exit 2"
+    arguments = ("init", "--force", "--agent", "codex", "--prepare", "", "--check", check)
+    for megabytes, is_killed in (("100", True), ("500", False)):
+        environment["CONVOY_CHECK_MEMORY_MEGABYTES"] = megabytes
+        done = convoy(*arguments)
+        assert ("CONVOY_CHECK_MEMORY_MEGABYTES" in done.stdout + done.stderr) == is_killed
+    written = tomllib.loads((web / "convoy.toml").read_text())
+    assert (written["check"], written["max_time"]) == (check, "6h")
+
+
 def test_the_shell_has_a_terminal_in_which_ctrl_c_stops_only_the_command(web, environment):
     outer, inner = os.openpty()
     termios.tcsetwinsize(inner, (31, 101))

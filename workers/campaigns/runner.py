@@ -151,7 +151,8 @@ class SandboxFinders(Finders):
         if ended.failed_prerequisite is not None:
             raise UnreadableFinder(ended.cause)
         if ended.timed_out:
-            raise UnreadableFinder(f"it was stopped after {seconds:.0f} s", "Raise task_deadline_seconds")
+            remedy = "Give `convoy run` or `convoy retry` a longer --max-round-time"
+            raise UnreadableFinder(f"it was stopped after {seconds:.0f} s", remedy)
         if written.room < 0:
             raise UnreadableFinder(f"its output exceeds {MAX_OUTPUT_BYTES >> 20} MiB", _NARROW)
         if not written.texts[FOLDER]:  # the shell has not reached the command, or its files were removed

@@ -368,7 +368,7 @@ class SnapshotCommands:
             Unavailable: there is no sandbox, or a service has failed.
         """
         policy = self.preparations.policy
-        limits = _limits_on(tree, seconds)
+        limits = _limits_on(tree, seconds, policy.check_memory_megabytes << 20)
         async with sandbox_for(tree, policy, limits, self.log, prepared, tools) as project:
             await fill_sandbox(tree, prepared, project.sandbox, clone)
             if tools is not None:
@@ -423,12 +423,14 @@ def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:
     return ["/bin/sh", "-c", line, "sh", *arguments]
 
 
-def _limits_on(tree: SnapshotTree, seconds: float) -> Limits:
+def _limits_on(tree: SnapshotTree, seconds: float, memory_bytes: int) -> Limits:
     return replace(
         FOR_CHECKOUTS,
+        memory_bytes=memory_bytes,
+        memory_setting="CONVOY_CHECK_MEMORY_MEGABYTES",
         wall_seconds=seconds,
         cpu_seconds=math.ceil(seconds) * (os.cpu_count() or 1),  # one process may use all of them
         # The limits are for the files that the command writes, so the checkout is added.
-        disk_bytes=FOR_CHECKOUTS.disk_bytes + tree.size,
+        disk_bytes=max(FOR_CHECKOUTS.disk_bytes, memory_bytes) + tree.size,
         files=FOR_CHECKOUTS.files + 2 * len(tree.files),
     )

@@ -18,9 +18,9 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs, from_top
 from codeconvoy.schemas.job_decoding import as_spec, did_you_mean
-from codeconvoy.schemas.job_spec import MAX_PARALLEL
+from codeconvoy.schemas.job_spec import MAX_PARALLEL, MAX_ROUNDS
 from codeconvoy.schemas.named_checks import ProjectCheck, check_commands, validate_named_checks
-from codeconvoy.schemas.options.table import FILE_KEYS
+from codeconvoy.schemas.options.table import FILE_KEYS, OPTIONS, option_of
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
@@ -40,6 +40,9 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     recheck: str = ""
     budget: Annotated[float, msgspec.Meta(ge=0, le=2**31 - 1)] = 0.0
     parallel: Annotated[int, msgspec.Meta(ge=0, le=MAX_PARALLEL)] = 0
+    max_time: str | None = None
+    max_round_time: str | None = None
+    max_rounds: Annotated[int, msgspec.Meta(ge=1, le=MAX_ROUNDS)] | None = None
     protect: tuple[str, ...] = ()
     prepare_inputs: tuple[str, ...] = ()
     fresh_check: bool = True
@@ -154,17 +157,27 @@ def _parse(path: Path, content: bytes) -> JobDefaults:
     for key, value in values.items():
         if key not in FILE_KEYS:
             reason = f"unknown key {key!r}; the file holds job defaults, not settings of workers or sandboxes"
-            raise BadInput(str(path), reason, did_you_mean(key, FILE_KEYS))
+            raise BadInput(str(path), reason, _advise_key(key))
         if key == "services":
             _check_services(path, value)
         try:
             decoding.convert({key: value}, JobDefaults)
+            OPTIONS[key].field_value(value)
+        except BadInput as error:
+            raise BadInput(str(path), f"{key}: {error.reason}", error.remedy) from error
         except msgspec.ValidationError as error:
             raise BadInput(str(path), f"{key} can't be {value!r}", f"{key}: {FILE_KEYS[key]}") from error
         if isinstance(value, str) and "\0" in value:
             raise BadInput(str(path), f"{key} contains a NUL character", _REMEDY)
     compile_globs(values.get("protect", ()), f"{path}: protect")
     return decoding.convert(values, JobDefaults)
+
+
+def _advise_key(unknown: str) -> str:
+    """Name the key that was meant. A job file has other names for some of them."""
+    if (option := option_of(unknown)) and option.in_file:
+        return f"Use {option.name}: {option.in_file}"
+    return did_you_mean(unknown, FILE_KEYS)
 
 
 def _check_services(path: Path, value: object) -> None:

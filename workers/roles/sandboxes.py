@@ -21,6 +21,7 @@ def policy_of(settings: WorkerSettings) -> SandboxPolicy:
         settings.unsandboxed,
         sandbox.overlay_files,
         sandbox.agent_downloads,
+        sandbox.check_memory_megabytes,
     )
 
 

@@ -11,7 +11,7 @@ from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.roles.bounds import UNBOUNDED, JobBounds
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
-from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
+from codeconvoy.workers.sandbox.limits import CHECK_MEMORY_MEGABYTES, OVERLAY_FILES, PREPARED_MEGABYTES
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)
@@ -26,6 +26,7 @@ class SandboxSettings:
     overlay_files: int = OVERLAY_FILES
     files: tuple[str, ...] = ()
     agent_downloads: bool = True
+    check_memory_megabytes: int = CHECK_MEMORY_MEGABYTES
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

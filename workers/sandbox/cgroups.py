@@ -5,6 +5,7 @@ has a hierarchy for each controller (`memory`, `pids`), version 2 has one for al
 """
 
 import os
+import re
 import secrets
 import signal
 import time
@@ -32,6 +33,11 @@ class ControlGroup:
     def procs(self) -> Path:
         """The file to which a process writes its id to join the group."""
         return self.path / "cgroup.procs"
+
+    def has_run_out_of_memory(self) -> bool:
+        """Return whether the kernel has killed one of the group's processes for lack of memory."""
+        counters = _read(self.path / "memory.events") or _read(self.path / "memory.oom_control")  # v2, v1
+        return re.search("^oom_kill [1-9]", counters, re.MULTILINE) is not None
 
     def kill(self) -> None:
         """Kill the group's processes that are visible here. The others are listed as 0, and killing

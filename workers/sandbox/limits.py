@@ -27,6 +27,8 @@ class Limits:
     """The length of the end of a program's stderr that is kept."""
     tick_seconds: float = 0.02
     """The shortest interval between checks of the limits that the kernel does not enforce here."""
+    memory_setting: str = ""
+    """The setting that raises `memory_bytes`. It is named if a command is killed."""
 
 
 FOR_CHECKOUTS = Limits(
@@ -48,6 +50,7 @@ FOR_PREPARE = Limits(
     file_bytes=4 * 1024**3,
     descriptors=16_384,
 )
+CHECK_MEMORY_MEGABYTES = FOR_CHECKOUTS.memory_bytes >> 20
 PREPARED_MEGABYTES = 20 * 1024
 """The default size limit of all stored results of `prepare`."""
 OVERLAY_FILES = 250

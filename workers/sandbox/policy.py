@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
-from codeconvoy.workers.sandbox.limits import OVERLAY_FILES
+from codeconvoy.workers.sandbox.limits import CHECK_MEMORY_MEGABYTES, OVERLAY_FILES
 from codeconvoy.workers.sandbox.toolchains.toolchains import SYSTEM_ONLY, Toolchains
 
 
@@ -21,6 +21,8 @@ class SandboxPolicy:
     """Checkouts with at least this many files are overlays; 0: none is."""
     agent_downloads: bool = True
     """Agents without internet access may download from package registries and mirrors."""
+    check_memory_megabytes: int = CHECK_MEMORY_MEGABYTES
+    """The memory of each check, with its services and the files that it writes."""
 
     def for_project(self, clone: str) -> "SandboxPolicy":
         """Return the policy under which paths into the user's clone lead to the checkout."""

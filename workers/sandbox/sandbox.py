@@ -394,6 +394,10 @@ class Sandbox:
         session.begin(math.inf if command.is_beside else self._limits.wall_seconds)
         return session
 
+    def has_run_out_of_memory(self) -> bool:
+        """Return whether a cgroup has killed a process. Its parent may report that with any exit status."""
+        return any(group.has_run_out_of_memory() for group in self._groups)
+
     @property
     def _counts_memory(self) -> bool:
         return any("memory" in group.limits for group in self._groups)

@@ -96,7 +96,8 @@ sandbox:
   # The stage `agents` of deploy/Dockerfile, or an image with your project's toolchain on top of it.
   image: {}
   graceSeconds: 540
-  # Checkouts are in memory. Each of a pod's four agents may use 4 GB.
+  # Checkouts are in memory. Each of a pod's four agents may use 4 GB, and so may each check.
+  # For a larger check, raise the limit below, and add: env: { CONVOY_CHECK_MEMORY_MEGABYTES: "8192" }
   resources:
     requests: { cpu: "1", memory: 4Gi }
     limits: { memory: 18Gi }

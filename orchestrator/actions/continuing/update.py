@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.applying.deleted_branch import deleted_branch_advice
 from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.limits import with_limits_of
 from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
 from codeconvoy.orchestrator.actions.project.current_settings import held_to
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -129,7 +130,7 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     spec = with_tasks(job.spec, (), Retry(follow_up=key, rules=job.rule_texts, is_update=True))
     escalate = spec.escalate if job.spec.mode is JobMode.GOALS else ""
     spec = replace(redirect(on_account_of(job, spec), view.base), ref=view.base.ref, escalate=escalate)
-    spec = held_to(spec, view.base, on_result)
+    spec = with_limits_of(on_result[0], held_to(spec, view.base, on_result))
     spec = replace(spec, gate=True)  # only a gate finds the goal that is at fault
     link = view.published.pull_request if view.published else None
     if link is not None and link.commit:

@@ -2,6 +2,7 @@
 
 import asyncio
 import shlex
+import signal
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -95,6 +96,10 @@ class ProjectSandbox:
             status = CheckOutcome.TIMED_OUT
             cause = f"stopped after {self.limits.wall_seconds:.3g} s, its time limit"
             output = f"{output.rstrip()}\n{cause}"
+        elif exit_code and (cause := self._memory_advice(exit_code)):
+            status = CheckOutcome.FAILED
+            output = f"{output.rstrip()}\n{cause}"
+            self.log.note(f"[{cause}]")
         elif exit_code:
             status = CheckOutcome.FAILED
             cause = await asyncio.to_thread(find_cause, output) or f"exit status {exit_code}"
@@ -114,6 +119,12 @@ class ProjectSandbox:
             seconds=seconds,
             last_output_seconds=last_output - begun,
         )
+
+    def _memory_advice(self, exit_code: int) -> str:
+        setting = self.limits.memory_setting
+        if setting and (exit_code == 128 + signal.SIGKILL or self.sandbox.has_run_out_of_memory()):
+            return f"killed, probably for using over {self.limits.memory_bytes >> 20} MB; raise {setting}"
+        return ""
 
 
 @asynccontextmanager

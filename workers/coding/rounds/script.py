@@ -156,7 +156,7 @@ async def _execute(command: str, run: AgentRun, log: CommandLog) -> _Exit:
                 printed.write(chunk)
             exit_code = await session.wait()
     except TimeoutError as error:
-        remedy = "Make it faster, or raise task_deadline_seconds in a job file"
+        remedy = "Make it faster, or give `convoy run` or `convoy retry` a longer --max-round-time"
         raise script_error(f"has not ended within {seconds:.0f} s", remedy) from error
     finally:
         await session.kill()

@@ -176,6 +176,9 @@ def _without_commands(
         services=replaced.services,
         hooks=replaced.hooks,
         fresh_check=replaced.fresh_check,
+        max_time=replaced.max_time,
+        max_round_time=replaced.max_round_time,
+        max_rounds=replaced.max_rounds,
     )
 
 

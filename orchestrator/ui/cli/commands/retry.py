@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.actions.continuing.limits import refuse_for_group
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.arguments import JobOrTaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
@@ -15,11 +16,18 @@ from codeconvoy.orchestrator.ui.cli.common import (
     terminal_control,
 )
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
+from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
+from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
 from codeconvoy.orchestrator.ui.cli.watching import watch_job
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
+from codeconvoy.schemas.options.option import InRetry
+from codeconvoy.schemas.options.table import JobOptions, options_with
+
+_LIMITS = JobFlags(*(option.name for option in options_with(InRetry.REPLACEABLE)))
 
 
+@with_option_groups
 def retry_job(
     job: JobOrTaskId = None,
     budget: Annotated[
@@ -36,16 +44,19 @@ def retry_job(
     ] = None,
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
+    *,
+    limits: Annotated[JobOptions, _LIMITS],
 ) -> None:
     """Continue the unfinished tasks of a job, or one task.
 
     Coding agents continue from their edits and conversations. If no fleet is running, one is started.
+    The job keeps its limits, unless you give others.
     With a group's name, all its unfinished targets continue, and --budget is the group's new total.
     The exit code is 0 if all work is done, else 1. For a task of a running job, the command doesn't wait.
 
     ```sh
     convoy retry
-    convoy retry 5f0c --budget 10
+    convoy retry 5f0c --budget 10 --max-time 6h
     convoy retry 5f0c --rule "Keep the public signatures"
     convoy retry 8680e1d2
     ```
@@ -53,9 +64,12 @@ def retry_job(
     rules = rule or ()
     with named_group(job, output, may_be_task=True) as group:
         if group is not None:
+            refuse_for_group(limits)
             group.retry(budget, rules)
             return
-    with terminal_control().steer_attended(lambda steering: steering.retry(job, budget, rules)) as outcome:
+    with terminal_control().steer_attended(
+        lambda steering: steering.retry(job, budget, rules, limits)
+    ) as outcome:
         continuation, needs_workers = outcome
         job_id = continuation.job_id
         state = continuation.state

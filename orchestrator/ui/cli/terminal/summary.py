@@ -133,6 +133,9 @@ def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:
 def _commands(job: JobState) -> Iterator[tuple[str, str]]:
     preflight = preflight_of(job)
     has_failed = job.status in (JobStatus.FAILED, JobStatus.PARTIAL)
+    if job.status is JobStatus.TIMED_OUT:
+        command = "the group's command" if job.membership.group else f"`convoy retry {job.job_id[:SHORT_ID]}`"
+        yield "limit", f"for more time, add --max-time DURATION to {command}"
     for last in job.prepare_runs[-1:]:
         yield "prepare", f"{counted(last.number, 'run')}; last reason: {short_line(last.reason)}"
     if preflight is not None and not preflight.executed:

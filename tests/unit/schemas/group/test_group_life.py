@@ -258,6 +258,13 @@ def test_a_later_fix_gets_the_wanted_check_and_keeps_its_task():
     assert (changed.check, changed.retry.replaces_check, changed.tasks) == ("strict", True, fix.tasks)
 
 
+def test_a_repeated_command_raises_the_limits_of_unfinished_work():
+    check_difference(options_of("goal", {}), options_of("goal", {"max_time": "6h", "max_rounds": 5}))
+    wanted = replace(SPEC, deadline_seconds=21_600, task_deadline_seconds=60, max_rounds=5)
+    changed = as_wanted(replace(SPEC, retry=Retry(job="earlier")), wanted)
+    assert (changed.deadline_seconds, changed.round_seconds, changed.max_rounds) == (21_600, 60, 5)
+
+
 class OneJob(JobWorld):
     """The `GroupFleet` of a group of one job, whose next job can't be planned."""
 

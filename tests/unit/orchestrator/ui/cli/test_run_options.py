@@ -82,6 +82,10 @@ def test_a_job_file_has_no_defaults_and_can_include_uncommitted_changes(repo, ca
         ('chek = "x"', "Did you mean check"),
         ("budget = nan", "budget can't be nan"),
         ("parallel = -1", "parallel can't be -1"),
+        ("max_time = 7200", "with a unit"),
+        ('max_round_time = "soon"', "max_round_time: 'soon' is not a duration"),
+        ("max_rounds = 0", "from 1 to 100"),
+        ("deadline_seconds = 60", "Use max_time"),
         ("check = [1]", "check can't be"),
         ("check = make", "line 1"),
     ],
@@ -194,3 +198,25 @@ def test_the_table_of_options_matches_the_file_and_the_job(repo):
     for option in OPTIONS.values():
         if option.field:
             assert not callable(attrgetter(option.field)(spec))
+
+
+def test_limits_come_from_the_options_or_else_from_the_file(repo):
+    limits = attrgetter("deadline_seconds", "round_seconds", "max_rounds")
+    assert limits(job(repo, "Fix it")) == (7200, 3600, 3)
+    (repo / "convoy.toml").write_text(f'{DEFAULTS}max_time = "1d"\nmax_round_time = "1.5h"\nmax_rounds = 5')
+    assert limits(job(repo, "Fix it")) == (86_400, 5400, 5)
+    assert limits(job(repo, "Fix it", until="lint", max_time="2 hours 30 min", max_rounds=1)) == (
+        9000,
+        5400,
+        1,
+    )
+    (repo / "job.yaml").write_text("repository: .\ngoal: g\nfiles: ['*']\nmax_rounds: 2\n")
+    assert limits(job(repo, "job.yaml", max_round_time="1m30s")) == (7200, 90, 2)
+
+
+@pytest.mark.parametrize(
+    "text", ["", "90", 90, "1h30", "-1h", "0s", "500ms", "2 months", "366d", "9" * 400 + "s"]
+)
+def test_an_unclear_duration_is_refused(repo, text):
+    with pytest.raises(BadInput, match="--max-time"):
+        job(repo, "Fix it", max_time=text)

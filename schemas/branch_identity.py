@@ -16,3 +16,5 @@ class BranchIdentity(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The first name of the workspace's series, if that is named after another ref or worktree."""
     since: int = 0
     """When the workspace was opened, in milliseconds since the epoch. It orders those of several series."""
+    included: str = ""
+    """The commit of `--include-uncommitted` with which the workspace's series began, if any."""

@@ -114,6 +114,11 @@ class Base(_State, frozen=True, kw_only=True):
             return None
         return self.listing
 
+    @property
+    def included(self) -> str:
+        """The commit of the uncommitted changes with which the result began on its branch, if any."""
+        return self.identity.included if self.identity else ""
+
 
 class QueueEntry(_State, frozen=True, kw_only=True):
     """A proposal that waits for the gate."""

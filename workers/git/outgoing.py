@@ -12,7 +12,7 @@ from codeconvoy.workers.git.trailers import of_commit, text_of
 from codeconvoy.workers.git.trees import changed_files
 
 UNCOMMITTED_MESSAGE = "Uncommitted changes"
-"""The message of the commit that `--include-uncommitted` makes."""
+"""The subject of the commit that `--include-uncommitted` makes."""
 CI_GLOBS = (
     *("/.github/workflows", "/.github/actions", "/.gitea/workflows", "/.gitea/actions"),
     *("/.forgejo/workflows", "/.forgejo/actions", "action.yml", "action.yaml"),
@@ -22,6 +22,10 @@ CI_GLOBS = (
 )
 _PATHS_SHOWN = 5
 _REWORD = "Reword or amend it with git, or use another --workspace"
+
+
+def is_uncommitted_work(commit: pygit2.Commit) -> bool:
+    return bool(commit.parent_ids) and text_of(commit).strip().partition("\n")[0] == UNCOMMITTED_MESSAGE
 
 
 def check_outgoing(
@@ -42,7 +46,7 @@ def check_outgoing(
     for commit in walk(repo, tip, [base, *filter(None, [pushed])]):
         short = str(commit.id)[:12]
         text = text_of(commit)
-        if text.strip() == UNCOMMITTED_MESSAGE and not wanted.allow_uncommitted:
+        if is_uncommitted_work(commit) and not wanted.allow_uncommitted:
             reason = f"commit {short} holds files that were uncommitted"
             raise BadInput("pull_request", reason, "Commit them, or push them with --allow-uncommitted")
         if of_commit(commit) is not None and has_references(text):  # from a job without a pull request

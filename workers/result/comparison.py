@@ -19,7 +19,6 @@ from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
 from codeconvoy.workers.git.picks import base_without, merge_change, scratch_commit, with_files_of
 from codeconvoy.workers.git.trees import changed_paths, entry_at, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits
-from codeconvoy.workers.result.included_work import is_uncommitted_work
 from codeconvoy.workers.result.merges import is_restoration
 
 _SQUASHED = re.compile(r"^(?:commit|Convoy-Squashed:) ([0-9a-f]{40})$", re.MULTILINE)
@@ -67,7 +66,6 @@ def compare_result(
     former_heads: Sequence[str] = (),
     *,
     squashed: Collection[pygit2.Oid] = (),
-    is_base_outdated: bool = False,
 ) -> Comparison:
     """Compare a result with a branch.
 
@@ -80,7 +78,6 @@ def compare_result(
         recorded: the changes that count as applied, whatever the branch has now.
         former_heads: earlier tips of the user's branch. The changes that they name count as applied, too.
         squashed: the commits that the branch has received by a squash that does not name them.
-        is_base_outdated: `base` holds uncommitted work that the user has since replaced or deleted.
     """
     singles = [commit for commit in walk(repo, result, [head]) if len(commit.parent_ids) == 1][::-1]
     absent = [commit for commit in singles if not _restores(commit)]
@@ -89,8 +86,6 @@ def compare_result(
     copies |= _recorded_commits(repo, workspace, absent, head, recorded)
     lacking = [commit for commit in absent if commit.id not in copies]
     own = _own_commits(repo, workspace, base, result, {commit.id for commit in lacking})
-    if is_base_outdated:
-        own.discard(pygit2.Oid(hex=base))
     pending = [commit for commit in lacking if commit.id in own]
     foreign = [commit for commit in lacking if commit.id not in own]
     copied = [commit for commit in absent if commit.id in copies]
@@ -253,9 +248,6 @@ def _own_commits(
             own.add(commit.id)
         if follows_own or commit.id in own:
             after_own.add(commit.id)
-    start = repo[base].peel(pygit2.Commit)
-    if start.id in lacking and is_uncommitted_work(start):
-        own.add(start.id)  # the user has asked for it, and no branch has ever had it
     return own
 
 

@@ -1,57 +1,100 @@
-"""Decides whether the commit of `--include-uncommitted` is still a part of its result.
+"""Keeps the commit of `--include-uncommitted` below a result, and out of the user's history.
 
-The user has to put that work aside before `apply`, which then brings it back. If they have edited or deleted
-it instead, the commit is outdated, and is left out like any other that their branch has dropped.
+    the branch ─▶ the uncommitted changes ─▶ the goals
+
+That commit is the base of a workspace, and names the branch to follow. `apply` leaves it out.
+If the goals are carried, the next base is the branch's tip with the changes that are still uncommitted.
+
+These workspaces have a series of their own, so that no other job or pull request gets the files.
 """
 
-from collections.abc import Iterator
+import re
+from collections.abc import Collection
 
 import pygit2
 from pygit2.enums import FileStatus, RepositoryOpenFlag
 
-from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.git.linked_worktrees import existing_worktree
-from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
+from codeconvoy.workers.git.merged import conflicts_of
+from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE, is_uncommitted_work
+from codeconvoy.workers.git.picks import merge_change, without_files
 from codeconvoy.workers.git.trailers import text_of
-from codeconvoy.workers.git.trees import changed_files, files_of, is_utf8
+from codeconvoy.workers.git.trees import changed_paths, is_utf8
+from codeconvoy.workers.result.identity import RepositoryIdentity
+
+_BRANCH = re.compile(r"^Convoy-Branch: (.+)$", re.MULTILINE)
 
 
-def is_uncommitted_work(commit: pygit2.Commit) -> bool:
-    return bool(commit.parent_ids) and text_of(commit).strip() == UNCOMMITTED_MESSAGE
+def message_for(branch: str) -> str:
+    """Return the message of the uncommitted changes on a branch; empty: on a detached HEAD."""
+    if not branch:
+        return UNCOMMITTED_MESSAGE
+    return f"{UNCOMMITTED_MESSAGE}\n\nConvoy-Branch: refs/heads/{branch}"
+
+
+def branch_below(repo: pygit2.Repository, commit: str) -> str:
+    """Return the branch whose uncommitted changes a commit holds; empty for any other commit."""
+    work = _included(repo, commit)
+    match = _BRANCH.search(text_of(work)) if work else None
+    return match[1] if match else ""
+
+
+def fork_point(repo: pygit2.Repository, base: Base) -> str:
+    """Return the commit of its ref at which a workspace began."""
+    if base.included and (work := _included(repo, base.commit)):
+        return str(work.parent_ids[0])
+    return base.commit
+
+
+def pending_files(repo: pygit2.Repository, base: Base) -> frozenset[str]:
+    """Return the included files of a workspace that are still uncommitted."""
+    if (work := _included(repo, base.commit)) is None:
+        return frozenset()
+    return _pending_on(base, changed_paths(work))
 
 
 def has_outdated_base(repo: pygit2.Repository, base: Base) -> bool:
-    """Return whether a workspace began with uncommitted work that the user has since replaced or deleted.
+    """Return whether the user has committed or discarded some of the files below a result."""
+    work = _included(repo, base.commit) if base.included else None
+    return work is not None and pending_files(repo, base) != changed_paths(work)
 
-    A file that is still uncommitted decides nothing, since `apply` refuses to overwrite it.
+
+def next_base(repo: pygit2.Repository, asked: Base, *, is_whole: bool) -> str:
+    """Put the included changes on the branch's tip, `asked.commit`. In a conflict, the tip's file stays.
+
+    Only the files that are still uncommitted are taken, unless `is_whole`.
     """
-    start = repo.get(base.commit)
-    if not (isinstance(start, pygit2.Commit) and is_uncommitted_work(start)):
-        return False
-    try:
-        worktree = pygit2.Repository(
-            existing_worktree(base.repository, base.identity), RepositoryOpenFlag.NO_SEARCH
-        )
-    except pygit2.GitError:  # it is on another machine
-        return False
-    if worktree.is_bare or worktree.head_is_unborn:
-        return False
-    before = str(start.parent_ids[0])
-    taken = changed_files(repo, before, base.commit)
-    committed = changed_files(repo, before, str(worktree.head.target))
-    held = {(path, after) for path, (_, after) in committed.items()}.union(_stashed_files(worktree))
-    lost = (path for path, (_, after) in taken.items() if (path, after) not in held and is_utf8(path))
-    return not all(_is_uncommitted(worktree, path) for path in lost)
+    if (work := _included(repo, asked.included)) is None:
+        return asked.commit
+    tip = repo[asked.commit].peel(pygit2.Commit)
+    paths = changed_paths(work)
+    unwanted = set(conflicts_of(merge_change(repo, work, tip.tree)))
+    if not is_whole:
+        unwanted |= paths - _pending_on(asked, paths)
+    if not unwanted and work.parent_ids == [tip.id]:
+        return asked.included
+    merged = merge_change(repo, without_files(repo, work, unwanted), tip.tree)
+    if merged.conflicts is not None or (tree := merged.write_tree(repo)) == tip.tree_id:
+        return asked.commit
+    return str(repo.create_commit(None, work.author, tip.committer, text_of(work), tree, [tip.id]))
 
 
-def _stashed_files(repo: pygit2.Repository) -> Iterator[tuple[str, Entry | None]]:
-    for stash in repo.listall_stashes():
-        head, *others = map(str, repo[stash.commit_id].peel(pygit2.Commit).parent_ids)
-        for path, (_, after) in changed_files(repo, head, str(stash.commit_id)).items():
-            yield path, after
-        for untracked in others[1:]:  # the second parent is the index
-            yield from files_of(repo, untracked).items()
+def uncommitted_among(root: str, paths: Collection[str]) -> frozenset[str]:
+    """Return those of the files that differ from HEAD in a working tree or its index."""
+    worktree = pygit2.Repository(root, RepositoryOpenFlag.NO_SEARCH)
+    return frozenset(path for path in paths if not is_utf8(path) or _is_uncommitted(worktree, path))
+
+
+def _pending_on(base: Base, paths: Collection[str]) -> frozenset[str]:
+    root = RepositoryIdentity(base.repository).worktree_on(base.ref)
+    if root is None:  # the user may have put the files aside, to work on another branch
+        return frozenset(paths)
+    return uncommitted_among(str(root), paths)
+
+
+def _included(repo: pygit2.Repository, commit: str) -> pygit2.Commit | None:
+    found = repo.get(commit) if commit else None
+    return found if isinstance(found, pygit2.Commit) and is_uncommitted_work(found) else None
 
 
 def _is_uncommitted(worktree: pygit2.Repository, path: str) -> bool:

@@ -10,6 +10,7 @@ from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.merged import conflicting_paths
+from codeconvoy.workers.result.included_work import fork_point
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change
 
@@ -98,8 +99,9 @@ def _dropped_commit(
 ) -> str:
     """Return a commit that the workspace has from the ref, and that was since amended, reset or rebased
     away."""
-    if not any(contains(repo, ref, base.commit) for ref in refs):
-        return base.commit
+    start = fork_point(repo, base)
+    if not any(contains(repo, ref, start) for ref in refs):
+        return start
     published = lineage.published.change if lineage.published else 0
     for change in lineage.changes:
         if change.commit and not any(contains(repo, ref, change.commit) for ref in refs):

@@ -12,11 +12,12 @@ from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.merged import conflicts_of, merge_on
+from codeconvoy.workers.git.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.reflogs import read_reflog
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.comparison import Comparison, change_of, compare_result, squashed_tips
 from codeconvoy.workers.result.edited_copies import find_edited_copies
-from codeconvoy.workers.result.included_work import has_outdated_base
+from codeconvoy.workers.result.included_work import pending_files
 from codeconvoy.workers.result.squashes import ResolvedSquash, read_squashes, squashed_commits
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
@@ -63,7 +64,8 @@ class ResultBranch(NamedTuple):
     checked_out: tuple[str, ...] = ()
     """Recent commits of `HEAD`. They show a branch on which the result was edited before its squash."""
     squashes: tuple[ResolvedSquash, ...] = ()
-    is_base_outdated: bool = False
+    uncommitted: frozenset[str] = frozenset()
+    """The included files that are still uncommitted. Only the user's commit shows if they conflict."""
     may_presume: bool = False
     """Similar content counts as applied. For a pull request, the forge reports what was merged."""
 
@@ -81,7 +83,7 @@ class ResultBranch(NamedTuple):
             former_heads=reflogs.former_heads(view.base.ref),
             checked_out=reflogs.checked_out,
             squashes=reflogs.squashes,
-            is_base_outdated=has_outdated_base(repo, view.base),
+            uncommitted=pending_files(repo, view.base),
             may_presume=True,
         )
 
@@ -127,8 +129,9 @@ def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObse
         applied |= AppliedChanges(later=presumed, presumed=presumed)
         return observe(repo, result._replace(applied=applied, may_presume=False), head)
     has_copies = bool(_numbers(result, left.copied))
-    seen = GitObservation(applied, has_copies=has_copies, has_foreign=bool(left.foreign))
-    if not left.conflicts:
+    has_foreign = not all(map(is_uncommitted_work, left.foreign))
+    seen = GitObservation(applied, has_copies=has_copies, has_foreign=has_foreign)
+    if result.uncommitted.issuperset(left.conflicts):
         return seen
     # If a person's commit on the result branch conflicts, no change can be applied.
     conflicting = _numbers(result, left.conflicting) or _numbers(result, left.pending)
@@ -182,7 +185,6 @@ def _compare(repo: pygit2.Repository, result: ResultBranch, commit: str, head: s
         result.applied,
         received,
         squashed=squashed,
-        is_base_outdated=result.is_base_outdated,
     )
 
 

@@ -19,6 +19,7 @@ import pygit2
 from codeconvoy.orchestrator.actions.applying.branch_checks import checked_spec
 from codeconvoy.orchestrator.actions.applying.deleted_branch import deleted_branch_advice
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, ResultRefused
+from codeconvoy.orchestrator.actions.applying.needed_files import FileSearch, commit_first
 from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan, describe_commits, plan_apply
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget, TrialMerge
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
@@ -53,7 +54,7 @@ from codeconvoy.workers.git.source import Local, Source, borrow_objects, locate,
 from codeconvoy.workers.result.directories import jobs_in
 from codeconvoy.workers.result.goals import authors_of_changes, origins_of
 from codeconvoy.workers.result.identity import RepositoryIdentity
-from codeconvoy.workers.result.included_work import has_outdated_base
+from codeconvoy.workers.result.included_work import uncommitted_among
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
 from codeconvoy.workers.runtime.projection.undoes import is_undo, takes_back
 
@@ -181,8 +182,7 @@ def _plan(
         # The job's own branch has no common history either, after its first commit was amended.
         if not is_own_ref and repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
             raise BadInput("repository", "HEAD shares no history with the job", "Switch to its branch first")
-        is_outdated = has_outdated_base(source.repo, view.base)
-        plan = plan_apply(changes, repo, head, commit, recorded, is_base_outdated=is_outdated)
+        plan = plan_apply(changes, repo, head, commit, recorded)
         is_pending = any(change.number not in view.applied and not is_undo(change) for change in changes.own)
         return replace(plan, can_update=is_own_ref and is_pending), notes
     except pygit2.NotFoundError as error:
@@ -245,6 +245,8 @@ class PendingApply:
         what = self._undoing if self._only_undoes else self._name_goals(plan.contributing)
         if plan.must_pick:
             return self._pick(plan.own, what, options)
+        if needed := plan.edited_included.intersection(self._uncommitted):
+            raise commit_first(self.target.root, f"the work on {what} edits", needed)
         merge = self.target.work_out(plan.commit, plan.base)
         verdict = self._approve(merge, what, options, can_update=plan.can_update)
         outcome, conflicts = self._commit(merge)
@@ -327,7 +329,16 @@ class PendingApply:
         return trailers.one_line(prefix + title, trailers.MAX_SUBJECT)
 
     @property
+    def _uncommitted(self) -> list[str]:
+        """The included files that are still uncommitted."""
+        if not self.plan.included:
+            return []
+        return sorted(uncommitted_among(str(self.target.root), self.plan.included))
+
+    @property
     def _left_out(self) -> Iterator[str]:
+        if uncommitted := self._uncommitted:
+            yield f"Your own changes stay uncommitted: {first_names(uncommitted, NAMED)}"
         if left_out := self.plan.left_out:
             command = f"git merge {str(left_out[-1].id)[:12]}"
             yield f"Left out {describe_commits(left_out)} on which the job builds. To add that too: {command}"
@@ -375,7 +386,15 @@ class PendingApply:
             raise MergeRefused(self.changes.latest.job_id, reason, "To resolve it yourself, add --no-check")
         if options.check is None:
             return ()
-        verdict = options.check.judge(self.changes, self.target, merge.tree, what)
+        try:
+            verdict = options.check.judge(self.changes, self.target, merge.tree, what)
+        except (BadInput, Unavailable) as refusal:
+            search = FileSearch(options.check, self.changes, self.target, self.plan, merge.tree)
+            if needed := search.needed_among(self._uncommitted):
+                raise commit_first(
+                    self.target.root, f"the check of {what} fails without", needed
+                ) from refusal
+            raise
         self.target.check_idle()
         return verdict
 
@@ -389,7 +408,7 @@ class PendingApply:
         if not self.squash and self.target.rebase(merge, plan.kept):
             return ApplyOutcome.MERGED, ()
         message = _squash_message(self._title, plan.contributing)
-        if not plan.left_out:  # this trailer stands for all ancestors of the commit
+        if not (plan.left_out or plan.included):  # this trailer stands for all ancestors of the commit
             message += f"Convoy-Squashed: {plan.commit}\n"
         return ApplyOutcome.SQUASHED, self.target.squash(merge, message, plan.new)
 

@@ -106,7 +106,10 @@ async def read_result_diff(
     if plan.left_out and not plan.is_applied:
         left_out = describe_commits(plan.left_out)
         notes.append(f"{branch} lacks {left_out} on which the job builds. `convoy apply` asks about that")
-    if plan.conflicts and not (plan.is_applied or plan.undoes):
+    if plan.edited_included:
+        files = first_names(sorted(plan.edited_included), NAMED)
+        notes.append(f"The result edits files that were uncommitted. Commit any that still are: {files}")
+    if not plan.included.issuperset(plan.conflicts) and not (plan.is_applied or plan.undoes):
         advice = f": convoy update {changes.latest.job_id[:SHORT_ID]}" if plan.can_update else ""
         notes.append(f"The result conflicts with {branch} in {first_names(plan.conflicts, NAMED)}{advice}")
     if plan.undoes:

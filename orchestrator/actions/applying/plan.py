@@ -13,6 +13,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.merged import touched_paths
+from codeconvoy.workers.git.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.trees import changed_paths, entry_at
 from codeconvoy.workers.result.comparison import change_of, compare_result, merge_base_without
 from codeconvoy.workers.result.ledger import ResultLedger
@@ -52,12 +53,21 @@ class ApplyPlan:
     """The commits in `new` with undone work that the branch never had, and their reverts."""
     partly_dropped: frozenset[pygit2.Oid] = frozenset()
     """The commits in `dropped` that were undone in only some of their files."""
+    included: frozenset[str] = frozenset()
+    """The files of `--include-uncommitted`. The branch gets only the agents' edits of them."""
 
     @property
     def contributing(self) -> list[pygit2.Commit]:
         """The commits of which the branch gets any edits."""
         unwanted = self.dropped - self.partly_dropped
         return [commit for commit in self.new if commit.id not in unwanted]
+
+    @property
+    def edited_included(self) -> frozenset[str]:
+        """The included files that the work edits."""
+        if not self.included:
+            return frozenset()
+        return self.included.intersection(path for one in self.contributing for path in changed_paths(one))
 
     @property
     def kept(self) -> list[pygit2.Commit]:
@@ -83,7 +93,6 @@ def plan_apply(
     recorded: AppliedChanges,
     *,
     with_foreign: bool = False,
-    is_base_outdated: bool = False,
 ) -> ApplyPlan:
     """Return what the result in `commit` would bring to `head`.
 
@@ -91,22 +100,22 @@ def plan_apply(
     """
     workspace = changes.workspace
     assert workspace is not None, "the job has changes"
-    compared = compare_result(
-        repo, workspace.name, workspace.base.commit, commit, head, recorded, is_base_outdated=is_base_outdated
-    )
+    compared = compare_result(repo, workspace.name, workspace.base.commit, commit, head, recorded)
     if compared.is_applied:
         absorbed = _own_among(changes, [_identify(changes, one) for one in compared.absorbed])
         return ApplyPlan(commit, None, (), [item.commit for item in absorbed], (), is_applied=True)
-    left_out = compared.foreign
+    included = [one for one in compared.foreign if is_uncommitted_work(one)]
+    left_out = [one for one in compared.foreign if not is_uncommitted_work(one)]
     base = compared.merge_base
     if with_foreign and left_out:
-        left_out = ()
+        left_out = []
         is_related = repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is not None
-        if is_related and not compared.copied:
+        if is_related and not (compared.copied or included):
             base = None
         else:
-            base = merge_base_without(repo, commit, head, (), compared.copied)
-    wanted = {one.id for one in (*compared.pending, *compared.foreign)} - {one.id for one in left_out}
+            base = merge_base_without(repo, commit, head, included, compared.copied)
+    wanted = {one.id for one in (*compared.pending, *compared.foreign)}
+    wanted -= {one.id for one in (*left_out, *included)}
     new = [candidate for candidate in walk(repo, commit, [head]) if candidate.id in wanted][::-1]
     lacking = [_identify(changes, candidate) for candidate in new]
     own = _own_among(changes, lacking)
@@ -123,6 +132,7 @@ def plan_apply(
         left_out,
         compared.conflicts,
         recorded=recorded,
+        included=frozenset(path for one in included for path in changed_paths(one)),
         dropped=frozenset(item.commit.id for item in dropped),
         partly_dropped=frozenset(
             item.commit.id for item in dropped if item.change and ledger.kept_paths(item.change)

@@ -45,6 +45,7 @@ from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed
+from codeconvoy.workers.result.included_work import fork_point
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around, jobs_for_task
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
@@ -163,7 +164,8 @@ def _is_rewritten(view: WorkspaceView, cache: Path) -> bool:
         source = open_source(view.base.repository, view.base.ref, cache)
     except (BadInput, Unavailable):  # perhaps only the workers can read the repository
         return False
-    return not contains(source.repo, source.commit, view.base.commit) and not is_deleted(view, source)
+    start = fork_point(source.repo, view.base)
+    return not contains(source.repo, source.commit, start) and not is_deleted(view, source)
 
 
 def _with_follow_ups(job: JobState, jobs: Sequence[JobState]) -> JobState:

@@ -27,6 +27,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, open_source
 from codeconvoy.workers.result.identity import read_followed, redirect
+from codeconvoy.workers.result.included_work import has_outdated_base
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.lifetime import why_surplus
 from codeconvoy.workers.result.observing import ResultBranch, observe
@@ -159,6 +160,8 @@ def _is_up_to_date(ledger: ResultLedger, cache: Path, *, may_move: bool, has_pas
         reason = f"its result branch {view.base.branch} was deleted"
         raise BadInput("job", reason, "To get it back: convoy publish JOB")
     if may_move and why_surplus(ResultLedger(view, ledger.changes, seen), is_update=True):
+        return False
+    if has_outdated_base(source.repo, view.base):
         return False
     # After a reset, the result contains the ref's tip, and also the commits that the ref has dropped.
     return has_passed and contains(source.repo, tip, source.commit) and not seen.has_foreign

@@ -89,6 +89,13 @@ def _folders_of(paths: Collection[str]) -> set[PurePosixPath]:
     return {folder for path in paths for folder in PurePosixPath(path).parents}
 
 
+def _overlapping(paths: Collection[str], others: Collection[str]) -> list[str]:
+    """Return the paths that are among the others, below one of them, or in place of one of their folders."""
+    files = set(map(PurePosixPath, others))
+    taken = files | _folders_of(others)
+    return [path for path in paths if PurePosixPath(path) in taken or files & _folders_of([path])]
+
+
 class MergeTarget:
     """A working tree with its `HEAD`. If git fails, the methods raise `BadInput`."""
 
@@ -353,7 +360,7 @@ class MergeTarget:
                             self.repo[old.blob].read_raw()
                         )
             self.check_idle()
-            self._check_untouched(self._written_paths(merge))
+            self._check_writable(merge)
             # This fails without a word if the index is locked. `read-tree` then names the cause.
             with suppress(BadInput):
                 self._git("update-index", "-q", "--ignore-submodules", "--refresh")
@@ -394,17 +401,23 @@ class MergeTarget:
                 paths.add(path)
         return paths
 
+    def _check_writable(self, merge: TrialMerge) -> None:
+        """Refuse other staged files only if a conflict's commit would take them, or git reads them."""
+        self._check_untouched(self._written_paths(merge))
+        staged = self._list("diff", "--cached", "--name-only", "--no-renames")
+        if not merge.conflicts:
+            staged = [path for path in staged if os.path.basename(path) == ATTRIBUTES]
+        if staged:
+            reason = f"changes are staged: {first_names(staged, _NAMED)}"
+            raise BadInput("repository", reason, "Commit, stash or unstage them first")
+
     def _check_untouched(self, touched: Collection[str]) -> None:
         status = self._list("status", "--porcelain", "--no-renames", "--untracked-files=no")
-        staged = [line[3:] for line in status if line[0] != " "]
-        edited = [line[3:] for line in status if line[3:] in touched]
+        edited = _overlapping([line[3:] for line in status], touched)
         untracked = untracked_in_the_way(self.root, touched, files_of(self.repo, self.head), self._git)
         if paths := sorted({*edited, *self._hidden_edits(touched), *untracked}):
             reason = f"uncommitted work would be overwritten: {first_names(paths, _NAMED)}"
             raise BadInput("repository", reason, "Commit, stash or move these files first")
-        if staged:
-            reason = f"changes are staged: {first_names(staged, _NAMED)}"
-            raise BadInput("repository", reason, "Commit, stash or unstage them first")
 
     def _hidden_edits(self, paths: Collection[str]) -> Iterator[str]:
         """Yield the paths whose edits `assume-unchanged` or `skip-worktree` hides from the status."""

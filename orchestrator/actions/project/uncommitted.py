@@ -21,11 +21,10 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.git.command import ConfigEntry, GitFailed, git, nul_terminated, read_config
 from codeconvoy.workers.git.linked_worktrees import common_directory
-from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import EMPTY_TREE
+from codeconvoy.workers.result.included_work import message_for
 
-MESSAGE = UNCOMMITTED_MESSAGE
 OPENED_REFS = "refs/convoy-worktrees"
 """Each worktree of `convoy open` has a ref here, with the name of its folder."""
 _SUBMODULE = "160000 "
@@ -126,7 +125,8 @@ class WorkingTree:
             self.git("update-index", "--add", "-z", "--stdin", paths=edited, variables=index)
             tree = self.git("write-tree", "--missing-ok", variables=index).strip()
         identity = self._identity(list(filter(self._is_present, paths)))
-        arguments = ("commit-tree", "--no-gpg-sign", "-p", "HEAD", "-m", MESSAGE, tree)
+        message = message_for(self.git("branch", "--show-current").strip())
+        arguments = ("commit-tree", "--no-gpg-sign", "-p", "HEAD", "-m", message, tree)
         return self.git(*arguments, variables=identity).strip()
 
     def _status(self) -> list[str]:

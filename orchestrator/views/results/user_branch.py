@@ -23,9 +23,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.incoming import contains
+from codeconvoy.workers.git.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.source import Local, locate
 from codeconvoy.workers.result.identity import BranchFinder, RepositoryIdentity, last_workspaces
-from codeconvoy.workers.result.included_work import is_uncommitted_work
 from codeconvoy.workers.result.observing import GitObservation, Reflogs, ResultBranch, observe
 from codeconvoy.workers.runtime.projection.job_index import by_ref, by_workspace
 from codeconvoy.workers.runtime.projection.job_search import with_workspaces

@@ -25,6 +25,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.identity import BranchFinder, series_of_ref
+from codeconvoy.workers.result.included_work import has_outdated_base
 from codeconvoy.workers.result.lifetime import why_not_pending, why_outdated, why_surplus, why_unfit
 from codeconvoy.workers.result.passes import inherits_pass
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -232,6 +233,8 @@ async def _continue(
         return await enter_workspace(access, task, work, source, asked)
     if work.needs_gate and view.base.gate is None:
         return f"a campaign needs a gate, and {view.base.branch} has none"
+    if work.is_update and await asyncio.to_thread(has_outdated_base, source.repo, view.base):
+        return f"files that {view.base.branch} includes are no longer uncommitted"
     lineage = await access.lineage(view, source)
     # A pull request keeps its branch, so a conflict is resolved by a merge.
     merges = work.follows_ref and view.has_pull_request
@@ -272,9 +275,11 @@ async def _find_candidates(
     finder = BranchFinder()
     repository = finder.repository(asked.repository)
     home = await asyncio.to_thread(repository.home_of, asked.ref)
-    stem = workspace_for(home, asked.ref)
-    spelled = stem if work.is_again else task.workspace
-    firsts = await series_of_ref(access.workspaces, repository, asked.ref, spelled)
+    stem = workspace_for(home, asked.included or asked.ref)
+    spelled = stem if work.is_again or asked.included else task.workspace
+    firsts = (
+        [stem] if asked.included else await series_of_ref(access.workspaces, repository, asked.ref, spelled)
+    )
     series_of = partial(WorkspaceSeries, access.workspaces, source, finder, asked.ref)
     shared = {first: series_of(first) for first in firsts}
     for series in shared.values():

@@ -29,6 +29,7 @@ from codeconvoy.workers.git.trees import files_of
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
 from codeconvoy.workers.result.identity import repository_name
+from codeconvoy.workers.result.included_work import fork_point
 from codeconvoy.workers.result.merges import displacement_id, read_merges
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
@@ -214,7 +215,7 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
         raise BadInput("until", f"a campaign needs a gate, and workspace {view.name!a} has none", _OWN)
     # A pull request may have begun ahead of the clone. The choice has compared it with the remote's base.
     is_compared = work.chooses_workspace and view.has_pull_request and not work.branch
-    if not (is_compared or contains(source.repo, source.commit, base.commit)):
+    if not (is_compared or contains(source.repo, source.commit, fork_point(source.repo, base))):
         reason = (
             f"{work.ref!a} no longer contains {base.commit[:12]}, which workspace {view.name!a} began with"
         )

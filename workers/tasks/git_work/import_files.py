@@ -44,6 +44,7 @@ from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_pull_request, open_target
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
 from codeconvoy.workers.tasks.git_work.former_checks import describe_former_checks
+from codeconvoy.workers.tasks.git_work.included_start import branch_to_follow, with_included
 from codeconvoy.workers.tasks.git_work.left_out_goals import describe_left_out
 from codeconvoy.workers.tasks.git_work.merged_early import is_merged_early
 from codeconvoy.workers.tasks.git_work.other_checks import add_other_checks
@@ -98,8 +99,10 @@ async def import_files(
     if work.only_if_merged and not await is_merged_early(access, task, work, environment or {}):
         return Proposed(snapshot=0, result=Imported(commit="", files=()), role=GIT_ROLE)
     continued = task.workspace if work.is_again or _is_for_plan(task) else work.earlier_workspace
+    included = ""
     if continued and (earlier := await access.follow(continued)) is not None:
         work = redirect(work, earlier.base)
+        included = earlier.base.included
     if work.is_again and not work.chooses_workspace:  # `HEAD` may name another branch by now
         work = msgspec.structs.replace(work, ref=(await access.view(task.workspace)).base.ref)
     access.allowed.check_repository(work.repository)
@@ -108,8 +111,14 @@ async def import_files(
     else:
         source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
         ref = await asyncio.to_thread(ref_name, source, work.ref)
+    if branch := await asyncio.to_thread(branch_to_follow, source, work):
+        included = source.commit
+        source = await asyncio.to_thread(open_source, work.repository, branch, access.cache)
+        ref = await asyncio.to_thread(ref_name, source, branch)
     before = await access.workspaces.view(task.workspace)
-    view, start, commit, is_after_merge = await _enter(access, task, work, source, ref, environment or {})
+    view, start, commit, is_after_merge = await _enter(
+        access, task, work, source, ref, included, environment or {}
+    )
     await asyncio.to_thread(protect, source, view.base.commit, access.cache)
     selection, seen, linked = await _select(access, view, work, source)
     parts = list(_parts(selection.files, seen))
@@ -166,6 +175,7 @@ async def _enter(
     work: ImportWork,
     source: Source,
     ref: str,
+    included: str,
     environment: Mapping[str, str],
 ) -> Entered:
     """Check that the job's work could be published, and enter its workspace."""
@@ -190,6 +200,7 @@ async def _enter(
             RepositoryIdentity(work.repository).identify, ref, access.writer.now()
         ),
     )
+    asked = await with_included(source, work, asked, included)
     if not work.is_again:
         await asyncio.to_thread(check_push, source, check_branch(asked.branch))
         await asyncio.to_thread(lambda: check_signing(read_identity(access.identity, source)))

@@ -21,6 +21,7 @@ from codeconvoy.workers.git.pruned import open_base, restore
 from codeconvoy.workers.git.publish import branch_tip, check_branch, check_not_checked_out, move_branch
 from codeconvoy.workers.git.source import Remote, Source, ref_tip
 from codeconvoy.workers.git.trees import entry_at
+from codeconvoy.workers.result.included_work import fork_point
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
@@ -129,7 +130,7 @@ async def _take_in_ref(
 ) -> tuple[str | None, str]:
     """Take in the workspace's ref. Returns its commit, or else why the branch goes without it."""
     tip = ref_tip(source, view.base.ref)
-    if tip is None or not contains(source.repo, tip, view.base.commit):
+    if tip is None or not contains(source.repo, tip, fork_point(source.repo, view.base)):
         return None, ""
     reason = await access.take_in(source, await access.unpublished(view, source), tip, view.base.ref)
     if reason:

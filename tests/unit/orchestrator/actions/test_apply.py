@@ -124,7 +124,10 @@ def test_a_job_is_applied_once_from_a_subdirectory_beside_uncommitted_work(jobs,
         ("new.log", "new.log", False),
         ("build/x.txt", "build", False),
         ("build", "build/deep/x.o", False),
-        ("a.txt", "src/b.txt", True),
+        ("a.txt", "a.txt", True),
+        ("new/x.txt", "new", True),
+        ("new", "new/deep/x.txt", True),
+        ("other.txt", "src/b.txt", True),  # the commit after a conflict would take it
     ],
 )
 def test_uncommitted_work_is_never_touched(jobs, squash, written, mine, is_staged):

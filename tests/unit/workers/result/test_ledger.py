@@ -4,7 +4,6 @@ import pytest
 
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.cancel import cancel
-from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree
 from codeconvoy.orchestrator.actions.publishing.undo import undo
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
@@ -439,40 +438,6 @@ def test_a_carried_goal_comes_again_only_in_its_last_version(repo, jobs):
     commit(repo, {"new/page": None})
     jobs.apply(goal_ids(job)["write old/page"])
     assert added(repo) == {"new/index", "new/page"}
-
-
-def run_on_uncommitted(repo, jobs, goal):
-    (repo / "list").write_text("names: ann\n")
-    (repo / "draft").write_text("old\n")
-    jobs.run(goal, ref=WorkingTree(repo).commit(["draft", "list"]))
-
-
-@pytest.mark.parametrize("draft", [None, "new\n"])
-@pytest.mark.parametrize("is_stashed", [False, True])
-def test_included_work_does_not_return_in_its_old_version(repo, jobs, draft, is_stashed):
-    run_on_uncommitted(repo, jobs, "sign bob")
-    git(repo, "commit", "--all", "-m", "Sign")
-    (repo / "draft").unlink()
-    if draft:
-        (repo / "draft").write_text(draft)
-    if is_stashed:
-        git(repo, "stash", "--include-untracked")
-    else:
-        commit(repo, {"mine": b"mine\n"})
-    before = texts_of(repo, "HEAD")
-    assert shown(jobs) == ({"sign bob": "ready"}, "convoy apply")
-    assert diff(jobs) == ("list",)
-    assert any("Left out" in note for note in jobs.apply().notes)
-    assert texts_of(repo, "HEAD") == before | {"list": "names: ann bob\n"}
-    assert jobs.apply().outcome == "already_applied"
-
-
-def test_included_work_that_was_only_stashed_comes_with_the_result(repo, jobs):
-    run_on_uncommitted(repo, jobs, "sign bob")
-    assert shown(jobs) == ({"sign bob": "ready"}, "convoy apply")
-    git(repo, "stash", "--include-untracked")
-    jobs.apply()
-    assert texts_of(repo, "HEAD")["draft"] == "old\n"
 
 
 @pytest.mark.parametrize("named", [{"workspace": "mine"}, {"branch": "work"}])

@@ -1,0 +1,80 @@
+"""Finds the files of `--include-uncommitted` that the user has to commit before a result can be applied."""
+
+import math
+import os
+import shlex
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pygit2
+
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck
+from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan
+from codeconvoy.orchestrator.actions.project.merging import MergeTarget
+from codeconvoy.orchestrator.views.results.job_result import NAMED, JobChanges
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.git.picks import with_files_of
+
+if TYPE_CHECKING:
+    from codeconvoy.workers.checks.runs.outcome import CommandOutcome
+
+MAX_TRIALS = 6
+"""The most trees that are checked to rule files out. More files than that are tried in groups."""
+
+
+def commit_first(root: Path, why: str, paths: Collection[str]) -> BadInput:
+    """Return a refusal with a command that commits these files, and nothing else that is staged."""
+    names = sorted(paths)
+    git = "git" if root == Path.cwd() else f"git -C {shlex.quote(str(root))}"
+    command = f"{git} commit -- {shlex.join(names)}"
+    if present := [name for name in names if os.path.lexists(root / name)]:
+        command = f"{git} add -- {shlex.join(present)} && {command}"
+    reason = f"{why} your uncommitted {first_names(names, NAMED)}"
+    return BadInput("repository", reason, f"Nothing was changed. Commit that, and apply it again: {command}")
+
+
+class FileSearch:
+    """Repeats the check of a refused merge with some of the uncommitted files, as the agents had them."""
+
+    def __init__(
+        self, check: ApplyCheck, changes: JobChanges, target: MergeTarget, plan: ApplyPlan, tree: pygit2.Oid
+    ) -> None:
+        self._check = check
+        self._changes = changes
+        self._target = target
+        self._merged = target.repo[tree].peel(pygit2.Tree)
+        self._result = target.repo[plan.commit].peel(pygit2.Tree)
+        self._outcomes: dict[tuple[str, str, str], CommandOutcome] = {}
+
+    def needed_among(self, paths: Sequence[str]) -> set[str]:
+        """Return files with which the check accepts the merge; none if the failure has another cause."""
+        needed = set(paths)
+        if not (needed and self._passes_with(needed)):
+            return set()
+        size = math.ceil(len(paths) / MAX_TRIALS)
+        for start in range(0, len(paths), size):
+            group = paths[start : start + size]
+            self._check.on_note(f"Finding out if the check needs your {first_names(group, NAMED)}…")
+            if self._passes_with(needed.difference(group)):
+                needed.difference_update(group)
+        return needed if self._outcomes else set()  # without any, the check can't run on this machine
+
+    def _passes_with(self, paths: Collection[str]) -> bool:
+        tree = with_files_of(self._target.repo, self._merged, self._result, paths)
+        quiet = replace(self._check, run=self._run_once, on_note=lambda note: None)
+        try:
+            quiet.judge(self._changes, self._target, tree, "the result")
+        except (BadInput, Unavailable):
+            return False
+        return True
+
+    def _run_once(self, spec: JobSpec, root: Path, commit: str) -> "CommandOutcome":
+        """Run a check only once on each commit. Advice is not worth the repeats that a verdict takes."""
+        key = (spec.directory, str(spec.check), commit)
+        if key not in self._outcomes:
+            self._outcomes[key] = self._check.run(spec, root, commit)
+        return self._outcomes[key]

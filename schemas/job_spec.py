@@ -464,6 +464,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """The job only finds the project's settings. In a group, the next job does its work with them."""
     attachments: tuple[Attachment, ...] = ()
     """The files for all agents of the job. Filled in by `convoy`."""
+    internet: bool = False
+    """Coding agents may reach public web servers, if their workers allow that."""
 
     @property
     def changes_nothing(self) -> bool:

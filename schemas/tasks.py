@@ -377,6 +377,8 @@ class Task(_Part, frozen=True, kw_only=True):
     """The commit's message if the agent gives none. Default: the first sentence of the goal."""
     attachments: tuple[Attachment, ...] = ()
     """The attachments of the job and of the goal."""
+    internet: bool = False
+    """The job asks for access to the web. The worker decides."""
 
     @property
     def subject(self) -> str:

@@ -284,6 +284,7 @@ class Step:
             hooks=spec.hooks,
             prepare_inputs=spec.prepare_inputs,
             models=spec.models,
+            internet=spec.internet,
             owner=spec.owner,
             fresh_check=self.job.switches.has_fresh_check,
             watches_ref=self.job.watches_ref and isinstance(work, EditWork) and work.carried is None,

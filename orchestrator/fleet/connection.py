@@ -190,6 +190,12 @@ def find_redactor(environment: Mapping[str, str]) -> Redactor:
     return redactor_of(settings, roles, environment, redis)
 
 
+def is_users_machine(settings: Settings) -> bool:
+    local = read_connection(settings.data)
+    is_local = not settings.kafka or (local is not None and local.kafka == settings.kafka)
+    return is_local or settings.own_machine
+
+
 def roles_of(settings: Settings) -> Mapping[str, Role]:
     """Return the roles of this fleet; those that call a model with its server and the name of its key.
 

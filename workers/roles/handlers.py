@@ -14,6 +14,7 @@ from codeconvoy.workers.agents.model.repo_map.mapper import Mapper, RedisMaps
 from codeconvoy.workers.campaigns.runner import SandboxFinders
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checks.runs.install_outages import InstallOutages
+from codeconvoy.workers.coding.programs.program import may_grant_internet, with_internet
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent import CodingAgent
 from codeconvoy.workers.coding.rounds.agent_setup import Tools
@@ -205,6 +206,9 @@ class Handlers:
         fleet = self._fleet
         settings = self._fleet.settings
         program, _ = coding_agent(role, fleet.credentials)
+        online_program = None
+        if may_grant_internet(role, is_own_machine=settings.own_machine):
+            online_program, _ = coding_agent(with_internet(role), fleet.credentials)
         access = agent_access(role, fleet.credentials)
         checkouts = Checkouts(self.files)
         proxy = ModelProxy(program.model, access, chain, has_internet=program.has_internet, pause=pause)
@@ -212,6 +216,7 @@ class Handlers:
         instructions = "" if role.prompt in DEFAULT_PROMPTS.values() else role.prompt
         tools = Tools(
             program=program,
+            online_program=online_program,
             instructions=instructions,
             workspaces=self.workspaces,
             records=self.records,

@@ -61,4 +61,5 @@ def _is_query(target: str) -> bool:
 
 
 def _no_registry(origin: WebOrigin) -> str:
-    return f"'{origin}' was refused: it is not a known package registry. Add it to CONVOY_SANDBOX_MIRRORS"
+    remedy = "Add it to CONVOY_SANDBOX_MIRRORS, or allow the web with --internet"
+    return f"'{origin}' was refused: it is not a known package registry. {remedy}"

@@ -47,7 +47,7 @@ def generated_rules(tracked: FileTable) -> str:
     """
     paths = tracked.select(_looks_generated)
     kept = {path[: match.end()] for path in paths for match in _OF_PEOPLE.finditer(path)}
-    exceptions = (f"!/{_escape(folder)}/\n" for folder in sorted(kept))
+    exceptions = (f"!/{literal_pattern(folder)}/\n" for folder in sorted(kept))
     outputs = sorted(set(_output_rules(tracked)))
     return "".join((_GENERATED, *outputs, *exceptions))
 
@@ -58,12 +58,12 @@ def _output_rules(tracked: FileTable) -> Iterator[str]:
         project, name = posixpath.split(manifest)
         for glob in _BUILD_OUTPUT[name]:
             if not tracked.has_folder(posixpath.join(project, glob.partition("/")[0])):
-                yield f"/{posixpath.join(_escape(project), glob)}\n"
+                yield f"/{posixpath.join(literal_pattern(project), glob)}\n"
 
 
-def _escape(folder: str) -> str:
-    """Return a pattern for one folder. A rule can't contain a line break."""
-    return _SPECIAL.sub(r"\\\1", folder).replace("\n", "?")
+def literal_pattern(path: str) -> str:
+    """Return a pattern for one path. A rule can't contain a line break."""
+    return _SPECIAL.sub(r"\\\1", path).replace("\n", "?")
 
 
 def _is_manifest(path: str, entry: Entry) -> bool:

@@ -30,7 +30,7 @@ from codeconvoy.orchestrator.fleet.connection import (
     credentials_of,
     find_connection,
     find_redactor,
-    read_connection,
+    is_users_machine,
     redactor_of,
     roles_of,
 )
@@ -147,15 +147,9 @@ def _versions() -> Finding:
     return good("versions", f"codeconvoy {build_name()}, Python {platform.python_version()}, {system}")
 
 
-def _is_users_machine(settings: Settings) -> bool:
-    local = read_connection(settings.data)
-    is_local = not settings.kafka or (local is not None and local.kafka == settings.kafka)
-    return is_local or settings.own_machine
-
-
 def diagnose_bounds(settings: Settings) -> Iterator[Finding]:
     """Warn of the bounds that the operator of a shared fleet has not set."""
-    if _is_users_machine(settings):
+    if is_users_machine(settings):
         return
     risks = {
         "allow_repositories": "use any repository that the fleet can reach",
@@ -210,7 +204,7 @@ async def _roles(
 
         for finding in await call_models(usable, credentials):
             yield finding
-        user = UserSetup(environment, _is_users_machine(settings))
+        user = UserSetup(environment, is_users_machine(settings))
         redact = redactor_of(settings, roles, environment, settings.redis)
         async for finding in try_agents(usable, settings.for_workers(), credentials, user, redact, on_note):
             yield finding

@@ -79,6 +79,7 @@ class FleetKind(Enum):
 def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here: bool = False) -> Preview:
     """Preview a job, and report warnings. If it `runs_here`, this machine must be able to run its roles."""
     # These import all agents.
+    from codeconvoy.orchestrator.hosting.local.setup_notes import setup_notes
     from codeconvoy.workers.coding.programs.managed_settings import copy_managed
     from codeconvoy.workers.coding.programs.program import program_of
     from codeconvoy.workers.roles.factory import check_declared
@@ -104,6 +105,10 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
             on_note(
                 f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {error}"
             )
+    for line in setup_notes(
+        settings, job_preview.spec, map(known.__getitem__, roles_asked(job_preview.spec))
+    ):
+        on_note(line)
     try:
         if runs_here or (not settings.kafka and has_standing_fleet(settings)):
             _check_sandbox(settings, job_preview.spec, known)

@@ -18,8 +18,8 @@ import tomli_w
 
 from codeconvoy.workers.coding.programs import claude_settings, codex_accounts
 from codeconvoy.workers.coding.programs.agent_settings import convert_settings, read_settings
+from codeconvoy.workers.coding.programs.personal.filters import shareable_files
 from codeconvoy.workers.coding.programs.program import AgentProgram
-from codeconvoy.workers.coding.programs.user_setup import shareable_files
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 _USED_BY_WORKER = re.compile(

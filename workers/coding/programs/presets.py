@@ -38,6 +38,8 @@ class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The URLs that the program calls with that token."""
     remedy: str
     """How a user without a key sets up a subscription."""
+    consent: str = ""
+    """The variable by which a user lets agents use their login; empty if the vendor does not allow that."""
     is_deprecated: bool = False
     """Whether the option `login` is deprecated, because every plan of this vendor offers a token."""
 
@@ -45,6 +47,14 @@ class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         """Return the program's directory for the user who has these environment variables."""
         home = Path(environment.get("HOME") or "/nonexistent")
         return Path(environment.get(self.variable) or home / self.directory)
+
+
+class OmittedSetting(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A personal setting that agents don't get, since it holds secrets or needs the user's machine."""
+
+    key: str
+    """The setting's place in a settings file, in JMESPath."""
+    remedy: str
 
 
 class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -61,6 +71,22 @@ class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     keys: tuple[str, ...] = ()
     variables: tuple[str, ...] = ()
     """The variables that are copied from the environment, and from the table `env` of the settings."""
+    project_paths: tuple[str, ...] = ()
+    """Files and folders in any folder of the user's clone. They are copied unless git tracks them."""
+    project_settings: tuple[str, ...] = ()
+    """Settings files in those folders, of which only `keys` and `variables` are taken."""
+    parent_paths: tuple[str, ...] = ()
+    """Instructions in the folders above the clone. They are copied to the folder `rules` of `directory`."""
+    memory: str = ""
+    """The folder of `directory` with the program's notes on a {project}."""
+    importing: tuple[str, ...] = ()
+    """The names of the files and folders whose Markdown can import files with `@path`."""
+    files: Mapping[str, str] = {}
+    """Files of the home without which the program would not load the copies."""
+    further_settings: tuple[str, ...] = ()
+    """Settings files of the home or of `directory` that are only searched for the `omitted` settings."""
+    omitted: Mapping[str, OmittedSetting] = {}
+    """The settings that stay behind, by the name that users are shown."""
 
 
 class Instructions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -24,12 +24,14 @@ from codeconvoy.workers.sandbox.toolchains.programs import (
 )
 
 MEGABYTE = 1024**2
+ON_REQUEST = "on-request"
+"""The value of the option `internet` with which only the jobs that ask for it get it."""
 OWN_OPTIONS: Mapping[str, tuple[str, str]] = {
     "preset": (r"[a-z0-9-]+", "Name a preset"),
     "argv": (r".+", 'Give the program, such as argv = ["my-agent", "--yes"]'),
     "login": (r".+", 'Give the directory of its login, such as "~/.claude"'),
     "personal": (r"true|false", "Use true or false"),
-    "internet": (r"true|false", "Use true or false"),
+    "internet": (rf"true|false|{ON_REQUEST}", f'Use true, false or "{ON_REQUEST}"'),
     "start_over": (r"true|false", "Use true or false"),
     "memory_megabytes": (r"[1-9]\d{1,6}", "Give a whole number of at least 10"),
     "processes": (r"[1-9]\d{0,4}", "Give a whole number above 0"),
@@ -148,12 +150,33 @@ def program_of(role: Role) -> AgentProgram:
         model=_with_api(role, preset),
         is_personal=options.get("personal") != "false",
         login=_login_of(role, preset),
-        has_internet=options.get("internet") == "true" or "login" in options,
+        has_internet=has_internet(role),
         starts_over=options.get("start_over") == "true",
         memory_bytes=int(options.get("memory_megabytes", defaults.memory_bytes // MEGABYTE)) * MEGABYTE,
         processes=int(options.get("processes", defaults.processes)),
         stuck_seconds=float(options.get("stuck_seconds", defaults.stuck_seconds)),
     )
+
+
+def has_internet(role: Role) -> bool:
+    """Return whether a role's agents reach the web in every job."""
+    default = "true" if "login" in role.options else "false"
+    return role.options.get("internet", default) == "true"
+
+
+def may_grant_internet(role: Role, *, is_own_machine: bool) -> bool:
+    """Return whether a job may ask for the web. On a shared worker, its operator has to allow that."""
+    default = ON_REQUEST if is_own_machine else "false"
+    return role.options.get("internet", default) != "false"
+
+
+def with_internet(role: Role) -> Role:
+    return replace(role, options={**role.options, "internet": "true"})
+
+
+def internet_refusal(role: str) -> BadInput:
+    remedy = f'Leave it out, or set options.internet = "{ON_REQUEST}" in the roles file of that worker'
+    return BadInput("--internet", f"the worker of role {role} does not allow it", remedy)
 
 
 def model_of(role: Role) -> Role:
@@ -195,7 +218,7 @@ def _preset(role: Role) -> Preset:
     options = role.options
     argv = shlex.split(options.get("argv", ""))
     preset = preset_of(options.get("preset", ""), argv, f"roles.{role.name}.options")
-    if options.get("internet") == "true":
+    if has_internet(role):
         preset = msgspec.structs.replace(preset, offline=())
     cloud = cloud_of(role)
     if options.get("preset") != "claude-code":
@@ -203,9 +226,7 @@ def _preset(role: Role) -> Preset:
     if "login" in options:
         return for_login(preset)
     if uses_subscription(role):
-        return for_subscription(
-            preset, vendor_servers(role)[0], has_internet=options.get("internet") == "true"
-        )
+        return for_subscription(preset, vendor_servers(role)[0], has_internet=has_internet(role))
     if cloud:
         return for_cloud(preset, cloud)
     return preset

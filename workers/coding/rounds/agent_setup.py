@@ -1,5 +1,6 @@
 """Sets up a coding agent for a task: its dependencies, sandbox, checkout and connection to the model."""
 
+import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -25,11 +26,13 @@ from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox, sandbox_for
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.whole_check import passes_again
-from codeconvoy.workers.coding.programs.program import AgentProgram
+from codeconvoy.workers.coding.programs.personal.copies import CHECKOUT, PersonalCopies
+from codeconvoy.workers.coding.programs.program import AgentProgram, internet_refusal
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.rounds.agent_check import JobChecks
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.briefing import briefing_of, read_jobs
+from codeconvoy.workers.coding.rounds.personal_files import dropped_edits, lend_files
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.attached_files import AttachedFiles
@@ -86,6 +89,8 @@ class Tools:
     """The source of messages for running agents."""
     transcripts: RedisPrompts | None = None
     folders: tuple[Path, ...] = ()
+    online_program: AgentProgram | None = None
+    """The program for jobs that ask for the internet; None if this worker refuses them."""
     job_checks: LRUCache[str, JobChecks] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
     """What is known of each job's check, by the job's id."""
     tried_hooks: LRUCache[str, None] = field(default_factory=lambda: LRUCache(MAX_MEASURED))
@@ -137,8 +142,9 @@ class AgentRuns:
         async with opening as project, AsyncExitStack() as stack:
             sandbox = project.sandbox
             checkout, conflicts = await self._open_checkout(sandbox, tree, prepared, begun.snapshot, draft)
-            socket, calls = await self._open_proxy(stack)
-            network = await connect_agent(stack, program, sandbox, socket, tools.user, self.warnings)
+            copies = await self._lend_personal_files(stack, sandbox, checkout)
+            socket, calls = await self._open_proxy(stack, program)
+            network = await connect_agent(stack, program, sandbox, socket, tools.user, self.warnings, copies)
             variables = dict(network.web_variables)
             await self._start_services(project, has_edits=draft is not None)
             await stack.enter_async_context(project.services.restarting())
@@ -199,12 +205,24 @@ class AgentRuns:
             await checkout.install(prepared, sandbox)
         return checkout, conflicts
 
-    async def _open_proxy(self, stack: AsyncExitStack) -> tuple[Path, AgentCalls]:
+    async def _lend_personal_files(
+        self, stack: AsyncExitStack, sandbox: Sandbox, checkout: Checkout
+    ) -> PersonalCopies | None:
+        """Read the user's setup, and put its project files into the checkout."""
+        copies = await asyncio.to_thread(self.tools.user.read, self.tools.program, checkout.tree.clone)
+        if copies and (files := copies.below(CHECKOUT)):
+            lent = await sandbox.in_thread(lend_files, checkout, files)
+            stack.callback(lambda: self.warnings.extend(dropped_edits(checkout, lent)))
+        return copies
+
+    async def _open_proxy(self, stack: AsyncExitStack, program: AgentProgram) -> tuple[Path, AgentCalls]:
         """Serve the agent's model calls until `stack` closes. Return the proxy's socket, and those calls."""
         task = self.task
         socket = await make_socket_path(stack)
         report = partial(self.tools.writer.report_delay, task)
-        proxy = self.tools.proxy.open(Origin.of(task), socket, task.deadline_seconds, report)
+        proxy = self.tools.proxy.open(
+            Origin.of(task), socket, task.deadline_seconds, report, has_internet=program.has_internet
+        )
         calls = await stack.enter_async_context(proxy)
         return socket, calls
 
@@ -212,7 +230,7 @@ class AgentRuns:
         tools = self.tools
         task = self.task
         network = Network.REGISTRIES if sandbox.policy.agent_downloads else Network.NONE
-        if tools.program.has_internet or not sandbox.is_isolated:
+        if self._program().has_internet or not sandbox.is_isolated:
             network = Network.INTERNET
         files = tree.project_files.inside(task.directory)
         view = await tools.workspaces.view(task.workspace)
@@ -222,9 +240,13 @@ class AgentRuns:
         return await tools.activities.first_briefing(task, briefing)
 
     def _program(self) -> AgentProgram:
-        """Return the role's program, with the model that the job has chosen."""
+        """Return the role's program, with the model and the web access that the job has chosen."""
         task = self.task
         program = self.tools.program
+        if task.internet:
+            if self.tools.online_program is None:
+                raise AgentError(str(internet_refusal(task.role)))
+            program = self.tools.online_program
         if model := task.models.get(task.role):
             program = replace(program, model=replace(program.model, model=model))
         if program.preset.needs_model and not program.model.model:

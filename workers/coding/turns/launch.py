@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from codeconvoy.workers.coding.programs.managed_settings import install_managed_settings
+from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
 from codeconvoy.workers.coding.programs.presets import Start
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
@@ -57,13 +58,14 @@ async def connect_agent(
     socket: Path,
     user: UserSetup,
     warnings: list[str],
+    copies: PersonalCopies | None = None,
 ) -> AgentNetwork:
     """Install an agent's settings, and forward its connections until `stack` closes. Adds to `warnings`."""
     subscription = program.subscription
     forwarding = Forwarding(sandbox, subscription.servers if subscription else ())
     stack.push_async_callback(forwarding.close)
     url = "" if subscription else await forwarding.to_socket(socket)
-    personal = await asyncio.to_thread(user.install, program, sandbox.home)
+    personal = await asyncio.to_thread(user.install, program, sandbox.home, copies)
     warnings.extend(await sandbox.in_thread(install_managed_settings, program, sandbox))
     if program.has_internet:
         variables = await forwarding.to_internet(sandbox.policy.refused)

@@ -101,8 +101,11 @@ class AgentCalls:
         seconds: float,
         report: Report | None,
         pause: Pause | None = None,
+        *,
+        has_internet: bool = False,
     ) -> None:
         """The arguments are those of `ModelProxy` and its `open`."""
+        self._has_internet = has_internet or models.has_internet
         self._pause = pause or Pause()
         self._closing = asyncio.Event()
         self._held_at: list[float] = []
@@ -220,8 +223,8 @@ class AgentCalls:
             asked = self._read(http, body)
             self.recent_requests.append(asked.document)
             on_web = ", ".join(web_tools(asked.document))
-            if on_web and not self._models.has_internet:
-                reason = f"{on_web} is not available: the role's option internet is false"
+            if on_web and not self._has_internet:
+                reason = f"{on_web} is not available: the job was started without --internet"
                 return receiver.refuse(invalid(api, reason))
             try:
                 reply = await self._whole_reply(asked, receiver)

@@ -51,7 +51,13 @@ class ModelProxy:
 
     @asynccontextmanager
     async def open(
-        self, origin: Origin, path: Path, seconds: float = 3_600.0, report: Report | None = None
+        self,
+        origin: Origin,
+        path: Path,
+        seconds: float = 3_600.0,
+        report: Report | None = None,
+        *,
+        has_internet: bool = False,
     ) -> AsyncIterator[AgentCalls]:
         """Serve the agent of one task while the context is open.
 
@@ -60,13 +66,14 @@ class ModelProxy:
             path: the socket's path. It is created, for this user only, and removed in the end.
             seconds: the time that the task has. A reply may take all of it.
             report: called with the cause if a request has waited in vain.
+            has_internet: whether this agent may use the server's web tools, even if the role's others may not.
 
         Raises:
             OSError: the socket can't be created.
         """
         from aiohttp import web
 
-        calls = AgentCalls(self._models, origin, seconds, report, self._pause)
+        calls = AgentCalls(self._models, origin, seconds, report, self._pause, has_internet=has_internet)
         app = web.Application(client_max_size=MAX_BODY_BYTES)
         app.router.add_route("*", "/{path:.*}", calls.answer)
         runner = web.AppRunner(app, access_log=None, shutdown_timeout=CLOSE_SECONDS)

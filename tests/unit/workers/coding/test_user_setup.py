@@ -8,7 +8,7 @@ import pytest
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
-from codeconvoy.workers.coding.programs import user_setup
+from codeconvoy.workers.coding.programs.personal import copies
 from codeconvoy.workers.coding.programs.program import program_of
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 
@@ -62,7 +62,7 @@ def test_nothing_personal_is_taken_on_a_shared_worker_or_if_the_role_declines(tm
 
 
 def test_too_many_personal_bytes_are_refused_with_the_remedy(tmp_path, monkeypatch):
-    monkeypatch.setattr(user_setup, "MAX_PERSONAL_BYTES", 4)
+    monkeypatch.setattr(copies, "MAX_PERSONAL_BYTES", 4)
     with pytest.raises(BadInput, match=r"CLAUDE\.md.*personal = false"):
         install(tmp_path, "claude-code", {".claude/CLAUDE.md": "rules"})
 

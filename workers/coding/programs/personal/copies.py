@@ -1,0 +1,227 @@
+"""Decides which of a user's files their agent gets, and where in its sandbox.
+
+Only the user's own files count, as they are on the host. A tracked file or symlink never brings another file
+along, and nothing is read from an agent's checkout.
+"""
+
+import json
+import os
+import re
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path, PurePosixPath
+from typing import Any, NamedTuple
+
+import tomli_w
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Mode
+from codeconvoy.workers.coding.programs.agent_settings import read_settings
+from codeconvoy.workers.coding.programs.personal.committed import CommittedFiles, real_path
+from codeconvoy.workers.coding.programs.personal.filters import (
+    chosen_settings,
+    forbidding_rules,
+    is_document,
+    shareable_files,
+)
+from codeconvoy.workers.coding.programs.personal.imports import find_imports, replace_imports
+from codeconvoy.workers.coding.programs.personal.omissions import Omission
+from codeconvoy.workers.coding.programs.presets import Login, Personal
+
+MAX_PERSONAL_BYTES = 200 * 1024**2
+HOME = PurePosixPath("~")
+CHECKOUT = PurePosixPath("/checkout")
+_OUTSIDE = HOME / "imported"
+"""The place of imported files that are neither in the user's home nor in their clone."""
+
+
+class Copy(NamedTuple):
+    """A file as the agent gets it."""
+
+    content: bytes
+    mode: Mode = Mode.FILE
+
+
+class PersonalCopies:
+    """The personal setup of one program, for one clone."""
+
+    def __init__(
+        self, personal: Personal, login: Login | None, environment: Mapping[str, str], clone: str
+    ) -> None:
+        """Read the files. `clone` is empty if the job's repository has no working tree here.
+
+        Raises:
+            BadInput: a settings file can't be read, or the files are too large.
+        """
+        self.files: dict[PurePosixPath, Copy] = {}
+        """The copies, by their places below `HOME` and `CHECKOUT`."""
+        self.settings: list[Mapping[str, Any]] = []
+        """The whole content of each settings file, which must stay outside the sandbox."""
+        self.omissions: list[Omission] = []
+        self._personal = personal
+        self._home = real_path(Path(environment.get("HOME") or "/nonexistent"))
+        self._directory = login.directory_in(environment) if login else self._home / personal.directory
+        self._clone = real_path(Path(clone)) if clone else None
+        self._committed = CommittedFiles(self._clone, self._home)
+        self._room = MAX_PERSONAL_BYTES
+        self._importing = deque[tuple[Path, PurePosixPath]]()
+        self._copy_home()
+        self.variables = self._chosen_variables(environment, *(one.get("env") for one in self.settings))
+        if self._clone:
+            self._copy_project()
+            self._copy_parents(self._clone)
+            self._copy_memory(self._clone)
+            self.files |= {HOME / path: Copy(text.encode()) for path, text in personal.files.items()}
+        self._follow_imports()
+
+    def below(self, root: PurePosixPath) -> dict[str, Copy]:
+        files = self.files.items()
+        return {str(place.relative_to(root)): copy for place, copy in files if place.is_relative_to(root)}
+
+    def read_further_settings(self) -> Iterator[Mapping[str, Any]]:
+        """Yield the settings of which nothing is copied, and their sections for the clone."""
+        for name in self._personal.further_settings:
+            for folder in (self._home, self._directory):
+                with suppress(BadInput):  # the program may be writing it
+                    settings = read_settings(folder / name, dict[str, Any])
+                    yield settings
+                    yield settings.get("projects", {}).get(str(self._clone), {})
+
+    def _copy_home(self) -> None:
+        personal = self._personal
+        place = HOME / personal.directory
+        for file in self._find(self._directory, personal.paths):
+            self._take(file, place / file.relative_to(self._directory))
+        for file in self._find(self._home, personal.home_paths):
+            self._take(file, HOME / file.relative_to(self._home))
+        if personal.settings:
+            self._copy_settings(self._directory / personal.settings, place / personal.settings)
+
+    def _copy_project(self) -> None:
+        for folder in self._committed.folders:
+            for file in self._find(folder, self._personal.project_paths):
+                self._take(file, self._place_of(file))
+            for file in (folder / name for name in self._personal.project_settings):
+                if os.path.isfile(file) and not self._committed.holds(file):
+                    self._copy_settings(file, self._place_of(file))
+
+    def _copy_parents(self, clone: Path) -> None:
+        """Copy the instructions of the folders above a clone to the user's rules. A checkout is at the root."""
+        for depth, folder in enumerate(reversed(clone.parents)):
+            for file in self._find(folder, self._personal.parent_paths):
+                if not file.is_relative_to(self._directory):
+                    name = "-".join(("parent", f"{depth:02}", *file.relative_to(folder).parts))
+                    self._take(file, HOME / self._personal.directory / "rules" / name)
+
+    def _copy_memory(self, clone: Path) -> None:
+        if pattern := self._personal.memory:
+            source = self._directory / pattern.format(project=_project_name(clone))
+            place = HOME / self._personal.directory / pattern.format(project=_project_name(CHECKOUT))
+            for file in self._find(source, ["*"]):
+                self._copy(file, place / file.relative_to(source))
+
+    def _find(self, folder: Path, globs: Iterable[str]) -> Iterator[Path]:
+        for glob in globs:
+            for matched in sorted(folder.glob(glob)):
+                yield from shareable_files(matched, is_refused=self._committed.redirects)
+
+    def _take(self, file: Path, place: PurePosixPath) -> None:
+        self._copy(file, place)
+        if file.suffix == ".md" and any(part in self._personal.importing for part in place.parts):
+            self._importing.append((file, place))
+
+    def _copy(self, file: Path, place: PurePosixPath) -> None:
+        if self._is_in_checkout(file, place):
+            return
+        self._room -= file.stat().st_size
+        if self._room < 0:
+            reason = f"with it, the personal files are over {MAX_PERSONAL_BYTES // 1024**2} MB"
+            raise BadInput(str(file), reason, "Move it away, or set the role's option personal = false")
+        content = file.read_bytes()
+        if file.match("rules/*.rules"):
+            content, is_complete = forbidding_rules(content)
+            if not is_complete:
+                self._omit("some rules of", file, 'write them as literals, with decision="forbidden"')
+        self.files[place] = Copy(content, Mode.EXECUTABLE if os.access(file, os.X_OK) else Mode.FILE)
+
+    def _copy_settings(self, file: Path, place: PurePosixPath) -> None:
+        if self._committed.redirects(file):
+            return
+        settings = read_settings(file, dict[str, Any])
+        self.settings.append(settings)
+        chosen = chosen_settings(settings, self._personal.keys)
+        if place.is_relative_to(CHECKOUT) and (variables := self._chosen_variables(settings.get("env"))):
+            chosen["env"] = variables
+        if not chosen:
+            return
+        text = tomli_w.dumps(chosen) if file.suffix == ".toml" else json.dumps(chosen, ensure_ascii=False)
+        if self._clone:  # a rule such as Read(//home/me/shop/keys/**) must apply to the checkout
+            for spelling in (f"/{self._clone}", self._with_tilde(self._clone)):
+                text = text.replace(f"({spelling}/", f"(/{CHECKOUT}/")
+        self.files[place] = Copy(text.encode())
+
+    def _chosen_variables(self, *tables: Mapping[str, object] | None) -> dict[str, str]:
+        names = self._personal.variables
+        return {name: str(table[name]) for table in filter(None, tables) for name in names if name in table}
+
+    def _follow_imports(self) -> None:
+        seen = set[tuple[Path, PurePosixPath]]()
+        wanted_by_repository: list[Path] = []
+        while self._importing:
+            file, place = self._importing.popleft()
+            if (file, place) in seen:
+                continue
+            seen.add((file, place))
+            text = os.fsdecode(file.read_bytes())
+            targets = {path: target for path in find_imports(text) if (target := self._locate(path, file))}
+            if self._committed.holds(real_path(file)):
+                wanted_by_repository += targets.values()
+            else:
+                moved = {path: self._import(target, path, place) for path, target in targets.items()}
+                self.files[place] = Copy(os.fsencode(replace_imports(text, moved)))
+        for target in wanted_by_repository:
+            if not (self._committed.holds(target) or self._place_of(target) in self.files):
+                self._omit("the repository's import of", target, "import it in your own instructions")
+
+    def _locate(self, path: str, importer: Path) -> Path | None:
+        if path.startswith("~/"):
+            candidates = [self._home / path.removeprefix("~/")]
+        else:
+            candidates = [real_path(importer).parent / path, importer.parent / path]
+        return next((Path(one) for one in map(os.path.normpath, candidates) if os.path.isfile(one)), None)
+
+    def _import(self, target: Path, path: str, importer: PurePosixPath) -> str:
+        """Copy an imported file, and return the path by which the sandbox's `importer` finds it."""
+        place = self._place_of(target)
+        if is_document(target) and not self._committed.redirects(target):
+            if place not in self.files:
+                self._copy(target, place)
+            self._importing.append((target, place))
+        elif not self._is_in_checkout(target, place):
+            self._omit("the import of", target, "if it holds no secret, copy it into a Markdown file")
+            return path
+        if os.path.normpath(importer.parent / path) == str(place):
+            return path
+        return str(place)
+
+    def _is_in_checkout(self, file: Path, place: PurePosixPath) -> bool:
+        return place.is_relative_to(CHECKOUT) and self._committed.holds(file)
+
+    def _place_of(self, file: Path) -> PurePosixPath:
+        roots = {self._clone: CHECKOUT, self._directory: HOME / self._personal.directory}
+        roots.setdefault(self._home, HOME)
+        for root, place in roots.items():
+            if root and file.is_relative_to(root):
+                return place / file.relative_to(root)
+        return _OUTSIDE / file.relative_to(file.anchor)
+
+    def _omit(self, kind: str, file: Path, remedy: str) -> None:
+        self.omissions.append(Omission(kind, self._with_tilde(file), remedy))
+
+    def _with_tilde(self, path: Path) -> str:
+        return str(HOME / path.relative_to(self._home) if path.is_relative_to(self._home) else path)
+
+
+def _project_name(root: os.PathLike[str]) -> str:
+    return re.sub(r"[^a-zA-Z\d]", "-", os.fspath(root))

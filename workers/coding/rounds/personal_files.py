@@ -1,0 +1,37 @@
+"""Lends the user's untracked instructions to a checkout. They never become part of its change."""
+
+import os
+from collections.abc import Iterator, Mapping
+
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.coding.programs.personal.copies import Copy
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.snapshots.ignored import MAX_RULES_BYTES, literal_pattern
+
+_EXCLUDES = ".git/info/exclude"
+
+
+def lend_files(checkout: Checkout, files: Mapping[str, Copy]) -> dict[str, Copy]:
+    """Write and return the files whose paths the snapshot and the draft leave free."""
+    with Directory(checkout.path) as directory:
+        lent = {
+            path: copy
+            for path, copy in files.items()
+            if path not in checkout.tree.files and directory.blocking_path(path) is None
+        }
+        for path, copy in lent.items():
+            directory.write(path, copy.content, mode=copy.mode)
+        # Else the agent's own `git add --all` would commit them, and `git clean` would remove them.
+        rules = os.fsencode("".join(f"/{literal_pattern(path)}\n" for path in lent))
+        directory.write(_EXCLUDES, (directory.read(_EXCLUDES, MAX_RULES_BYTES) or b"") + rules)
+    checkout.secrets.paths |= frozenset(lent)
+    return lent
+
+
+def dropped_edits(checkout: Checkout, lent: Mapping[str, Copy]) -> Iterator[str]:
+    """Yield a warning for each lent file that the agent has edited."""
+    with Directory(checkout.path) as directory:
+        for path, copy in lent.items():
+            content = directory.read(path, len(copy.content) + 1)
+            if content not in (None, copy.content) and path not in checkout.tree.files:
+                yield f"the edit of your untracked {path!r} is not kept. Commit the file if agents may edit it"

@@ -15,6 +15,8 @@ from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.configured_accounts import claude_account, configured_account
 from codeconvoy.workers.coding.programs.presets import presets
+from codeconvoy.workers.coding.programs.program import ON_REQUEST
+from codeconvoy.workers.coding.programs.subscriptions import consented_login
 from codeconvoy.workers.llm.clouds import cloud
 from codeconvoy.workers.llm.provider import key_variable
 from codeconvoy.workers.llm.providers.servers import NO_KEY, SUBSCRIPTIONS, Account, is_same_server
@@ -25,6 +27,7 @@ _URL_VARIABLES = {
     "anthropic": "ANTHROPIC_BASE_URL",
     "gemini": "GOOGLE_GEMINI_BASE_URL",
 }
+_ACCOUNT_OPTIONS = ("key", "base_url", "login", "unsupported")
 _SECRET_KINDS = ("API_KEY", "AUTH_TOKEN", "CUSTOM_HEADERS")
 
 
@@ -104,8 +107,16 @@ def with_accounts(role: Role, settings: Settings, environment: Mapping[str, str]
         replace(fallback, options=options) for fallback, options in zip(role.next, others, strict=True)
     )
     account = providers[0][1]
+    if account and not (account.key or account.token) and first.keys().isdisjoint(_ACCOUNT_OPTIONS):
+        first = {**_login_options(role, environment), **first}
     deployment = account.model if account and first.get("key") == account.name else ""
     return replace(role, model=role.model or deployment, options=first, next=further)
+
+
+def _login_options(role: Role, environment: Mapping[str, str]) -> Mapping[str, str]:
+    if directory := consented_login(role, environment):
+        return {"login": directory, "internet": ON_REQUEST}  # the consent does not cover the web
+    return {}
 
 
 def _options(role: Role, account: Account | None) -> Mapping[str, str]:

@@ -233,6 +233,15 @@ class JobOptions(TypedDict, total=False):
             decides=("attachments",),
         ),
     ]
+    internet: Annotated[
+        bool,
+        Option(
+            Panel.START,
+            "Let this job's agents use the public web, for example to read documentation.",
+            field="internet",
+            in_group=InGroup.FIXED,
+        ),
+    ]
     include_uncommitted: Annotated[
         bool,
         Option(

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from redis import Redis
 
-from tests.support.agents.coding_agents import installed_agents
+from tests.support.agents.coding_agents import MCP_SERVER, installed_agents
 from tests.support.models.agent_model import editor, perform, results
 from tests.support.models.billing_model import BillingModel
 from tests.support.models.llm_server import ModelServer, midway, status
@@ -21,21 +21,6 @@ from tests.support.waits import WAIT_SECONDS
 pytestmark = pytest.mark.agents
 
 AGENTS = ("claude-code", "codex")
-MCP_SERVER = b"""import json, sys
-for line in sys.stdin:
-    asked = json.loads(line)
-    result = {
-        "protocolVersion": "2025-06-18",
-        "capabilities": {"tools": {}},
-        "serverInfo": {"name": "shop", "version": "1"},
-    }
-    if asked["method"] == "tools/list":
-        result = {"tools": [{"name": "stock", "description": "Count", "inputSchema": {"type": "object"}}]}
-    if asked["method"] == "tools/call":
-        result = {"content": [{"type": "text", "text": "-".join(["from", "mcp"])}]}
-    if "id" in asked:
-        print(json.dumps({"jsonrpc": "2.0", "id": asked["id"], "result": result}), flush=True)
-"""
 
 
 def skill(name):

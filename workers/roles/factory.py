@@ -27,7 +27,7 @@ from codeconvoy.workers.agents.validators import Validator
 from codeconvoy.workers.coding.programs.allowed_servers import check_server
 from codeconvoy.workers.coding.programs.program import OWN_OPTIONS, AgentProgram, model_of, program_of
 from codeconvoy.workers.coding.programs.program_check import check_program
-from codeconvoy.workers.coding.programs.subscriptions import remedy_without_key, subscription_of
+from codeconvoy.workers.coding.programs.subscriptions import missing_account, subscription_of
 from codeconvoy.workers.llm.prices import check_prices
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Credentials, Provider, server_of
@@ -138,11 +138,9 @@ def agent_access(role: Role, credentials: Credentials) -> ServerAccess:
     try:
         return access_of(model, credentials)
     except MissingKey as error:
-        login = program_of(role).preset.login
-        if login is None or "key" in role.options:
+        if "key" in role.options:
             raise
-        remedy = remedy_without_key(role, login, error.remedy, os.environ)
-        raise BadInput(error.field, error.reason, remedy) from error
+        raise missing_account(role, program_of(role).preset, os.environ) from error
 
 
 def check_declared(role: Role, credentials: Credentials) -> None:

@@ -2,13 +2,13 @@
 
 import os
 import shutil
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, replace
 
 from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
 from codeconvoy.orchestrator.actions.project.job_of_goals import Warn
 from codeconvoy.orchestrator.actions.project.services import detect_services, lacks_mysql
-from codeconvoy.orchestrator.fleet.connection import credentials_of
+from codeconvoy.orchestrator.fleet.connection import credentials_of, is_users_machine, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.job_file.model_checks import require_model
 from codeconvoy.schemas.errors import BadInput
@@ -16,6 +16,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.project_setup import ProjectSettings, SetupRequest
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.services import Services
+from codeconvoy.workers.coding.programs.subscriptions import MissingAccount, has_usable_login
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.ecosystems.repository import (
     UNKNOWN_COMMANDS,
@@ -78,7 +79,7 @@ def report_gaps(layout: Layout, warn: Warn) -> None:
 
 
 def choose_agent(settings: Settings, roles: Mapping[str, Role], warn: Warn) -> str:
-    """Return the first coding agent that can run here, or else the first one, with a warning."""
+    """Return the first coding agent that can run here. Else warn, and prefer one that is installed."""
     credentials = credentials_of(settings, roles, os.environ)
     unusable: dict[str, BadInput] = {}
     for role in (role for role in roles.values() if not role.needs_path):
@@ -91,9 +92,26 @@ def choose_agent(settings: Settings, roles: Mapping[str, Role], warn: Warn) -> s
             return role.name
     if not unusable:
         raise BadInput("--agent", "no role is a coding agent", "Add one to the roles file (CONVOY_ROLES)")
-    name, why = next(iter(unusable.items()))
-    warn(f"Warning: no coding agent can run here yet (see `convoy roles`). {name}: {why}")
+    installed = [name for name, why in unusable.items() if isinstance(why, MissingAccount)]
+    logged_in = [name for name in installed if has_usable_login(roles[name], os.environ)]
+    name = (*logged_in, *installed, *unusable)[0]
+    if not installed:  # otherwise the caller reports the missing account
+        warn(f"Warning: no coding agent can run here yet (see `convoy roles`). {name}: {unusable[name]}")
     return name
+
+
+def missing_accounts(settings: Settings, agents: Iterable[str]) -> Iterator[MissingAccount]:
+    """Yield the error with which `convoy run` would refuse each agent that has no key or subscription."""
+    if not is_users_machine(settings):  # the workers have the keys
+        return
+    roles = roles_of(settings)
+    credentials = credentials_of(settings, roles, os.environ)
+    for name in filter(roles.__contains__, agents):
+        try:
+            check_declared(roles[name], credentials)
+        except BadInput as error:
+            if isinstance(error, MissingAccount):
+                yield error
 
 
 def with_usable_report(project: Project, warn: Warn, *, is_wanted: bool) -> Project:

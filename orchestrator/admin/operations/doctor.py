@@ -38,6 +38,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.versions import oldest, why_too_old
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.coding.programs.subscriptions import MissingAccount, uses_subscription
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.roles.factory import check_role
@@ -99,6 +100,7 @@ async def examine(
     *,
     calls_models: bool = False,
     on_note: Callable[[str], None] = lambda note: None,
+    agents: Sequence[str] = (),
 ) -> list[Finding]:
     """Run all checks, also after one has failed. The findings contain no secrets.
 
@@ -108,6 +110,7 @@ async def examine(
         processes: those that this user of Kafka is to run; none: any.
         calls_models: whether to try each model and coding agent, which costs a little.
         on_note: called before each turn of a coding agent.
+        agents: the roles that the project names.
 
     Raises:
         BadInput: there is no such process.
@@ -126,7 +129,7 @@ async def examine(
         findings.append(await diagnose_redis(connection.redis, connection.prefix))
         findings += diagnose_bounds(settings)
     findings += [
-        finding async for finding in _roles(settings, environment, connection, calls_models, on_note)
+        finding async for finding in _roles(settings, environment, connection, calls_models, on_note, agents)
     ]
     findings.append(_versions())
     findings += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
@@ -176,19 +179,19 @@ async def _roles(
     connection: Connection | None,
     calls_models: bool,
     on_note: Callable[[str], None],
+    agents: Sequence[str],
 ) -> AsyncIterator[Finding]:
-    there = [name for name, key in settings.model_keys.items() if key is not None]
-    keys_note = f"set: {', '.join(there)}" if there else "none; rule-based agents need none"
-    yield good("keys", keys_note)
     try:
         roles = roles_of(settings)
     except BadInput as error:
         yield bad("roles", error)
         return
     answers = role_problems(roles, settings, environment)
+    for finding in _keys(settings, roles, answers, agents):
+        yield finding
     able = [name for name, why in answers.items() if why is None]
     yield good("roles", f"{len(able)} of {len(roles)} can run: {', '.join(able)}")
-    unable = [(name, why) for name, why in answers.items() if why is not None]
+    unable = [(name, why) for name, why in answers.items() if why and not isinstance(why, MissingAccount)]
     for reason in dict.fromkeys(why.reason for _, why in unable):
         alike = [(name, why.remedy) for name, why in unable if why.reason == reason]
         names = ", ".join(name for name, _ in alike)
@@ -210,6 +213,26 @@ async def _roles(
             yield finding
 
 
+def _keys(
+    settings: Settings,
+    roles: Mapping[str, Role],
+    answers: Mapping[str, BadInput | None],
+    agents: Sequence[str],
+) -> Iterator[Finding]:
+    """Report the keys, and the next step for each agent without one. The project's `agents` need theirs."""
+    usable = [name for name, key in settings.model_keys.items() if key is not None]
+    subscribed = (name for name, why in answers.items() if why is None and uses_subscription(roles[name]))
+    usable += [f"a subscription for {name}" for name in subscribed]
+    missing = {name: why for name, why in answers.items() if isinstance(why, MissingAccount)}
+    if usable:
+        yield good("keys", f"set: {', '.join(usable)}")
+    elif not missing:
+        yield good("keys", "none; rule-based agents need none")
+    for name, why in missing.items():
+        grade = Grade.BAD if name in agents and is_users_machine(settings) else Grade.NOTE
+        yield Finding("keys", grade, f"{name} can't run: {why.reason}", why.remedy)
+
+
 def role_problems(
     roles: Mapping[str, Role], settings: Settings, environment: Mapping[str, str]
 ) -> Mapping[str, BadInput | None]:
@@ -219,6 +242,8 @@ def role_problems(
     def reason_against(role: Role) -> BadInput | None:
         try:
             check_role(role, credentials)
+        except MissingAccount as why:
+            return why
         except BadInput as why:
             return BadInput(why.field, redact(why.reason), redact(why.remedy))
         return None

@@ -129,7 +129,9 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
             raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")
         if options.job.get("issue") or options.job.get("until") or any(map(is_goal_file, goals)):
             raise BadInput("--agent", "no agent is named", "Use --agent NAME, or run `convoy init`")
-        raise _no_job_file(goals, ". `convoy init` saves the agent for this project")
+        raise BadInput(
+            "--agent", "this project has no agent yet", "Run `convoy init` first, or add --agent NAME"
+        )
     typed = read_goals(goals)
     texts = [goal.text for goal in typed]
     check_goals(texts)
@@ -159,6 +161,6 @@ def _is_meant_as_file(argument: str) -> bool:
     return os.path.exists(argument) or _PATH.fullmatch(argument) is not None
 
 
-def _no_job_file(arguments: Sequence[str], hint: str = "") -> BadInput:
+def _no_job_file(arguments: Sequence[str]) -> BadInput:
     reason = "one job file is expected" if len(arguments) > 1 else f"there is no file {arguments[0]!r}"
-    return BadInput("JOB.yaml", reason, f"Check the path, or use --agent NAME to give goals{hint}")
+    return BadInput("JOB.yaml", reason, "Check the path, or use --agent NAME to give goals")

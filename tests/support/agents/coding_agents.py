@@ -27,6 +27,21 @@ PIP_SECONDS = 1_200.0
 """Aider needs a hundred packages."""
 PLACEHOLDER = "no-key"
 """What the agents take for their key."""
+MCP_SERVER = b"""import json, sys
+for line in sys.stdin:
+    asked = json.loads(line)
+    result = {
+        "protocolVersion": "2025-06-18",
+        "capabilities": {"tools": {}},
+        "serverInfo": {"name": "shop", "version": "1"},
+    }
+    if asked["method"] == "tools/list":
+        result = {"tools": [{"name": "stock", "description": "Count", "inputSchema": {"type": "object"}}]}
+    if asked["method"] == "tools/call":
+        result = {"content": [{"type": "text", "text": "-".join(["from", "mcp"])}]}
+    if "id" in asked:
+        print(json.dumps({"jsonrpc": "2.0", "id": asked["id"], "result": result}), flush=True)
+"""
 
 
 @dataclass(frozen=True)

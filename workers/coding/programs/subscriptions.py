@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.coding.programs.presets import Login, presets
+from codeconvoy.workers.coding.programs.agent_settings import is_on
+from codeconvoy.workers.coding.programs.presets import Login, Preset, presets
 from codeconvoy.workers.llm.provider import Credentials, key_variable
 from codeconvoy.workers.llm.providers.servers import SUBSCRIPTIONS
 
@@ -18,6 +19,11 @@ NOTICE = (
     "the agent can read the subscription's token. Its cost is known from its own reports, "
     "so the turns that are running can exceed a budget"
 )
+_CAUTION = "Read your plan's terms first; agents can read the token, and can exceed a budget"
+
+
+class MissingAccount(BadInput):
+    """A coding agent is installed, and has neither a key nor a subscription."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,15 +91,34 @@ def warn_of_login(role: Role) -> None:
         warn_deprecated("options.login")
 
 
-def remedy_without_key(role: Role, login: Login, key_remedy: str, environment: Mapping[str, str]) -> str:
-    """Describe how a role without a key can authenticate. An existing login is suggested first."""
-    directory = login.directory_in(environment)
-    if login.is_deprecated or not all(os.path.isfile(directory / name) for name in login.files):
-        return f"{key_remedy}. With a subscription, {login.remedy}"
-    return (
-        f'To use your subscription, set options.login = "{directory}" under [roles.{role.name}] '
-        f"in the roles file (CONVOY_ROLES). With an API key: {key_remedy}"
-    )
+def missing_account(role: Role, preset: Preset, environment: Mapping[str, str]) -> MissingAccount:
+    """Return the next step for an agent without a key, which `init`, `run` and `doctor` all show."""
+    key = key_variable(preset.api)
+    place = f"roles.{role.name}.provider"
+    login = preset.login
+    if login is None:
+        return MissingAccount(place, f"{preset.title} has no API key", f"Set {key}")
+    step = login.remedy
+    if login.consent and not has_usable_login(role, environment):
+        step = f"run `{login.renew}`, and {step}"
+    reason = f"{preset.title} has no API key, and no subscription is set up for codeconvoy"
+    return MissingAccount(place, reason, f"With a subscription, {step}. {_CAUTION}. With a key, set {key}")
+
+
+def consented_login(role: Role, environment: Mapping[str, str]) -> str:
+    """Return the directory of the login that the user lets a role's agents use; empty if there is none."""
+    login = _login(role)
+    if login and is_on(environment.get(login.consent, "")) and has_usable_login(role, environment):
+        return str(login.directory_in(environment))
+    return ""
+
+
+def has_usable_login(role: Role, environment: Mapping[str, str]) -> bool:
+    """Return whether a login exists that needs only its user's consent. No other is looked for."""
+    login = _login(role)
+    if login is None or not login.consent:
+        return False
+    return all(os.path.isfile(login.directory_in(environment) / name) for name in login.files)
 
 
 def _login(role: Role) -> Login | None:

@@ -34,4 +34,4 @@ def dropped_edits(checkout: Checkout, lent: Mapping[str, Copy]) -> Iterator[str]
         for path, copy in lent.items():
             content = directory.read(path, len(copy.content) + 1)
             if content not in (None, copy.content) and path not in checkout.tree.files:
-                yield f"the edit of your untracked {path!r} is not kept. Commit the file if agents may edit it"
+                yield f"the edit of your untracked {path!r} is not kept. Commit it if agents may edit it"

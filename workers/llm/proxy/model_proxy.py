@@ -66,7 +66,7 @@ class ModelProxy:
             path: the socket's path. It is created, for this user only, and removed in the end.
             seconds: the time that the task has. A reply may take all of it.
             report: called with the cause if a request has waited in vain.
-            has_internet: whether this agent may use the server's web tools, even if the role's others may not.
+            has_internet: whether this agent may use the server's web tools, even if others may not.
 
         Raises:
             OSError: the socket can't be created.

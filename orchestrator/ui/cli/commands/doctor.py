@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -9,7 +10,7 @@ import typer
 from codeconvoy.orchestrator.admin.operations.doctor import examine, role_problems
 from codeconvoy.orchestrator.admin.operations.doctor_findings import Grade
 from codeconvoy.orchestrator.fleet.connection import roles_of
-from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.settings import find_root, load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -19,6 +20,8 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_table,
     stdout,
 )
+from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.workers.project_settings.defaults import find_defaults
 
 MARKS = {Grade.GOOD: "ok ", Grade.NOTE: "note", Grade.BAD: "BAD"}
 STYLES = {Grade.GOOD: "green", Grade.NOTE: "yellow", Grade.BAD: "red"}
@@ -47,7 +50,14 @@ def doctor(
     ```
     """
     findings = asyncio.run(
-        examine(load_settings(), os.environ, processes or (), calls_models=call_models, on_note=print_note)
+        examine(
+            load_settings(),
+            os.environ,
+            processes or (),
+            calls_models=call_models,
+            on_note=print_note,
+            agents=_project_agents(),
+        )
     )
     if output is Output.JSON:
         print_json(findings)
@@ -60,6 +70,14 @@ def doctor(
                 console.print(f"{'':<19}→ {plain(finding.remedy)}", soft_wrap=True)
     if any(finding.grade is Grade.BAD for finding in findings):
         raise typer.Exit(1)
+
+
+def _project_agents() -> tuple[str, ...]:
+    here = Path.cwd()
+    try:
+        return find_defaults(here, find_root(here))[1].agents
+    except ConvoyError:  # the machine is checked outside a project, too
+        return ()
 
 
 def roles(output: OutputOption = Output.TEXT) -> None:

@@ -110,7 +110,7 @@ def test_a_login_of_codex_is_offered_first_and_is_not_deprecated(configure, tmp_
     option = f'options.login = "{tmp_path}"'
     with pytest.raises(BadInput) as caught:
         check_declared(*configure("codex"))
-    assert caught.value.remedy.startswith(f"To use your subscription, set {option}")
+    assert caught.value.remedy.startswith("With a subscription, let agents use your login")
     warn_of_login(configure("codex", option)[0])
     assert not caplog.text
     warn_of_login(configure("claude-code", option)[0])
@@ -193,7 +193,7 @@ def test_the_sdks_send_secrets_to_their_server_only(configure, provider):
 
 
 def test_without_a_variable_codex_uses_the_key_of_its_login(configure, tmp_path):
-    with pytest.raises(BadInput, match=r"OPENAI_API_KEY.*With a subscription"):
+    with pytest.raises(BadInput, match=r"With a subscription, run `codex login`.*OPENAI_API_KEY"):
         reached(configure("codex"))
     (tmp_path / "auth.json").write_text('{"OPENAI_API_KEY": "k"}')
     assert reached(configure("codex")) == ("https://api.openai.com/v1", {"authorization": "Bearer k"})

@@ -92,7 +92,7 @@ def test_a_command_line_of_ones_own_is_not_judged(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", presets())
 def test_a_missing_key_is_named(name: str, tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="there is no key") as caught:
+    with pytest.raises(BadInput, match="has no API key") as caught:
         coding_agent(role(name, program(tmp_path, "")), {})
     assert f"{presets()[name].api.upper()}_API_KEY" in caught.value.remedy
 

@@ -107,7 +107,7 @@ class PersonalCopies:
                     self._copy_settings(file, self._place_of(file))
 
     def _copy_parents(self, clone: Path) -> None:
-        """Copy the instructions of the folders above a clone to the user's rules. A checkout is at the root."""
+        """Copy the instructions above a clone to the user's rules, since no folder is above a checkout."""
         for depth, folder in enumerate(reversed(clone.parents)):
             for file in self._find(folder, self._personal.parent_paths):
                 if not file.is_relative_to(self._directory):

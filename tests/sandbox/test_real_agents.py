@@ -93,6 +93,16 @@ def test_real_agents_show_attached_pictures_to_their_model(place, role):
     assert len(pictures()) == 3, "none is sent twice"
 
 
+def test_a_shared_worker_refuses_the_web_before_any_call(place):
+    job = place.job({"role": "codex", "goal": "RUN touch a"})
+    ended = place.fleet.convoy("run", place.fleet.job_file(job), "--internet", "-o", "json").json()
+    assert ended["status"] == "failed"
+    assert "the worker of role codex does not allow it" in ended["reason"]
+    by_file = place.fleet.convoy("run", place.fleet.job_file({**job, "internet": True}))
+    assert "a file can't open the web" in by_file.err
+    assert not place.server.asked
+
+
 def test_real_agents_continue_their_conversations_after_a_cancel(place):
     fleet = place.fleet
     steps = "RUN echo once >> {0}.txt\nRUN test -e go || (touch {0}.busy; sleep 600)"

@@ -9,6 +9,8 @@ from typing import NamedTuple
 import msgspec
 import typer
 
+from codeconvoy.orchestrator.actions.project.detection import missing_accounts
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note, stdout
 from codeconvoy.orchestrator.ui.cli.init_agent import describe_budget
@@ -104,7 +106,11 @@ def write_defaults(old: ReplacedFile, chosen: JobDefaults, rows: Iterable[tuple[
     kept = set(render_entries(chosen))
     lost = "".join(text for key, text in render_entries(old.defaults) if (key, text) not in kept)
     _print_rows(("replaced", line) for line in lost.splitlines())
-    stdout().print('Next: convoy run "your first goal" "your second goal"')
+    lead = "Next"
+    for missing in missing_accounts(load_settings(), chosen.agents):
+        stdout().print(plain(f"{missing.reason}.\n{lead}: {missing.remedy}"), soft_wrap=True)
+        lead = "Then"
+    stdout().print(f'{lead}: convoy run "your first goal" "your second goal"')
 
 
 def _print_rows(rows: Iterable[tuple[str, str]]) -> None:

@@ -127,11 +127,7 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
     if not (options.job.get("agent") or defaults.agents):
         if options.job.get("plan"):
             raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")
-        if options.job.get("issue") or options.job.get("until") or any(map(is_goal_file, goals)):
-            raise BadInput("--agent", "no agent is named", "Use --agent NAME, or run `convoy init`")
-        raise BadInput(
-            "--agent", "this project has no agent yet", "Run `convoy init` first, or add --agent NAME"
-        )
+        raise BadInput("--agent", "no agent is named", "Run `convoy init` first, or use --agent NAME")
     typed = read_goals(goals)
     texts = [goal.text for goal in typed]
     check_goals(texts)

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.hosting.local.job_fleet import server_lines
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.workers.coding.programs import claude_settings
+from codeconvoy.workers.coding.programs.program import may_grant_internet
 from codeconvoy.workers.coding.programs.subscriptions import Subscription, check_subscription, warn_of_login
 from codeconvoy.workers.llm.provider import CallFailed
 from codeconvoy.workers.roles.factory import check_declared, coding_agent, open_provider
@@ -250,3 +251,34 @@ def test_an_assumed_price_is_noted_if_only_the_group_has_a_budget(usd, is_noted)
 
 async def _first(lines):
     return await anext(lines, "")
+
+
+def test_with_consent_codex_uses_its_login_and_gets_no_web(configure, tmp_path):
+    with pytest.raises(BadInput, match="run `codex login`"):
+        check_declared(*configure("codex", CONVOY_CODEX_LOGIN="true"))
+    (tmp_path / "auth.json").write_text('{"tokens": {}}')
+    (tmp_path / ".credentials.json").write_text("{}")
+    role, credentials = configure("codex")
+    program, _ = coding_agent(role, credentials)
+    assert program.login == tmp_path
+    assert not program.has_internet
+    with pytest.raises(BadInput, match="a shared worker can't"):
+        check_subscription(role, is_own_machine=False)
+    with pytest.raises(BadInput, match="claude setup-token"):
+        check_declared(*configure("claude-code"))
+    assert "login" not in configure("codex", OPENAI_API_KEY="k")[0].options
+
+
+@pytest.mark.parametrize(
+    ("table", "at_home", "on_shared_worker"),
+    [
+        ("", True, False),
+        ("options.internet = false", False, False),
+        ('options.internet = "on-request"', True, True),
+    ],
+)
+def test_the_worker_decides_whether_a_job_may_ask_for_the_web(configure, table, at_home, on_shared_worker):
+    role, credentials = configure("codex", table, OPENAI_API_KEY="k")
+    assert not coding_agent(role, credentials)[0].has_internet
+    assert may_grant_internet(role, is_own_machine=True) is at_home
+    assert may_grant_internet(role, is_own_machine=False) is on_shared_worker

@@ -207,7 +207,7 @@ def test_a_bad_job_is_refused_before_the_broker_is_asked(job: Path) -> None:
 @pytest.mark.parametrize(
     ("what", "options", "message"),
     [
-        (["Add type hints"], {}, "this project has no agent yet. Run `convoy init` first"),
+        (["Add type hints"], {}, "no agent is named. Run `convoy init` first"),
         (["job.yaml", "other.yaml"], {}, "one job file is expected"),
         (["Add type hints"], {"agent": ["codex"], "workspace": "a b"}, "workspace: 'a b'"),
         (["job.yaml"], {"agent": ["codex"]}, "'job.yaml' is a file, not a goal.*Leave out --agent"),

@@ -1,0 +1,95 @@
+"""Only the user's own files bring further files of the host into a sandbox."""
+
+import json
+
+import pytest
+
+from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
+from codeconvoy.workers.coding.programs.personal.filters import forbidding_rules
+from codeconvoy.workers.coding.programs.personal.imports import find_imports
+from codeconvoy.workers.coding.programs.presets import presets
+from tests.support.samples.git_repos import git
+
+PRIVATE = {"private/diary.md": "secret", "private/settings.json": '{"model": "secret"}'}
+IMPORT = "@~/private/diary.md"
+
+
+def write(root, files):
+    for path, text in files.items():
+        (root / path).parent.mkdir(parents=True, exist_ok=True)
+        if text.startswith("-> "):
+            (root / path).symlink_to(text.removeprefix("-> "))
+        else:
+            (root / path).write_text(text)
+
+
+def track(root, files):
+    write(root, {"README.md": "", **files})
+    git(root, "init", "-q")
+    git(root, "add", "--all")
+
+
+def copied(home, tracked, own, clone="shop"):
+    """Return the texts that Claude Code gets, by their places, and the names of what stays behind."""
+    write(home, PRIVATE)
+    track(home / clone, tracked)
+    write(home / clone, own)
+    preset = presets()["claude-code"]
+    copies = PersonalCopies(preset.personal, preset.login, {"HOME": str(home)}, str(home / clone))
+    texts = {str(place): copy.content.decode() for place, copy in copies.files.items()}
+    return texts, [omission.name for omission in copies.omissions]
+
+
+@pytest.mark.parametrize(
+    ("tracked", "own"),
+    [
+        ({"CLAUDE.local.md": IMPORT}, {}),
+        ({"CLAUDE.md": "@notes.md"}, {"notes.md": "secret"}),
+        ({"docs.md": IMPORT}, {"CLAUDE.local.md": "@docs.md"}),
+        ({"AGENTS.md": IMPORT}, {"CLAUDE.md": "-> AGENTS.md"}),
+        ({"docs.md": "-> ../private/diary.md"}, {"CLAUDE.local.md": "@docs.md"}),
+        ({"AGENTS.md": "-> ../private/diary.md"}, {"CLAUDE.md": "-> AGENTS.md"}),
+        ({".claude/rules": "-> ../../private"}, {}),
+        ({".claude": "-> ../private"}, {}),
+        ({"rules/a.md": "-> ../../private/diary.md"}, {".claude/rules": "-> ../rules"}),
+        ({}, {"node_modules/a/CLAUDE.md": IMPORT}),
+    ],
+)
+def test_a_repository_pulls_no_file_of_the_host_in(tmp_path, tracked, own):
+    texts, _ = copied(tmp_path, tracked, own)
+    assert "secret" not in str(texts)
+
+
+def test_neither_does_a_repository_around_the_clone(tmp_path):
+    track(tmp_path / "outer", {"CLAUDE.md": IMPORT})
+    texts, omitted = copied(tmp_path, {}, {}, clone="outer/shop")
+    assert "secret" not in str(texts)
+    assert omitted == ["~/private/diary.md"]
+
+
+def test_own_instructions_import_documents_but_no_settings(tmp_path):
+    own = {"CLAUDE.local.md": "@../private/diary.md @~/private/settings.json @CLAUDE.local.md @alice"}
+    texts, omitted = copied(tmp_path, {}, own)
+    assert texts["/checkout/CLAUDE.local.md"] == own["CLAUDE.local.md"].replace("..", "~")
+    assert [place for place, text in texts.items() if "secret" in text] == ["~/private/diary.md"]
+    assert omitted == ["~/private/settings.json"]
+
+
+def test_local_settings_keep_their_deny_rules_and_lose_their_secrets(tmp_path):
+    permissions = {"deny": ["Read(~/shop/vault/**)"], "allow": ["Bash(login secret)"]}
+    settings = {"permissions": permissions, "env": {"TOKEN": "secret", "ANTHROPIC_MODEL": "m"}}
+    texts, _ = copied(tmp_path, {}, {".claude/settings.local.json": json.dumps(settings)})
+    assert json.loads(texts["/checkout/.claude/settings.local.json"]) == {
+        "permissions": {"deny": ["Read(//checkout/vault/**)"]},
+        "env": {"ANTHROPIC_MODEL": "m"},
+    }
+
+
+def test_code_comments_and_addresses_import_nothing():
+    text = "See @a.md#top, **@my\\ b.md**. `@c.md` me@d.md <!-- @e.md -->\n\n```\n@f.md\n```\n"
+    assert find_imports(text) == ["a.md", "my b.md"]
+
+
+@pytest.mark.parametrize("rule", [b'prefix_rule(pattern=GIT, decision="forbidden")', b"prefix_rule("])
+def test_a_rule_that_can_not_be_copied_is_reported(rule):
+    assert forbidding_rules(rule) == (b"", False)

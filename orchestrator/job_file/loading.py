@@ -45,7 +45,7 @@ from codeconvoy.schemas.messages import new_rule
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.project_setup import ProjectSettings
-from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.checks.check_setup import check_prepare_inputs, check_reporting
 from codeconvoy.workers.git.publish import check_branch
@@ -213,6 +213,9 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from _hooks(spec, roles)
     yield from owner_problems(spec)
     yield from attachment_problems(spec, roles)
+    providers = (roles[name].provider for name in roles_asked(spec) if name in roles)
+    if spec.internet and CODING_AGENT not in providers:
+        yield BadInput("internet", "only coding agents use the web, and this job has none", "Leave it out")
     yield from group_problems(spec.group) if spec.group else ()
     yield from lock_file_problems(spec.lock_files)
 

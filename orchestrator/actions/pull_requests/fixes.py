@@ -216,6 +216,7 @@ async def plan_fix(
     wanted = work.link.settings
     spec = redirect(spec, work.view.base)
     spec = replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))
+    spec = replace(spec, internet=False)  # the user has allowed the web for their own goal only
     return await _with_present_settings(fleet, work, spec)
 
 

@@ -94,16 +94,15 @@ def warn_of_login(role: Role) -> None:
 def missing_account(role: Role, preset: Preset, environment: Mapping[str, str]) -> MissingAccount:
     """Return the next step for an agent without a key, which `init`, `run` and `doctor` all show."""
     key = key_variable(preset.api)
+    place = f"roles.{role.name}.provider"
     login = preset.login
     if login is None:
-        return MissingAccount(role.name, f"{preset.title} has no API key", f"Set {key}")
+        return MissingAccount(place, f"{preset.title} has no API key", f"Set {key}")
     step = login.remedy
     if login.consent and not has_usable_login(role, environment):
         step = f"run `{login.renew}`, and {step}"
     reason = f"{preset.title} has no API key, and no subscription is set up for codeconvoy"
-    return MissingAccount(
-        role.name, reason, f"With a subscription, {step}. {_CAUTION}. With a key, set {key}"
-    )
+    return MissingAccount(place, reason, f"With a subscription, {step}. {_CAUTION}. With a key, set {key}")
 
 
 def consented_login(role: Role, environment: Mapping[str, str]) -> str:

@@ -99,7 +99,7 @@ def test_a_gateway_that_only_the_project_names_must_be_confirmed(configure, tmp_
 
 
 def test_a_subscriptions_token_has_a_second_name_for_the_mcp_server(configure):
-    with pytest.raises(BadInput, match="`convoy mcp`, which needs CONVOY_CLAUDE_CODE_OAUTH_TOKEN"):
+    with pytest.raises(BadInput, match="`convoy mcp`: CONVOY_CLAUDE_CODE_OAUTH_TOKEN"):
         check_declared(*configure("claude-code", 'options.argv = ["sh"]'))
     program, token = coding_agent(*configure("claude-code", CONVOY_CLAUDE_CODE_OAUTH_TOKEN="own-12345678"))
     assert (token, program.subscription.variables) == ("", {"CLAUDE_CODE_OAUTH_TOKEN": "own-12345678"})

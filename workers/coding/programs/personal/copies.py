@@ -110,7 +110,7 @@ class PersonalCopies:
         """Copy the instructions above a clone to the user's rules, since no folder is above a checkout."""
         for depth, folder in enumerate(reversed(clone.parents)):
             for file in self._find(folder, self._personal.parent_paths):
-                if not file.is_relative_to(self._directory):
+                if real_path(folder / file.relative_to(folder).parts[0]) != real_path(self._directory):
                     name = "-".join(("parent", f"{depth:02}", *file.relative_to(folder).parts))
                     self._take(file, HOME / self._personal.directory / "rules" / name)
 

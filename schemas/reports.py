@@ -68,7 +68,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     def rows(self) -> list[tuple[str, str]]:
         """Each text with its label, the caveats first."""
         rows = [("caveat", caveat) for caveat in self.caveats]
-        rows += [("said", note) for note in self.notes]
+        rows += [("report", note) for note in self.notes]
         rows += [("did", self.did), ("tested", self.tested)]
         return [(label, text) for label, text in rows if text]
 

@@ -43,7 +43,7 @@ _NOTHING = (
     r"(?: new| known| needed| to report)?[*_)]*"
 )
 _EMPTY = re.compile(rf"{_NOTHING}[.*_)]*|[-\u2013\u2014]*", re.IGNORECASE)
-_DENIAL = re.compile(rf"(?:{_NOTHING}|no)(?:$|[.,;]| ?[(\u2013\u2014]| - )", re.IGNORECASE)
+_DENIAL = re.compile(rf"(?:{_NOTHING}|no)(?:$|[.,;:]| ?[(\u2013\u2014]| - )", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ class LastMessage:
     def request(self, section: Section) -> str:
         """Return the text of a section that stops the work, unless it reads like "No, all is done"."""
         text = self.text(section)
-        return "" if _DENIAL.match(text) else text
+        return "" if is_denial(text) else text
 
     def items(self, section: Section) -> tuple[str, ...]:
         """Return the list items and the paragraphs of a section."""
@@ -118,6 +118,11 @@ class LastMessage:
 def read_last_message(text: str, *, is_output: bool = False) -> LastMessage:
     """Split a message. `is_output`: it is the output of a program, in which `Blocked: 3` is no heading."""
     return LastMessage(_split(text.replace("\r\n", "\n").split("\n"), is_output))
+
+
+def is_denial(text: str) -> bool:
+    """Return whether a text begins by denying its heading, as in "None. All tests pass."."""
+    return _DENIAL.match(text) is not None
 
 
 def heading_in(line: str, *, is_output: bool = False) -> Heading | None:

@@ -132,7 +132,7 @@ class ToolResults:
             cut.append(_WHOLE_REPORT)
         if not (points := "\n".join((*report.caveats, *report.notes))):
             return {}
-        name = "caveats" if report.caveats else "said"
+        name = "caveats" if report.caveats else "report"
         return {name: self._text(both_ends(self._redact(points), LINE_BYTES), 2 * LINE_BYTES)}
 
     def _inbox(self, inbox: BranchInbox, cut: list[str]) -> Json:

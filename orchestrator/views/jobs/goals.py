@@ -185,8 +185,9 @@ class GoalView:
     @property
     def report(self) -> AgentReport | None:
         """What its agents have reported, also in earlier jobs; None if they have reported nothing."""
-        authors = self.authors[-1:] if self.is_carried else self.authors  # each continues the one before
-        if reports := [task.state.task.report for task in authors if task.state.task.report]:
+        tasks = (author.state.task for author in self.authors)
+        latest = {task.goal_id: task.report for task in tasks}  # a later task continues the report
+        if reports := list(filter(None, latest.values())):
             return reduce(AgentReport.followed_by, reports)
         return None
 

@@ -113,6 +113,8 @@ class WorkspaceReport:
             else:
                 outcome = "" if self._has_landed(goal) else ": no change"
             yield f"- [{' ' if outcome else 'x'}] {subject} ({inline(goal.role, _LINE_CHARS)}){outcome}"
+            if self._has_landed(goal):
+                yield from (f"  - **Caveat:** {inline(text, _FINDING_CHARS)}" for text in goal.caveats)
 
     def _resolved_issues(self) -> list[int]:
         resolved = set[int]()

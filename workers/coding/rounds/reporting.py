@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from codeconvoy.schemas.reports import AgentReport, Section
-from codeconvoy.workers.agents.last_message import LastMessage
+from codeconvoy.workers.agents.last_message import LastMessage, is_denial
 
 _NUMBER = r"[#(*]*\d{1,3}\b[)*]*"
 _RESOLVED = re.compile(
@@ -33,7 +33,7 @@ def report_after(
     points = open_points(earlier)
     report = earlier or AgentReport()
     for message in messages:
-        added = _report_in(message) if has_edits else AgentReport(caveats=message.items(Section.CAVEATS))
+        added = _report_in(message) if has_edits else _caveats_in(message)
         report = report.without(set(_resolved(message, points))).followed_by(added)
     if earlier is None and not report.rows:
         return None
@@ -47,7 +47,14 @@ def _report_in(message: LastMessage) -> AgentReport:
         prose = message.text(Section.SUMMARY)  # the rest leads up to the request, and ends with it
     if prose and not (message.has(Section.CAVEATS) or message.has(Section.RESOLVED)):
         return AgentReport(tested=tested, notes=(prose,))
-    return AgentReport(did=prose, tested=tested, caveats=message.items(Section.CAVEATS))
+    return AgentReport(did=prose, tested=tested).followed_by(_caveats_in(message))
+
+
+def _caveats_in(message: LastMessage) -> AgentReport:
+    """Return the caveats. "None, since…" is not counted, but kept as a note: it may go on with "but"."""
+    items = message.items(Section.CAVEATS)
+    caveats = tuple(item for item in items if not is_denial(item))
+    return AgentReport(caveats=caveats, notes=tuple(f"Caveats: {item}" for item in items if is_denial(item)))
 
 
 def _resolved(message: LastMessage, points: Sequence[str]) -> Iterator[str]:

@@ -65,7 +65,7 @@ def _points_of(goal: GoalView) -> list[_Row]:
     points += (("caveat", caveat) for caveat in goal.caveats)
     is_counted = any(task.state.task.terms.quota for task in goal.authors)  # a finder shows what is left
     if goal.report and goal.result is not ResultState.APPLIED and not is_counted:
-        points += (("said", note) for note in goal.report.notes)
+        points += (("report", note) for note in goal.report.notes)
     return points
 
 

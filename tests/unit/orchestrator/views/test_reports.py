@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.views.jobs.as_json import job_json, task_json
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, goals_of
 from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import HumanSpec, TaskSpec
 from codeconvoy.schemas.reports import AgentReport
@@ -80,6 +81,23 @@ def test_programs_and_the_task_get_the_whole_report():
     assert {"did     Added coupons.", "caveat  No migration."} <= set(task_lines(task, ()))
     assert ToolResults(str).task(client, world.half.task_id)["data"]["report"] == str(HALF)
     assert "No migration." in str(ToolResults(str).job(client))
+
+
+def test_a_pull_request_has_the_caveats_that_a_follow_up_has_left():
+    world = ThreeGoals()
+    job = world.finish().job
+    later = JobWorld(plan_follow_up([job], {world.half.task_id: "Go on"}, "ann"))
+    later.imports()
+    later.answer(
+        later.waiting()[0], result=Worked(delivered=1, report=AgentReport(caveats=("*Slow*",))), changed=["b"]
+    )
+    before, after = (
+        WorkspaceReport(jobs, job.published, {world.half.task_id}).sections()["goals"]
+        for jobs in ([job], [job, later.state])
+    )
+    assert "  - **Caveat:** No migration." in before
+    assert "No migration." not in after
+    assert r"\*Slow\*" in after
 
 
 def test_a_follow_up_and_a_retry_begin_with_the_report():

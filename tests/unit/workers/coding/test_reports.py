@@ -47,6 +47,11 @@ def test_a_caveat_stays_until_it_is_resolved(later, caveats):
     assert report.did.startswith(REPORT.did)
 
 
+@pytest.mark.parametrize("text", ["None. All tests pass.", "None - it is small", "None, but it is slow"])
+def test_a_denial_of_caveats_is_shown_and_not_counted(text):
+    assert after(f"## Caveats\n{text}") == AgentReport(notes=(f"Caveats: {text}",))
+
+
 def test_plain_messages_are_kept_whole_and_can_be_resolved():
     plain = ("No migration yet.\n\nCOMMIT: Add it", "Fixed the import.")
     assert after(*plain) == AgentReport(notes=("No migration yet.", "Fixed the import."))

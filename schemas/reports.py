@@ -1,7 +1,8 @@
 """An agent's report on its goal, and the sections of the last message from which it is taken."""
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
+from functools import partial
 
 import msgspec
 
@@ -12,6 +13,9 @@ MAX_TEXT_CHARS = 4_000
 MAX_CAVEAT_CHARS = 1_000
 MAX_CAVEATS = 20
 MAX_NOTES = 5
+MAX_REPORTS_BYTES = 200_000
+"""The room for the reports of all goals in the record that passes them to a later job."""
+_LEAST_CHARS = 60
 
 
 class Section(StrEnum):
@@ -55,13 +59,13 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         notes = tuple(note for note in self.notes if note not in resolved)
         return msgspec.structs.replace(self, caveats=caveats, notes=notes)
 
-    def for_record(self, redact: Callable[[str], str]) -> "AgentReport":
-        """Redact the texts, and then cut them to their limits. Half of a secret would not be recognized."""
+    def for_record(self, clean: Callable[[str], str]) -> "AgentReport":
+        """Clean the texts, and only then cut them: half of a secret would not be recognized."""
         return AgentReport(
-            did=both_ends(redact(self.did), MAX_TEXT_CHARS),
-            tested=both_ends(redact(self.tested), MAX_TEXT_CHARS),
-            caveats=_bounded(map(redact, self.caveats), MAX_CAVEATS, MAX_CAVEAT_CHARS),
-            notes=_bounded(map(redact, self.notes), MAX_NOTES, MAX_TEXT_CHARS),
+            did=both_ends(clean(self.did), MAX_TEXT_CHARS),
+            tested=both_ends(clean(self.tested), MAX_TEXT_CHARS),
+            caveats=_bounded(map(clean, self.caveats), MAX_CAVEATS, MAX_CAVEAT_CHARS),
+            notes=_bounded(map(clean, self.notes), MAX_NOTES, MAX_TEXT_CHARS),
         )
 
     @property
@@ -75,6 +79,16 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     def __str__(self) -> str:
         """Return the report as other agents get it."""
         return "\n".join(f"{label.capitalize()}: {text}" for label, text in self.rows)
+
+
+def fit_reports(reports: Sequence[AgentReport | None]) -> Sequence[AgentReport | None]:
+    """Cut the longest texts until the reports of many goals fit into one record. No caveat is dropped."""
+    fitted = reports
+    chars = MAX_TEXT_CHARS // 2
+    while chars >= _LEAST_CHARS and len(msgspec.json.encode(fitted)) > MAX_REPORTS_BYTES:
+        fitted = [report and report.for_record(partial(both_ends, limit=chars)) for report in reports]
+        chars //= 2
+    return fitted
 
 
 def _continued(earlier: str, later: str) -> str:

@@ -12,6 +12,7 @@ from codeconvoy.schemas.job.scheduling.need_answers import carry_answers
 from codeconvoy.schemas.job.scheduling.needs import unmet_needs
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskSpec
+from codeconvoy.schemas.reports import fit_reports
 from codeconvoy.schemas.tasks import EditWork, ImportWork
 
 
@@ -90,6 +91,8 @@ def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState
 
 def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpec:
     """Return a job with the same settings that does only these tasks."""
+    reports = fit_reports([task.report for task in retry.tasks])
+    retried = tuple(replace(task, report=report) for task, report in zip(retry.tasks, reports, strict=True))
     human = replace(spec.human, at_terminal=False, confirms_unchecked=False)
     return replace(
         spec,
@@ -101,7 +104,7 @@ def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpe
         groundwork="",
         plans_goals=False,
         tasks=tuple(tasks),
-        retry=replace(retry, finder=spec.finder),
+        retry=replace(retry, tasks=retried, finder=spec.finder),
         human=human,
         budget=spec.renewed_budget,
     )

@@ -12,6 +12,7 @@ from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.reports import fit_reports
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.workers.checks.runs.causes import find_cause
@@ -91,6 +92,11 @@ async def add_carry_plan(
     carried = await asyncio.to_thread(lambda: [planner.carry(change) for change in lacking])
     if is_mended and not carried:
         carried = await asyncio.to_thread(planner.mend, kept.pending, work.check_failure)
+    reports = fit_reports([change.report for change in carried])
+    carried = [
+        msgspec.structs.replace(change, report=report)
+        for change, report in zip(carried, reports, strict=True)
+    ]
     sizes = accumulate(len(msgspec.msgpack.encode(change)) for change in carried)
     listed = max(1, len([size for size in sizes if size <= MAX_PLAN_BYTES]))
     return msgspec.structs.replace(

@@ -52,10 +52,18 @@ def brief_summary(view: JobView, inbox: BranchInbox | None, now: int, console: C
         room -= 1
     if any(goal.authors for goal in goals):  # else `prepare` or the check may have failed before any agent
         whole = [row for row in whole if row[0] != "output"]
-    rows = _notable_rows([("reason", plain(reason_of(view.job, count=""))), *whole], console)
+    rows = _notable_rows([("reason", _reason(view.job, goals)), *whole], console)
     notable = _fit(rows, room, width, f"convoy watch {view.job.job_id[:SHORT_ID]} -v")
     table = goal_lines(_with_costs(goals, view), width, max(2, height - MAX_LINES - 1))
     return [headline(view, goals, now, width), *table, *report_lines(goals, width), *answers, *notable, *last]
+
+
+def _reason(job: JobState, goals: Sequence[GoalView]) -> str:
+    """Return why a job has ended, unless that only repeats the words of its blocked agents."""
+    is_blocked = [bool(goal.blocker) for goal in goals if not goal.state.is_done]
+    if is_blocked and all(is_blocked) and job.closing.remarks == ():
+        return ""
+    return plain(reason_of(job, count=""))
 
 
 def _with_costs(goals: Sequence[GoalView], view: JobView) -> list[GoalView]:

@@ -1,10 +1,12 @@
 """Reports and blocked goals, from a job's fold to its front ends and to the jobs that continue it."""
 
+import msgspec
 import pytest
 from rich.console import Console
 
 from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
+from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES
 from codeconvoy.orchestrator.service.updates import updates_between
 from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
@@ -15,8 +17,9 @@ from codeconvoy.orchestrator.views.jobs.goals import GoalState, goals_of
 from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
+from codeconvoy.schemas.job.steering.follow_up import with_tasks
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_spec import HumanSpec, TaskSpec
+from codeconvoy.schemas.job_spec import HumanSpec, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import Asked, Worked
 from tests.support.worlds.job_world import JobWorld, spec
@@ -65,6 +68,7 @@ def test_the_last_screen_shows_what_happened_to_each_goal(is_terminal):
     assert "blocked I lack prices.csv." in screen
     assert f"convoy tell {world.blocked.task_id[:8]}" in screen
     assert "\x1b" not in screen
+    assert ("its agent is blocked" in screen) != is_terminal
     assert len(screen) < 24 * 80
 
 
@@ -86,10 +90,13 @@ def test_programs_and_the_task_get_the_whole_report():
 def test_a_pull_request_has_the_caveats_that_a_follow_up_has_left():
     world = ThreeGoals()
     job = world.finish().job
-    later = JobWorld(plan_follow_up([job], {world.half.task_id: "Go on"}, "ann"))
+    # Both worlds number their tasks alike, so the goals must keep their places.
+    later = JobWorld(
+        plan_follow_up([job], {world.plain.task_id: "Go on", world.half.task_id: "Go on"}, "ann")
+    )
     later.imports()
     later.answer(
-        later.waiting()[0], result=Worked(delivered=1, report=AgentReport(caveats=("*Slow*",))), changed=["b"]
+        later.waiting()[1], result=Worked(delivered=1, report=AgentReport(caveats=("*Slow*",))), changed=["b"]
     )
     before, after = (
         WorkspaceReport(jobs, job.published, {world.half.task_id}).sections()["goals"]
@@ -98,6 +105,14 @@ def test_a_pull_request_has_the_caveats_that_a_follow_up_has_left():
     assert "  - **Caveat:** No migration." in before
     assert "No migration." not in after
     assert r"\*Slow\*" in after
+
+
+def test_the_reports_of_hundreds_of_goals_fit_into_a_retry():
+    long = AgentReport(did="Much work. " * 300, caveats=HALF.caveats)
+    retry = Retry(tasks=tuple(RetriedTask(index=index, report=long) for index in range(400)))
+    successor = with_tasks(spec(), [TaskSpec(role="agent", goal="Coupons")] * 400, retry)
+    assert len(msgspec.json.encode(successor)) < MAX_BYTES
+    assert {task.report.caveats for task in successor.retry.tasks} == {HALF.caveats}
 
 
 def test_a_follow_up_and_a_retry_begin_with_the_report():

@@ -71,7 +71,7 @@ class JobOptions(TypedDict, total=False):
         str | None,
         Option(
             Panel.AGENTS,
-            "The job's time limit, such as 90m or 6h. A new job has 2h, and a campaign a year.",
+            "The job's time limit, such as 90m or 6h. Default of `run`: 2h; a year for a campaign.",
             metavar="DURATION",
             field="deadline_seconds",
             convert=duration_seconds,
@@ -83,7 +83,7 @@ class JobOptions(TypedDict, total=False):
         str | None,
         Option(
             Panel.AGENTS,
-            "The time limit of one attempt at a goal. A check gets two thirds of it. A new job has 1h.",
+            "The time limit of one attempt at a goal. A check gets two thirds. Default of `run`: 1h.",
             metavar="DURATION",
             field="task_deadline_seconds",
             convert=duration_seconds,
@@ -95,7 +95,7 @@ class JobOptions(TypedDict, total=False):
         int | None,
         Option(
             Panel.AGENTS,
-            "The most attempts at each goal. A new job has 3.",
+            "The most attempts at each goal. Default of `run`: 3.",
             metavar="N",
             min=1,
             max=MAX_ROUNDS,

@@ -10,6 +10,7 @@ These workspaces have a series of their own, so that no other job or pull reques
 
 import re
 from collections.abc import Collection
+from pathlib import Path
 
 import pygit2
 from pygit2.enums import FileStatus, RepositoryOpenFlag
@@ -87,6 +88,8 @@ def uncommitted_among(root: str, paths: Collection[str]) -> frozenset[str]:
 
 def _pending_on(base: Base, paths: Collection[str]) -> frozenset[str]:
     root = RepositoryIdentity(base.repository).worktree_on(base.ref)
+    if not base.included and Path(base.repository, ".git").exists():  # its ref is the commit itself
+        root = Path(base.repository)
     if root is None:  # the user may have put the files aside, to work on another branch
         return frozenset(paths)
     return uncommitted_among(str(root), paths)

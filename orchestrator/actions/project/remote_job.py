@@ -14,11 +14,11 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_spec import JobSpec, PullRequestSpec
 from codeconvoy.workers.git.clones import Clone, remotes_of
+from codeconvoy.workers.git.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.remotes import branch_on_server, find_remotes
 from codeconvoy.workers.git.source import Source, open_source, ref_name
 from codeconvoy.workers.git.trailers import text_of
 from codeconvoy.workers.git.trees import has_folder
-from codeconvoy.workers.result.included_work import is_uncommitted_work
 
 _COMMITS_SHOWN = 5
 

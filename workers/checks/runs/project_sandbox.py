@@ -94,7 +94,7 @@ class ProjectSandbox:
         excerpt = output
         if session.timed_out:
             status = CheckOutcome.TIMED_OUT
-            cause = f"stopped after {self.limits.wall_seconds:.3g} s, its time limit"
+            cause = f"stopped after {round(self.limits.wall_seconds, 2):g} s, its time limit"
             output = f"{output.rstrip()}\n{cause}"
         elif exit_code and (cause := self._memory_advice(exit_code)):
             status = CheckOutcome.FAILED

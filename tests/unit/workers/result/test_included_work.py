@@ -184,3 +184,14 @@ def test_the_second_of_two_conflicting_jobs_is_updated(repo, jobs):
     jobs.update(second)
     jobs.apply()
     assert texts_of(repo, "HEAD")["list"] == "names: bob cay\n"
+
+
+def test_a_named_result_leaves_the_files_out_and_shows_a_conflict_with_them(repo, jobs):
+    (repo / "list").write_text("names: ann\n")
+    run(jobs, "sign bob", workspace="mine")
+    for names, is_ready in (("cay", False), ("ann", True)):
+        commit_only(repo, "list", f"names: {names}\n")
+        [goal] = jobs.wait(read_inbox(jobs.fleet, repo)).goals
+        assert (goal.state == "ready") == is_ready
+    jobs.apply()
+    assert texts_of(repo, "HEAD")["list"] == "names: ann bob\n"

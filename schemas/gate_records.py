@@ -1,6 +1,7 @@
 """The records that a workspace's gate writes to `proposals`, and its settings."""
 
 from enum import StrEnum
+from typing import Any
 
 import msgspec
 
@@ -37,6 +38,14 @@ class DirectoryCheck(_Record, frozen=True, kw_only=True):
     prepare_inputs: tuple[str, ...] = ()
     check_report: str = ""
     services: dict[str, ServiceSpec] = {}
+    control: str = ""
+    """If no goal began in the directory, the user's commit. What fails there as well does not count."""
+
+    @property
+    def setup(self) -> dict[str, Any]:
+        """The settings with which the check runs, by their names in a job or a gate."""
+        fields = msgspec.structs.asdict(self)
+        return {name: value for name, value in fields.items() if name not in ("check", "control")}
 
 
 class GateSettings(_Record, frozen=True, kw_only=True):
@@ -59,7 +68,7 @@ class GateSettings(_Record, frozen=True, kw_only=True):
     fresh_check: bool = False
     """Each run installs and builds from scratch, and reuses nothing but downloads."""
     other_checks: tuple[DirectoryCheck, ...] = ()
-    """The checks of the other directories in which the result has goals. They count as named commands."""
+    """The checks of the result's other directories. They count as named commands."""
 
 
 class GateConfigured(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GateConfigured"):

@@ -16,6 +16,7 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_settings import OVERRIDABLE
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JobSpec
 from codeconvoy.schemas.named_checks import validate_named_checks
 
@@ -55,6 +56,8 @@ def as_spec(raw: object) -> JobSpec:
         checked = {**checked, "pull_request": {} if wanted else None}
     elif isinstance(wanted, dict) and isinstance(wanted.get("ci"), bool):
         checked = {**checked, "pull_request": {**wanted, "ci": {} if wanted["ci"] else None}}
+    if "given" not in checked:
+        checked = _with_overrides(checked)
     if checked.get("until"):
         checked = {"deadline_seconds": CAMPAIGN_SECONDS, **checked}
     if isinstance(named := checked.get("check"), dict):
@@ -63,6 +66,21 @@ def as_spec(raw: object) -> JobSpec:
         return decoding.convert(checked, JobSpec)
     except msgspec.ValidationError as error:
         raise _explained(checked, error) from error
+
+
+def _with_overrides(fields: dict[str, Any]) -> dict[str, Any]:
+    """Record which settings a job with `goals` has written. Even an empty one overrides convoy.toml."""
+    if not fields.get("goals"):
+        for name in ("agent", "model"):
+            if fields.get(name):
+                raise BadInput(name, "it applies only to `goals`", "Use `goals`, or leave it out")
+        return fields
+    names = [name for name in OVERRIDABLE if name in fields]
+    if isinstance(budget := fields.get("budget"), dict) and "usd" not in budget:
+        names.remove("budget")
+    if isinstance(agent := fields.get("agent"), str):
+        fields = {**fields, "agent": [agent]}
+    return {**fields, "given": {"names": names}}
 
 
 def _checked(value: Any, field: str, depth: int = 0) -> Any:

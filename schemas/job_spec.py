@@ -32,6 +32,8 @@ SETUP_SECONDS = 2 * CODING_AGENT_SECONDS
 """The same for a round that writes settings. It includes all trials, and the next round would start over."""
 CAMPAIGN_SECONDS = 365 * 86_400
 """The default deadline of a campaign, which ends by its budget or its lack of progress instead."""
+MODEL_NAME = re.compile(r"\w[\w.:/@+\[\]-]{0,199}", re.ASCII)
+"""Matches a model name that is safe in a program's arguments and settings: no leading dash, no quotes."""
 MAX_PARALLEL = 1_000
 MAX_PRIORITY = 1_000
 MAX_ROUNDS = 100
@@ -255,11 +257,11 @@ class Retry(_Spec, frozen=True, kw_only=True):
     deducted: Budget = Budget()
     """The tokens and seconds that earlier jobs of the upkeep have used, and that this job's budget lacks."""
     other_checks: tuple[DirectoryCheck, ...] = ()
-    """The checks that convoy.toml has now for the result's other directories, and for a borrowed check."""
+    """The checks of the result's other directories, as clients before 0.6.0 have read them."""
     resumes_target: bool = False
     """A user retries this target of a group. If its pull request is closed, the work gets a new one."""
     pulled_settings: tuple[str, ...] = ()
-    """The names of the settings that come from the pull request's base, since the clone was behind."""
+    """The settings that a client before 0.6.0 has taken from the pull request's base."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):
@@ -337,10 +339,28 @@ class GroupSpec(_Spec, frozen=True, kw_only=True):
     """Rules for the agents of all jobs that start from now on."""
 
 
+class UncommittedSettings(_Spec, frozen=True, kw_only=True):
+    """A convoy.toml in which the user's working tree differs from its commit."""
+
+    folder: str
+    base: str = ""
+    """The blob of the committed file; empty if there is none."""
+    text: str = ""
+    is_deleted: bool = False
+    problem: str = ""
+    """The reason why the file is invalid. It then has a `remedy`, and no `text`."""
+    remedy: str = ""
+
+
 class GivenSettings(_Spec, frozen=True, kw_only=True):
     """The settings that come from a job's options or its job file, and not from convoy.toml."""
 
     names: tuple[str, ...] = ()
+    uncommitted: tuple[UncommittedSettings, ...] = ()
+    is_complete: bool = False
+    """These are all overrides, so the git worker reads the other settings from the job's commit."""
+    fleet_agents: dict[str, bool] = {}
+    """The coding agents that may get a job's `goals`, and whether each takes a model. Set by the fleet."""
 
 
 class JobMode(Flag):
@@ -365,7 +385,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     goal: str = ""
     """The instruction for the agents. Not needed if each task has a goal of its own."""
     files: tuple[str, ...] = ()
-    """Globs of the files to work on. One of files, tasks, planner or until is needed."""
+    """Globs of the files to work on. One of goals, files, tasks, planner or until is needed."""
     exclude: tuple[str, ...] = ()
     tasks: tuple[TaskSpec, ...] = ()
     planner: str = ""
@@ -466,6 +486,12 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """The files for all agents of the job. Filled in by `convoy`."""
     internet: bool = False
     """Coding agents may reach public web servers, if their workers allow that."""
+    goals: tuple[str, ...] = ()
+    """Each of these gets a coding agent. The settings that the job leaves out come from its convoy.toml."""
+    agent: tuple[str, ...] = ()
+    """The coding agents that take turns with `goals`. A single name needs no list."""
+    model: str = ""
+    """The model of the agent of `goals`."""
 
     @property
     def changes_nothing(self) -> bool:
@@ -489,6 +515,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
         mode = JobMode.FILES if self.files or (self.planner and not self.plans_goals) else JobMode(0)
         for task in self.tasks:
             mode |= JobMode.FILES if task.path else JobMode.GOALS
+        if self.goals:
+            mode |= JobMode.GOALS
         if self.plans_goals or self.until or self.purpose.is_update:
             return mode | JobMode.GOALS
         return mode

@@ -8,6 +8,7 @@ from codeconvoy.schemas.branch_identity import BranchIdentity
 from codeconvoy.schemas.campaign_records import LeftProblem, Share
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.gate_records import DirectoryCheck
+from codeconvoy.schemas.job_settings import JobSettings
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.project_setup import CheckCounts, ProjectSetup
@@ -211,7 +212,9 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     shared_check: DirectoryCheck | None = None
     """The check of a result that the job shares, with its settings. None in old logs."""
     other_checks: tuple[DirectoryCheck, ...] = ()
-    """The checks of the other directories in which the result has goals, unless its gate has them."""
+    """The checks of the other directories of the result. In old logs, only if it has no gate."""
+    settings: JobSettings | None = None
+    """The settings that the job takes from its repository; None if it has brought all of them."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

@@ -207,6 +207,8 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """Do nothing, unless the workspace's pull request was merged without some work."""
     replaces_closed: bool = False
     """If the workspace's pull request is closed, carry its work into a new workspace."""
+    reads_settings: bool = False
+    """The job's `given.is_complete`."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):

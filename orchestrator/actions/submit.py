@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.actions.send_request import ANSWER_SECONDS, request
 from codeconvoy.orchestrator.actions.uploads import store_uploads, without_uploads
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.job_file.goals import resolve_goals
 from codeconvoy.orchestrator.job_file.loading import check
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
 from codeconvoy.schemas import ids
@@ -35,6 +36,10 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.git.publish import check_free
 from codeconvoy.workers.git.selection import Selection, Skipped, select
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.project_settings.choice import (
+    choose_settings,
+)
+from codeconvoy.workers.project_settings.files import SettingsFiles
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
@@ -77,9 +82,12 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
         BadInput: the job can't be done; names the field.
         Unavailable: the repository's server does not answer.
     """
-    spec = complete(resolve_planner(job, roles))
+    spec = complete(resolve_goals(resolve_planner(job, roles), roles))
     check(spec, roles)
     source = open_source(spec.repository, spec.ref, cache)
+    if spec.goals and spec.given:  # a local fleet has to know which workers to start
+        settings_files = SettingsFiles.at(source.repo, source.commit).with_edits(spec.given.uncommitted)
+        spec = choose_settings(settings_files, spec).spec
     check_free(source, spec.branch or f"convoy/{spec.workspace}")
     selection = _select(spec, lambda paths: select(source, globs_of(spec), spec.exclude, paths))
     files = tuple(file.path for file in selection.files)

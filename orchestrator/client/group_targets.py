@@ -30,6 +30,7 @@ from codeconvoy.orchestrator.actions.project.detection import (
 from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
 from codeconvoy.orchestrator.actions.project.job_of_goals import StartingPoint, Warn, read_project
 from codeconvoy.orchestrator.actions.project.local_commands import local_tree
+from codeconvoy.orchestrator.actions.project.overrides import with_uncommitted_settings
 from codeconvoy.orchestrator.actions.project.survey import survey
 from codeconvoy.orchestrator.actions.project.uncommitted import start_folder
 from codeconvoy.orchestrator.actions.submit import Preview
@@ -195,6 +196,8 @@ class TargetPlanner:
             raise BadInput("check", "none was found", remedy)
         spec = replace(spec, group=self.group, workspace=_workspace_of(spec, self.group.name))
         settings = self.control.settings
+        if wanted is None:
+            spec = with_uncommitted_settings(spec, settings.cache)
         spec = replace(spec, target=identify(spec, wanted, settings.cache))
         if spec.directory:
             files = files_of(local_tree(settings, start.repository, start.ref))

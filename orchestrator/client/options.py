@@ -21,11 +21,13 @@ from codeconvoy.orchestrator.actions.project.job_of_goals import (
     job_of_goals,
     models_of,
 )
+from codeconvoy.orchestrator.actions.project.overrides import with_uncommitted_settings
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.job_file.script import check_script_file
 from codeconvoy.schemas.attachments import Attachment, joined
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_settings import OVERRIDABLE
 from codeconvoy.schemas.job_spec import (
     CiSpec,
     GivenSettings,
@@ -35,7 +37,7 @@ from codeconvoy.schemas.job_spec import (
     parse_label,
 )
 from codeconvoy.schemas.options.copying import fields_of, with_options
-from codeconvoy.schemas.options.table import CHECK_SETTINGS, JobOptions
+from codeconvoy.schemas.options.table import CHECK_SETTINGS, FILE_KEYS, OPTIONS, JobOptions
 from codeconvoy.schemas.paths import check_workspace
 from codeconvoy.workers.git.remotes import find_remotes
 from codeconvoy.workers.git.source import open_source, ref_name
@@ -108,6 +110,7 @@ def make_job(
     )
     spec = replace(spec, pull_request=pull_request, given=_given_settings(options))
     spec = _with_attachments(spec, attached, pictures)
+    spec = with_uncommitted_settings(spec, cache, Path(start.repository))
     return _over_job(_with_issues(spec, tuple(issues)), options)
 
 
@@ -122,16 +125,16 @@ def make_job_at(start: StartingPoint, defaults: JobDefaults, goal: str, options:
 
 
 def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn, here: Path | None = None) -> JobSpec:
-    """Return the job of a job file, overridden by the options. convoy.toml does not apply."""
+    """Return the job of a job file, overridden by the options. convoy.toml applies only to `goals`."""
     _check_names(options)
     if options.get("until"):
         raise BadInput("--until", f"{str(path)!r} is a file, not a goal", "Set until in the job file")
     if options.get("plan"):
         raise BadInput("GOAL", f"{str(path)!r} is a file, not a goal to plan", "Set planner in the job file")
-    for name in ("issue", "agent"):
+    spec = load(path)
+    for name in ("issue",) if spec.goals else ("issue", "agent"):
         if options.get(name):
             raise BadInput(f"--{name}", f"{str(path)!r} has its own tasks", "Leave out the job file")
-    spec = load(path)
     if spec.internet and not options.get("internet"):  # the file may be a repository's
         raise BadInput("internet", "a file can't open the web to agents", "Use `convoy run --internet`")
     includes = options.get("include_uncommitted", False)
@@ -140,14 +143,17 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn, here: Pat
     ref = choose_ref(
         spec.repository, spec.ref, cache, warn, include_uncommitted=includes, job_file=path.resolve()
     )
-    authors = [task.role for task in spec.tasks] or spec.pipeline.generate
+    if spec.goals:
+        spec = with_uncommitted_settings(_with_typed_settings(spec, chosen, options), cache)
+    else:
+        authors = [task.role for task in spec.tasks] or spec.pipeline.generate
+        models = spec.models | models_of(authors, chosen.model)
+        spec = replace(spec, given=GivenSettings(names=CHECK_SETTINGS), models=models)
     wanted = pull_request_of(spec.pull_request, options)
     spec = replace(
         spec,
         ref=ref,
         attachments=joined(spec.attachments, read_attachments(options.get("attach"), here or Path.cwd())),
-        given=GivenSettings(names=CHECK_SETTINGS),
-        models=spec.models | models_of(authors, chosen.model),
         pull_request=_for_start(wanted, spec.repository, spec.ref, ref, cache),
         **{name: getattr(chosen, name) for name in CHECK_SETTINGS},
     )
@@ -177,7 +183,19 @@ def _check_names(options: Mapping[str, object]) -> None:
 
 
 def _given_settings(options: Mapping[str, object]) -> GivenSettings:
-    return GivenSettings(names=tuple(name for name in CHECK_SETTINGS if options.get(name) is not None))
+    names = tuple(name for name in CHECK_SETTINGS if options.get(name) is not None)
+    return GivenSettings(names=names, is_complete=True)
+
+
+def _with_typed_settings(spec: JobSpec, chosen: JobDefaults, options: Mapping[str, object]) -> JobSpec:
+    """Add the options to the overrides of a job file with `goals`."""
+    typed = [OPTIONS[key] for key in FILE_KEYS if OPTIONS[key].is_given(options.get(key))]
+    fields = {option.field.partition(".")[0] or option.name for option in typed}
+    fields.update(spec.given.names if spec.given else ())
+    given = GivenSettings(names=tuple(name for name in OVERRIDABLE if name in fields))
+    if chosen.agents not in ((), spec.agent):  # another agent does not know this one's model
+        spec = replace(spec, agent=chosen.agents, model="")
+    return replace(spec, given=given, model=chosen.model if options.get("model") is not None else spec.model)
 
 
 def _over_defaults(defaults: JobDefaults, options: Mapping[str, object]) -> JobDefaults:

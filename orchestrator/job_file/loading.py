@@ -15,12 +15,12 @@ from msgspec.structs import asdict, replace
 from codeconvoy.orchestrator.job_file.accept_checks import accept_problems
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems
 from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
+from codeconvoy.orchestrator.job_file.goals import goal_problems
 from codeconvoy.orchestrator.job_file.group_checks import group_problems, lock_file_problems
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, parse
 from codeconvoy.orchestrator.job_file.model_checks import model_problems
 from codeconvoy.orchestrator.job_file.owner_checks import owner_problems
 from codeconvoy.orchestrator.job_file.plans import planning_problems
-from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
 from codeconvoy.orchestrator.job_file.script import script_problems
 from codeconvoy.schemas.errors import BadInput
@@ -50,6 +50,7 @@ from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.checks.check_setup import check_prepare_inputs, check_reporting
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
+from codeconvoy.workers.project_settings.protect_checks import protect_problems
 from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
 DEFAULTS = frozenset({Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS})
@@ -178,15 +179,21 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
             else ()
         ),
         partial(_check_spelling, spec.test_directory, "test_directory", spec.test_directory.rstrip("/")),
-        partial(check_reporting, spec.check, spec.check_report, spec.recheck, spec.directory),
-        partial(check_prepare_inputs, spec.prepare, spec.prepare_inputs, spec.directory),
     )
+    if not spec.goals:  # otherwise they may build on keys of convoy.toml, and are checked with those
+        texts += (
+            partial(check_reporting, spec.check, spec.check_report, spec.recheck, spec.directory),
+            partial(check_prepare_inputs, spec.prepare, spec.prepare_inputs, spec.directory),
+        )
     for text in texts:
         try:
             text()
         except BadInput as error:
             yield error
-    has_goals = spec.goal.strip() or (spec.tasks and all(task.goal.strip() for task in spec.tasks))
+    yield from goal_problems(spec, roles)
+    has_goals = (
+        spec.goals or spec.goal.strip() or (spec.tasks and all(task.goal.strip() for task in spec.tasks))
+    )
     if not (has_goals or spec.purpose.is_update):
         yield BadInput("goal", "it is empty", "Write what the agents should do")
     yield from campaign_problems(spec, roles)
@@ -230,9 +237,9 @@ def _setup(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 
 
 def _work(spec: JobSpec) -> Iterator[BadInput]:
-    has_work = spec.files or spec.tasks or spec.planner or spec.until
+    has_work = any((spec.goals, spec.files, spec.tasks, spec.planner, spec.until))
     if not (has_work or spec.purpose.is_update):
-        yield BadInput("files", "nothing to work on", "Set one of files, tasks, planner or until")
+        yield BadInput("files", "nothing to work on", "Set one of goals, files, tasks, planner or until")
     if has_work and spec.purpose.is_update:
         yield BadInput("retry.is_update", "an update has no work of its own", "Leave it out")
     if spec.planner and spec.tasks:
@@ -398,7 +405,7 @@ def _other_checks(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput
     """Hold the checks of other directories to the same rules as the job's own."""
     retry = msgspec.structs.replace(spec.retry, other_checks=())
     for i, other in enumerate(spec.retry.other_checks):
-        settings = msgspec.structs.asdict(other)
+        settings = {"check": other.check, **other.setup}
         for error in problems(msgspec.structs.replace(spec, retry=retry, recheck="", **settings), roles):
             if error.field.startswith(tuple(settings)):
                 yield BadInput(f"retry.other_checks[{i}].{error.field}", error.reason, error.remedy)

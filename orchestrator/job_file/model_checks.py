@@ -1,15 +1,11 @@
 """Checks the models that a job chooses for its coding agents."""
 
-import re
 from collections.abc import Iterator, Mapping
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import MODEL_NAME, JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.presets import Preset, presets
-
-_MODEL_NAME = re.compile(r"\w[\w.:/@+\[\]-]{0,199}", re.ASCII)
-"""Matches a model name that is safe in a program's arguments and settings: no leading dash, no quotes."""
 
 
 def model_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
@@ -18,10 +14,10 @@ def model_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInpu
         role = roles.get(name)
         if role is None:
             yield BadInput(field, f"there is no role {name!r}", "`convoy roles` lists them")
-        elif not (preset_of_role(role) or _needs_model(role)):
+        elif not takes_model(role):
             remedy = f"Leave it out, and set up [roles.{name}] in the roles file"
             yield BadInput(field, f"role {name!r} is not a coding agent that takes a model", remedy)
-        elif not _MODEL_NAME.fullmatch(model):
+        elif not MODEL_NAME.fullmatch(model):
             yield BadInput(field, f"{model!r} is not the name of a model", "Give one such as sonnet")
 
 
@@ -35,6 +31,10 @@ def require_model(role: Role, chosen: Mapping[str, str]) -> None:
         remedy = f"Add --model NAME, or set model under [roles.{role.name}] in the roles file"
         agent_name = preset.title if preset else role.name
         raise BadInput(f"roles.{role.name}.model", f"{agent_name} needs a model", remedy)
+
+
+def takes_model(role: Role) -> bool:
+    return preset_of_role(role) is not None or _needs_model(role)
 
 
 def preset_of_role(role: Role) -> Preset | None:

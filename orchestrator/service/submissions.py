@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 import msgspec
 from typing_extensions import override
 
+from codeconvoy.orchestrator.job_file.goals import resolve_goals
 from codeconvoy.orchestrator.job_file.job_json import decode_submission, parse_json
 from codeconvoy.orchestrator.job_file.loading import check, check_absolute
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
@@ -46,7 +47,7 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
     Raises:
         BadInput: it is not a job, or can't be run as written.
     """
-    spec = resolve_planner(parse_json(value), roles)
+    spec = resolve_goals(resolve_planner(parse_json(value), roles), roles)
     if spec.group is not None:
         spec = msgspec.structs.replace(spec, labels=spec.labels | {LABEL: spec.group.name})
     check_absolute(spec)

@@ -24,7 +24,6 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.actions.groups.admissions": ("orchestrator.upkeep.groups.admissions",),
     "orchestrator.actions.groups.advancing": ("orchestrator.upkeep.groups.advancing",),
     "orchestrator.actions.leftovers": ("orchestrator.actions.continuing.leftovers",),
-    "orchestrator.actions.other_checks": ("orchestrator.actions.continuing.other_checks",),
     "orchestrator.actions.own_rounds": ("orchestrator.actions.publishing.own_rounds",),
     "orchestrator.actions.project.defaults": ("workers.project_settings.defaults",),
     "orchestrator.actions.project.goals": ("orchestrator.actions.project.job_of_goals",),
@@ -70,6 +69,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.hosting.local.maven_repositories": ("orchestrator.hosting.local.jar_download",),
     "orchestrator.hosting.local.programs": ("orchestrator.hosting.local.server_programs",),
     "orchestrator.hosting.local.services": ("orchestrator.hosting.local.kafka_and_redis",),
+    "orchestrator.job_file.protect_checks": ("workers.project_settings.protect_checks",),
     "orchestrator.jobs": (
         "orchestrator.actions",
         "orchestrator.job_file",

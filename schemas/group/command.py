@@ -16,7 +16,19 @@ AGENT_SETUP = "--agent-setup"
 COMMAND_FLAGS = frozenset(("--no-preflight", *(option.flag for option in OPTIONS.values() if option.command)))
 """The options that leave an agent nothing to set up."""
 _IDENTITY = ("repository", "workspace", "branch", "directory", "retry", "group", "owner", "has_default_owner")
-_WORK = ("ref", "tasks", "files", "exclude", "planner", "plans_goals", "until", "groundwork", "pilot", "gate")
+_WORK = (
+    "ref",
+    "goals",
+    "tasks",
+    "files",
+    "exclude",
+    "planner",
+    "plans_goals",
+    "until",
+    "groundwork",
+    "pilot",
+    "gate",
+)
 _DERIVED = ("ref", "given", "target", "lock_files")
 
 

@@ -7,7 +7,6 @@ import pytest
 from codeconvoy.orchestrator.actions.applying.apply import ApplyOptions, prepare_apply
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, check_here
 from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
-from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
@@ -217,7 +216,7 @@ def test_the_settings_are_those_of_the_worktree_that_has_the_branch_now(jobs, tm
     git(jobs.repo, "switch", "-c", "other")
     git(jobs.repo, "worktree", "add", str(tmp_path / "linked"), "main")
     (tmp_path / "linked/convoy.toml").write_text('check = "sh tests.sh"')
-    assert jobs.wait(plan_successor(jobs.fleet, first, first.spec)).check == "sh tests.sh"
+    assert jobs.update(first).spec.check == "sh tests.sh"
 
 
 @pytest.mark.parametrize("how", ["--message=Rename", "--amend"])
@@ -226,8 +225,8 @@ def test_the_check_follows_the_folder_in_which_its_job_began(jobs, how):
     first = jobs.run("write web/page", directory="web", check="test -e page")
     git(jobs.repo, "mv", "web", "site")
     git(jobs.repo, "commit", "--no-edit", how)
-    assert jobs.wait(plan_successor(jobs.fleet, first, first.spec)).directory == "site"
     assert apply(jobs, first)["site/page"] == "web/page\n"
+    assert jobs.tell(goal_ids(first)["write web/page"], "write b").spec.directory == "site"
 
 
 def test_a_result_without_a_gate_is_repaired(jobs):
@@ -265,7 +264,7 @@ def test_a_retry_keeps_the_options_and_ignores_the_file_of_another_branch(jobs, 
     commit(jobs.repo, NEW_SCRIPT)
     git(jobs.repo, "switch", failed.published.branch)
     commit(jobs.repo, {"convoy.toml": b'check = "true"\n'})
-    assert jobs.wait(plan_retry(jobs.fleet, failed)).check == check
+    assert jobs.finish(jobs.wait(plan_retry(jobs.fleet, failed))).spec.check == check
 
 
 def test_a_retry_that_has_only_repeated_a_failed_check_is_not_advised_again(jobs):

@@ -5,11 +5,11 @@ from collections.abc import Coroutine, Mapping
 from dataclasses import replace
 from typing import Any
 
-from msgspec.structs import asdict
-
-from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.gate_records import CheckOutcome, DirectoryCheck
 from codeconvoy.schemas.named_checks import check_commands
+from codeconvoy.workers.checks.blame import is_worse, judge_head
 from codeconvoy.workers.checks.diagnosis import diagnose_check
+from codeconvoy.workers.checks.regressions import regressions_of
 from codeconvoy.workers.checks.runs.causes import describe_failed
 from codeconvoy.workers.checks.runs.cores import count_cores
 from codeconvoy.workers.checks.runs.junit import JunitReport, ReportedTest, combine
@@ -17,7 +17,7 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome, end_of
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.reported_tests import overrule
 from codeconvoy.workers.checks.snapshot_commands import CheckPart, SharedPrepare, SnapshotCommands
-from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 
 _TOP = "."
 
@@ -30,15 +30,51 @@ async def run_check(
     Raises:
         AgentError: `prepare` could not run now, and the task may be retried.
     """
-    checks = {commands.setup.directory or _TOP: commands}
-    for other in commands.setup.other_checks:
-        exists = not other.directory or any(path.startswith(f"{other.directory}/") for path in tree.files)
-        if other.check and exists:
-            checks[other.directory or _TOP] = commands.with_setup(**asdict(other))
-    if len(checks) == 1:
+    own = commands.setup.directory
+    others = [
+        other for other in commands.setup.other_checks if other.directory != own and _applies(other, tree)
+    ]
+    if not others:
         return await _run_in_directory(commands, tree, seconds, reuse)
-    runs = {folder: _run_in_directory(one, tree, seconds, reuse) for folder, one in checks.items()}
+    runs = {own or _TOP: _run_in_directory(commands, tree, seconds, reuse)}
+    for other in others:
+        theirs = commands.with_setup(check=other.check, **other.setup)
+        runs[other.directory or _TOP] = _run_compared(theirs, tree, seconds, reuse, other.control)
     return _combine_directories(await _side_by_side(runs))
+
+
+def _applies(other: DirectoryCheck, tree: SnapshotTree) -> bool:
+    exists = not other.directory or any(path.startswith(f"{other.directory}/") for path in tree.files)
+    return bool(other.check) and exists
+
+
+async def _run_compared(
+    commands: SnapshotCommands, tree: SnapshotTree, seconds: float, reuse: Reuse, commit: str
+) -> CommandOutcome:
+    """Run a check. As for `convoy apply`, it is enough that it does no worse than on `commit`, if given."""
+    clock = asyncio.get_running_loop().time
+    ends = clock() + seconds
+    outcome = await _run_in_directory(commands, tree, seconds, reuse)
+    if outcome.has_passed or not commit or commit not in tree.repositories.source.repo:
+        return outcome
+    alone = await asyncio.to_thread(lambda: read_base(tree.repositories.at(commit)))
+    controls: list[CommandOutcome] = []
+    while judge_head(controls, is_flaky=False) is None:
+        if (left := ends - clock()) <= outcome.seconds:
+            return outcome
+        controls.append(await _run_in_directory(commands, alone, left, reuse))
+    control = controls[-1]
+    deleted = [path for path in alone.files if path not in tree.files]
+    regressions = regressions_of(outcome, control, deleted, may_reveal=True)
+    has_report = bool(control.junit and control.junit.failed)
+    is_broken = control.failed_prerequisite is None and is_worse(
+        outcome, control, regressions, has_report=has_report
+    )
+    if is_broken or control.timed_out:
+        return outcome
+    note = f"This check does not count, since it also fails on commit {commit[:12]}: {control.cause}"
+    provenance = replace(outcome.provenance, is_fresh=commands.is_fresh)
+    return CommandOutcome(CheckOutcome.PASSED, note, isolation=outcome.isolation, provenance=provenance)
 
 
 async def passes_again(commands: SnapshotCommands, tree: SnapshotTree, seconds: float) -> bool:

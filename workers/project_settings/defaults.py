@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Annotated
 
 import msgspec
-import pygit2
 
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
@@ -101,29 +100,11 @@ def find_defaults(here: Path, root: Path) -> tuple[Path | None, JobDefaults]:
     """
     for folder in (here, *here.parents):
         if folder.is_relative_to(root) and os.path.lexists(path := folder / FILE_NAME):
-            return path, _protecting_from_top(read_defaults(path), folder.relative_to(root))
+            return path, protecting_from_top(read_defaults(path), folder.relative_to(root))
     return None, JobDefaults()
 
 
-def committed_defaults(repo: pygit2.Repository, commit: str, directory: str) -> JobDefaults | None:
-    """Return the defaults that a commit has for a job in a directory; None if it has no such file.
-
-    Raises:
-        BadInput: the file is invalid.
-    """
-    tree = repo[commit].peel(pygit2.Tree)
-    start = Path(directory)
-    for folder in (start, *start.parents):
-        if (path := (folder / FILE_NAME).as_posix()) in tree:
-            file = tree[path]
-            if not isinstance(file, pygit2.Blob) or file.filemode == pygit2.enums.FileMode.LINK:
-                return None
-            defaults = _parse(Path(f"{commit[:12]}:{path}"), file.data)
-            return _protecting_from_top(defaults, folder).moved(folder, start)
-    return None
-
-
-def _protecting_from_top(defaults: JobDefaults, folder: Path) -> JobDefaults:
+def protecting_from_top(defaults: JobDefaults, folder: Path) -> JobDefaults:
     below = "/".join(folder.parts)
     return defaults.overridden(protect=tuple(from_top(glob, below) for glob in defaults.protect))
 
@@ -137,12 +118,12 @@ def read_defaults(path: Path) -> JobDefaults:
     try:
         if not path.is_file() or path.stat().st_size > MAX_BYTES:
             raise BadInput(str(path), f"it is not a regular file of at most {MAX_BYTES:,} bytes", _REMEDY)
-        return _parse(path, path.read_bytes())
+        return parse_defaults(path, path.read_bytes())
     except OSError as error:
         raise BadInput(str(path), f"it can't be read as TOML: {error}", _REMEDY) from error
 
 
-def _parse(path: Path, content: bytes) -> JobDefaults:
+def parse_defaults(path: Path, content: bytes) -> JobDefaults:
     if len(content) > MAX_BYTES:
         raise BadInput(str(path), f"it has more than {MAX_BYTES:,} bytes", _REMEDY)
     try:

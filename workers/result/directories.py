@@ -1,15 +1,23 @@
 """Each directory in which a job of a result began has a check of its own, and all of them judge it."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 
 import pygit2
+from msgspec.structs import replace
 
-from codeconvoy.schemas.gate_records import DirectoryCheck, GateSettings
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.named_checks import ProjectCheck
+from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
+from codeconvoy.schemas.named_checks import is_same_check
+from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.renamed_folders import present_folder
+from codeconvoy.workers.project_settings.choice import (
+    directory_check,
+)
+from codeconvoy.workers.project_settings.files import SettingsFiles
 
 JobsByDirectory = dict[str, tuple[JobState, JobSpec]]
 
@@ -24,60 +32,63 @@ def jobs_in(workspace: str, jobs: Iterable[JobState]) -> list[JobState]:
     return [job for job in jobs if job.imported and job.spec and job.spec.workspace == workspace]
 
 
-def known_checks(bases: Iterable[Base], jobs: Iterable[JobState]) -> dict[str, DirectoryCheck]:
-    """Return the check of each directory: from the latest job that has read it, or else from the last gate.
-
-    A job reads its own check and `retry.other_checks` from the user's files, so agents have no say in them.
-    """
-    checks: list[DirectoryCheck] = []
-    for base in bases:
-        if base.gate:
-            checks += base.gate.other_checks
-            if base.check:
-                checks.append(directory_check(base.check, base.gate))
-    for job in sorted(jobs, key=lambda job: job.submitted_at):
-        if spec := job.spec:
-            checks += spec.retry.other_checks
-            if spec.check:
-                checks.append(directory_check(spec.check, spec))
-    return {check.directory: check for check in checks}
+def present_jobs(files: SettingsFiles, jobs: Iterable[JobState]) -> dict[str, JobSpec]:
+    """Return the latest job with a check of each directory that a commit still has, by its present path."""
+    pairs = sorted(latest_by_directory(jobs).values(), key=lambda pair: pair[0].submitted_at)
+    specs = (present_job(files, *pair) for pair in pairs)
+    tree = files.repo[files.commit].peel(pygit2.Tree)
+    return {spec.directory: spec for spec in specs if not spec.directory or spec.directory in tree}
 
 
-def lent_check(base: Base, jobs: Iterable[JobState]) -> DirectoryCheck | None:
-    """Return the check to which a workspace holds a job without one; None if none is known."""
-    return known_checks([base], jobs).get((base.gate or base).directory) if base.check else None
-
-
-def other_directories(
-    repo: pygit2.Repository, head: str, jobs: Iterable[JobState], checked: str
-) -> JobsByDirectory:
-    """Return those jobs by the paths that their directories have in a commit, except for `checked`."""
-    present = {directory_at(repo, head, *pair): pair for pair in latest_by_directory(jobs).values()}
-    present.pop(checked, None)
-    tree = repo[head].peel(pygit2.Tree)
-    return {folder: pair for folder, pair in present.items() if not folder or folder in tree}
-
-
-def directory_at(repo: pygit2.Repository, head: str, job: JobState, spec: JobSpec) -> str:
+def present_job(files: SettingsFiles, job: JobState, spec: JobSpec) -> JobSpec:
+    """Return a spec that stems from `job` with the user's overrides, and its directory's present path."""
+    spec = with_given(files.repo, job, spec)
     if spec.group:  # the directory is a part of the target's name
-        return spec.directory
-    return present_folder(repo, spec.directory, head, job.imported.commit if job.imported else "")
+        return spec
+    earlier = job.imported.commit if job.imported else ""
+    return replace(spec, directory=present_folder(files.repo, spec.directory, files.commit, earlier))
+
+
+def with_given(repo: pygit2.Repository, job: JobState, spec: JobSpec) -> JobSpec:
+    """If a spec has recorded no overrides, take those settings that differ from the file of its commit."""
+    if spec.given is not None:
+        return spec
+    names = CHECK_SETTINGS
+    if job.imported is not None and job.imported.commit and job.imported.commit in repo:
+        with suppress(BadInput):  # the job can't have used an invalid file
+            if then := SettingsFiles.at(repo, job.imported.commit).defaults_for(spec.directory):
+                names = tuple(name for name in names if getattr(spec, name) != getattr(then, name))
+    return replace(spec, given=GivenSettings(names=names))
+
+
+def held_to(spec: JobSpec, base: Base, neighbours: Iterable[JobState]) -> JobSpec:
+    """Give a job without a check that of its workspace, whose jobs are `neighbours`."""
+    if spec.check or not base.check:
+        return spec
+    given = None
+    if latest := latest_by_directory(neighbours).get((base.gate or base).directory):
+        _, lender = latest
+        lent = directory_check(lender.check, lender)
+        # The file may have changed before the borrower began, so only the lender knows which were options.
+        if lender.given is not None:
+            from_file = {"check", *lent.setup}.difference(lender.given.names)
+            given = replace(
+                lender.given, names=tuple(name for name in CHECK_SETTINGS if name not in from_file)
+            )
+    elif base.gate is not None:
+        lent = directory_check(base.check, base.gate)
+    else:
+        prepare = base.prepare or spec.prepare
+        return replace(spec, check=base.check, directory=base.directory, prepare=prepare, given=None)
+    retry = replace(spec.retry, replaces_check=not is_same_check(lent.check, base.check))
+    return replace(spec, given=given, retry=retry, check=lent.check, **lent.setup)
 
 
 def borrowed_check(job: JobState, base: Base) -> DirectoryCheck | None:
     """Return the settings with which a job without a check runs that of its workspace at its end."""
     if job.spec is None or job.spec.check or job.imported is None:
         return None
+    if base.gate is not None:  # the gate has these settings
+        return job.imported.shared_check
     others = (other for other in job.imported.other_checks if other.directory == base.directory)
     return job.imported.shared_check or next(others, None)
-
-
-def directory_check(check: ProjectCheck, setup: JobSpec | GateSettings) -> DirectoryCheck:
-    return DirectoryCheck(
-        directory=setup.directory,
-        check=check,
-        prepare=setup.prepare,
-        prepare_inputs=setup.prepare_inputs,
-        check_report=setup.check_report,
-        services=setup.services,
-    )

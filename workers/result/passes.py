@@ -25,14 +25,15 @@ def inherits_pass(earlier: WorkspaceView, work: ImportWork) -> bool:
     return has_ever_passed(earlier) and (work.is_update or is_same_check(work.check, earlier.base.check))
 
 
-def awaits_verdict(view: WorkspaceView, changes: Sequence[Change], work: ImportWork) -> bool:
+def awaits_verdict(
+    view: WorkspaceView, changes: Sequence[Change], work: ImportWork, *, has_check: bool
+) -> bool:
     """Return whether a job has to check the kept work with the ref.
 
     An update always does. Other jobs do if the work has passed, and only commits of the ref have come since.
     """
     if all(change.commit for change in changes):
         return False
-    has_check = work.check or (work.gate and work.gate.other_checks)
     if work.is_update and has_check and not work.is_again:
         return True
     if view.gate.green is None:

@@ -246,7 +246,7 @@ class SandboxTasks:
             check=work.command, check_report=work.check_report, other_checks=work.other_checks
         )
         if work.shared is not None:
-            commands = commands.with_setup(**msgspec.structs.asdict(work.shared))
+            commands = commands.with_setup(check=work.shared.check, **work.shared.setup)
         return replace(commands, is_fresh=work.is_fresh)
 
     async def _head(self, task: Task) -> int:

@@ -335,7 +335,12 @@ def read_commit(
         Unavailable: a remote can't be reached.
     """
     source = open_source(repository, ref, cache)
-    repositories = WorkspaceRepositories(source, ref, cache, submodule_hosts)
+    return read_base(WorkspaceRepositories(source, ref, cache, submodule_hosts))
+
+
+def read_base(repositories: WorkspaceRepositories) -> SnapshotTree:
+    """Read the commit for which some stores were made."""
+    source = repositories.source
     known = _Known(source.commit, repositories, repositories.new_contents(), forgotten_at={})
     return _tree(known, 0, repositories.store.files, (source.commit,))
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pygit2
 
-from codeconvoy.orchestrator.actions.applying.branch_checks import checked_spec
+from codeconvoy.orchestrator.actions.applying.branch_checks import read_checks
 from codeconvoy.orchestrator.actions.applying.deleted_branch import deleted_branch_advice
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, ResultRefused
 from codeconvoy.orchestrator.actions.applying.needed_files import FileSearch, commit_first
@@ -264,7 +264,7 @@ class PendingApply:
         if not self.can_separate:
             raise BadInput("job", f"{self._short} builds on the other work", "Apply all of it")
         applied = self._pick(self.plan.own, f"{self._name_goals(self.plan.own)} alone", options)
-        if checked_spec(self.changes, self.target) is not None:
+        if read_checks(self.changes, self.target).of_jobs:
             return applied
         note = "The job has no check of its own that could test it without the other work"
         return replace(applied, notes=(*applied.notes, note))

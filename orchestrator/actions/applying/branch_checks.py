@@ -1,34 +1,27 @@
-"""Chooses the checks that a merge into the user's branch must not break.
+"""Lists the checks that a merge into the user's branch must not break, as `choose_settings` gives them.
 
-These are the checks of the merged jobs, and that of each convoy.toml, since a change in one directory can
-break another. A job's own check stands for that of the nearest file, which the user may have overridden.
-A check that the merge itself writes into such a file replaces none of them, but must pass too.
+A check that the merge itself writes into a convoy.toml replaces none of them, but must pass too.
 """
 
-import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import PurePosixPath
+from typing import NamedTuple
 
 import pygit2
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.project.current_settings import held_to, with_settings_at
 from codeconvoy.orchestrator.actions.project.merging import MergeTarget
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.options.table import CHECK_SETTINGS
-from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.git.trees import changed_files
+from codeconvoy.workers.project_settings.choice import checks_all_folders, choose_settings, job_in
 from codeconvoy.workers.project_settings.defaults import (
     FILE_NAME,
-    JobDefaults,
-    committed_defaults,
-    read_defaults,
 )
-from codeconvoy.workers.result.directories import other_directories
+from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
+from codeconvoy.workers.result.directories import held_to, present_job, present_jobs
 from codeconvoy.workers.result.passes import conditions_of
 
 
@@ -42,8 +35,6 @@ class BranchCheck:
     """The work that may have passed it; None for a check that only a convoy.toml has."""
     is_of_latest_job: bool = False
     """If false, messages name the check's directory."""
-    is_borrowed: bool = False
-    """The job has no check of its own, and is held to that of its workspace."""
     merged_directory: str | None = None
     """The path of its directory after the merge, which may rename it; None if that is not followed."""
 
@@ -72,60 +63,45 @@ class BranchCheck:
         return f"In {self.spec.directory or 'the top directory'}"
 
 
-def checked_spec(changes: JobChanges, target: MergeTarget) -> JobSpec | None:
-    """Return the latest job with the settings of the working tree; None if it has no check."""
+class ResultChecks(NamedTuple):
+    """The checks of one result."""
+
+    of_jobs: Sequence[BranchCheck]
+    """The check of the latest job comes first."""
+    of_folders: Mapping[str, BranchCheck | BadInput]
+    """The check of each further convoy.toml, or the reason why that file is invalid."""
+    updated_folders: Container[str] = ()
+    """The folders whose checks an update of the result runs."""
+
+
+def read_checks(changes: JobChanges, target: MergeTarget) -> ResultChecks:
+    """Return the checks of a result, with the settings of the working tree.
+
+    Raises:
+        BadInput: the convoy.toml of one of its jobs is invalid.
+    """
     job = changes.latest
-    if job.spec is None:
-        return None
-    view = changes.workspace
-    spec = held_to(job.spec, view.base, changes.neighbours) if view else job.spec
-    spec = with_settings_at(target.root, target.repo, target.head, job, spec)
-    if spec.check:
-        return spec
-    return None
-
-
-def checks_of_jobs(changes: JobChanges, target: MergeTarget) -> Iterator[BranchCheck]:
-    """Yield the check of each directory in which a job of a result began.
-
-    Raises:
-        BadInput: the convoy.toml of such a directory is invalid.
-    """
-    if spec := checked_spec(changes, target):
-        has_own = changes.latest.spec is not None and bool(changes.latest.spec.check)
-        yield BranchCheck(spec, changes, is_of_latest_job=True, is_borrowed=not has_own)
-    if (last := spec or changes.latest.spec) is None:
-        return
-    for job, earlier in other_directories(target.repo, target.head, changes.origins, last.directory).values():
-        other = with_settings_at(target.root, target.repo, target.head, job, earlier)
-        if other.check:
-            yield BranchCheck(other, JobChanges(changes.origins))
-
-
-def unchecked_folders(target: MergeTarget, checked: Iterable[str]) -> list[str]:
-    """Return the branch's folders with a convoy.toml that no checked directory uses."""
-    head = target.repo[target.head].peel(pygit2.Tree)
-
-    def has_file(folder: str) -> bool:
-        # A sparse checkout can lack the file even if it has the folder.
-        return os.path.lexists(target.root / folder / FILE_NAME) or file_in(folder) in head
-
-    def nearest(directory: str) -> str:
-        return next(filter(has_file, reversed(parents_of(file_in(directory)))), "")
-
-    used = set(map(nearest, checked))
-    return [folder for folder in ("", *target.folders()) if folder not in used and has_file(folder)]
-
-
-def check_of_folder(target: MergeTarget, folder: str) -> BranchCheck | None:
-    """Return the check of the user's convoy.toml in a folder; None if it has none.
-
-    Raises:
-        BadInput: the file is invalid.
-    """
-    if os.path.lexists(path := target.root / folder / FILE_NAME):
-        return _check_in(target, folder, read_defaults(path))
-    return _committed_check(target, target.head, folder)
+    files = SettingsFiles.at(target.repo, target.head).with_working_tree(target.root)
+    own = job.spec or JobSpec(repository=str(target.root))
+    held = held_to(own, changes.workspace.base, changes.neighbours) if changes.workspace else own
+    latest = present_job(files, job, held)
+    earlier = [
+        spec for spec in present_jobs(files, changes.origins).values() if spec.directory != latest.directory
+    ]
+    choice = choose_settings(files, latest, earlier)
+    spec = choice.spec
+    of_jobs = [BranchCheck(spec, changes, is_of_latest_job=True)] if spec.check else []
+    of_jobs += (
+        BranchCheck(other, JobChanges(changes.origins))
+        for other in choice.of_jobs.values()
+        if other is not spec
+    )
+    is_updated = spec.pull_request is None and checks_all_folders(spec, is_update=True)
+    updated_folders = choice.of_folders if is_updated else ()
+    if held is not own:  # a check that the job has only borrowed stands for no file
+        choice = choose_settings(files, replace(own, given=None), earlier)
+    of_folders = {folder: BranchCheck(other, None) for folder, other in choice.of_folders.items()}
+    return ResultChecks(of_jobs, {**of_folders, **choice.invalid}, updated_folders)
 
 
 def written_folders(target: MergeTarget, merged: str) -> list[str]:
@@ -150,18 +126,5 @@ def written_check(target: MergeTarget, merged: str, folder: str) -> BranchCheck 
 
 
 def _committed_check(target: MergeTarget, commit: str, folder: str) -> BranchCheck | None:
-    if (defaults := committed_defaults(target.repo, commit, folder)) is None:
-        raise BadInput(file_in(folder), "it is a symlink that is not checked out", "Make it a regular file")
-    return _check_in(target, folder, defaults)
-
-
-def _check_in(target: MergeTarget, folder: str, defaults: JobDefaults) -> BranchCheck | None:
-    if not defaults.check:
-        return None
-    settings = {name: getattr(defaults, name) for name in CHECK_SETTINGS}
-    spec = JobSpec(repository=str(target.root), directory=folder, **settings)
-    return BranchCheck(spec, None)
-
-
-def file_in(folder: str) -> str:
-    return str(PurePosixPath(folder, FILE_NAME))
+    spec = job_in(SettingsFiles.at(target.repo, commit), str(target.root), folder)
+    return BranchCheck(spec, None) if spec.check else None

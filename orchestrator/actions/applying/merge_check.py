@@ -3,6 +3,7 @@
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -10,10 +11,8 @@ import pygit2
 
 from codeconvoy.orchestrator.actions.applying.branch_checks import (
     BranchCheck,
-    check_of_folder,
-    checks_of_jobs,
-    file_in,
-    unchecked_folders,
+    ResultChecks,
+    read_checks,
     written_check,
     written_folders,
 )
@@ -31,6 +30,7 @@ from codeconvoy.workers.git.renamed_folders import present_folder
 from codeconvoy.workers.git.trees import has_folder
 from codeconvoy.workers.operating_system import require_linux
 from codeconvoy.workers.project_settings.defaults import FILE_NAME
+from codeconvoy.workers.project_settings.files import file_in
 from codeconvoy.workers.result.passes import has_ever_passed, passed_commits
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
@@ -85,6 +85,9 @@ class _Merge:
         return self.target.repo[self.commit].peel(pygit2.Tree)
 
 
+_JudgeFolder = Callable[[str, list[BranchCheck], _Merge], Sequence[str]]
+
+
 def check_here(
     settings: Settings, log: CommandLog, spec: JobSpec, root: Path, commit: str
 ) -> "CommandOutcome":
@@ -119,7 +122,7 @@ class ApplyCheck:
         """Return a sentence on each verdict; none if there is no check, or the tree has passed it before.
 
         Raises:
-            MergeRefused: the tree breaks a check of the result's own jobs.
+            MergeRefused: the tree breaks a check that an update would run.
             BadInput: it breaks another check, the branch's own failure hides whether it does, or a
                 convoy.toml is invalid.
             Unavailable: a check can't run.
@@ -127,8 +130,10 @@ class ApplyCheck:
         merge = _Merge(target, scratch_commit(target.repo, tree, [target.head]), what)
         notes: list[str] = []
         judged: list[BranchCheck] = []
-        for part in (changes, *self.earlier):
-            for check in checks_of_jobs(part, target):
+        parts = (changes, *self.earlier)
+        of_parts = [read_checks(part, target) for part in parts]
+        for part, checks in zip(parts, of_parts, strict=True):
+            for check in checks.of_jobs:
                 if check.is_among(judged):
                     continue
                 judged.append(check)
@@ -138,24 +143,32 @@ class ApplyCheck:
                     if part is changes:
                         raise _own_refusal(changes, check, str(broken)) from broken
                     raise _foreign_refusal(f"job {part.latest.job_id[:SHORT_ID]}", str(broken)) from broken
-        return (*notes, *self._judge_folders(judged, merge))
+        return (*notes, *self._judge_folders(changes, of_parts, judged, merge))
 
-    def _judge_folders(self, judged: list[BranchCheck], merge: _Merge) -> Sequence[str]:
+    def _judge_folders(
+        self, changes: JobChanges, of_parts: Sequence[ResultChecks], judged: list[BranchCheck], merge: _Merge
+    ) -> Sequence[str]:
         """Judge by each further convoy.toml, and add its check to `judged`.
 
         One that gives no verdict is reported last, so that the user knows what `--no-check` would skip.
         """
-        checked = (check.spec.directory for check in judged if not check.is_borrowed)
-        steps = [
-            *((self._judge_existing, folder) for folder in unchecked_folders(merge.target, checked)),
-            *((self._judge_written, folder) for folder in written_folders(merge.target, merge.commit)),
+        own, *earlier = of_parts
+        steps: list[tuple[_JudgeFolder, str]] = [
+            (partial(self._judge_existing, check), folder)
+            for folder, check in own.of_folders.items()
+            if all(folder in part.of_folders for part in earlier)
         ]
+        written = written_folders(merge.target, merge.commit)
+        steps += ((self._judge_written, folder) for folder in written)
         notes: list[str] = []
         unjudged: dict[str, BadInput | Unavailable] = {}
         for judge, folder in steps:
             try:
                 notes += judge(folder, judged, merge)
             except _Broken as broken:
+                is_in_place = folder not in written and (not folder or has_folder(merge.tree, folder))
+                if folder in own.updated_folders and is_in_place and not earlier:
+                    raise MergeRefused(changes.latest.job_id, str(broken), _SKIP) from broken
                 raise _foreign_refusal(file_in(folder), str(broken)) from broken
             except (BadInput, Unavailable) as error:
                 unjudged[file_in(folder)] = error
@@ -163,12 +176,16 @@ class ApplyCheck:
             raise _refusal_without_verdict(unjudged)
         return notes
 
-    def _judge_existing(self, folder: str, judged: list[BranchCheck], merge: _Merge) -> Sequence[str]:
+    def _judge_existing(
+        self, check: BranchCheck | BadInput, folder: str, judged: list[BranchCheck], merge: _Merge
+    ) -> Sequence[str]:
         target = merge.target
         present = present_folder(target.repo, folder, merge.commit, target.head)
         if present and not has_folder(merge.tree, present):
             return (f"The check of {file_in(folder)} has not run, since the merge removes that folder",)
-        if (check := check_of_folder(target, folder)) is None or check.is_among(judged):
+        if isinstance(check, BadInput):
+            raise check
+        if check.is_among(judged):
             return ()
         moved = replace(check, merged_directory=present)
         judged.append(moved)
@@ -260,7 +277,7 @@ def _refusal_without_verdict(unjudged: Mapping[str, BadInput | Unavailable]) -> 
 
 
 def _foreign_refusal(owner: str, reason: str) -> BadInput:
-    """Advise a follow-up, since an update runs only the checks of the result's own jobs."""
+    """Advise a follow-up, since an update would not run this check."""
     advice = (
         f"That check belongs to {owner}, so the agents have not seen this failure. "
         'Describe it in `convoy tell GOAL "…"`, or in a new goal'

@@ -129,9 +129,7 @@ def _check_needs(job: JobState, state: TaskState, jobs: Sequence[JobState]) -> N
             raise BadInput("TASK", f"it needs {need.name!r}, which is not done", remedy)
 
 
-async def plan_retry(
-    fleet: Fleet, job: JobState, usd: float | None = None, *, follows_user: bool = True
-) -> JobSpec:
+async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> JobSpec:
     """Return the job that continues an ended one, with a budget of `usd` or else the same amount again."""
     jobs = await jobs_around(fleet.jobs(), job)
     job = _with_follow_ups(job, jobs)
@@ -143,7 +141,7 @@ async def plan_retry(
     # A person's retry does not count against the limits of an upkeep.
     spec = replace(job.spec, retry=replace(job.spec.retry, upkeep="", cause=()))
     spec = Leftovers(job, spec, files_taken_back(job), landed, without_drafts, jobs, is_outdated).plan()
-    return await plan_successor(fleet, job, on_account_of(job, spec), usd, follows_user=follows_user)
+    return await plan_successor(fleet, job, on_account_of(job, spec), usd)
 
 
 async def _is_outdated(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -> bool:

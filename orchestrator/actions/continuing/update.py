@@ -1,7 +1,8 @@
 """Plans an update: the job without goals that brings a result up to the tip of the user's branch."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -11,7 +12,6 @@ from codeconvoy.orchestrator.actions.applying.record_applied import record_appli
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.continuing.limits import with_limits_of
 from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
-from codeconvoy.orchestrator.actions.project.current_settings import held_to
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import current_job
@@ -26,6 +26,13 @@ from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.project_settings.choice import (
+    checks_all_folders,
+    choose_settings,
+)
+from codeconvoy.workers.project_settings.files import SettingsFiles
+from codeconvoy.workers.result.directories import held_to, present_job, present_jobs
+from codeconvoy.workers.result.goals import origins_of
 from codeconvoy.workers.result.identity import read_followed, redirect
 from codeconvoy.workers.result.included_work import has_outdated_base
 from codeconvoy.workers.result.ledger import ResultLedger
@@ -36,9 +43,7 @@ from codeconvoy.workers.runtime.projection.job_search import jobs_around
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 
-async def update(
-    fleet: Fleet, job: JobState, usd: float | None = None, *, follows_user: bool = True
-) -> Continuation:
+async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Continuation:
     """Plan the update of the result that holds a job's work.
 
     There is no successor if the result is up to date, or if an update of it is running.
@@ -47,7 +52,6 @@ async def update(
         fleet: the connected fleet.
         job: any job of that result.
         usd: the budget for authors whose changes no longer fit; None: that of the result's last job.
-        follows_user: whether a fetch uses the git settings of this process's user.
 
     Raises:
         BadInput: the job has no result, its result was deleted, or its repository or its ref is gone.
@@ -78,14 +82,12 @@ async def update(
     if advice := await asyncio.to_thread(deleted_branch_advice, view, latest.job_id):
         raise BadInput("ref", f"the result follows {view.base.ref}, which was deleted", advice)
     planned = plan_update(view, on_result, jobs)
-    spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd, follows_user=follows_user)
-    # `convoy apply` advises an update only for a commit that has not passed these checks.
-    commit = view.published.commit if view.published else ""
-    has_passed = not spec.check or commit in passed_commits(view, on_result, spec)
-    has_passed = has_passed and _has_passed_elsewhere(view, latest, spec)
+    spec = await plan_successor(fleet, _giver_of_settings(on_result), planned, usd)
     ledger = ResultLedger(view, await fleet.workspaces().changes(view.name))
     may_move = _is_replaceable(latest, jobs)
     is_complete = has_all_goals(latest) and not is_advised
+    origins = origins_of(view, ledger.changes, jobs)
+    has_passed = partial(_has_passed, view, on_result, origins, spec)
     if is_complete and await asyncio.to_thread(
         _is_up_to_date, ledger, fleet.cache, may_move=may_move, has_passed=has_passed
     ):
@@ -93,12 +95,27 @@ async def update(
     return Continuation(latest, successor=spec)
 
 
-def _has_passed_elsewhere(view: WorkspaceView, latest: JobState, spec: JobSpec) -> bool:
-    """Return whether a result's latest job has passed the present checks of its other directories."""
+def _has_passed(
+    view: WorkspaceView,
+    on_result: Sequence[JobState],
+    origins: Sequence[JobState],
+    planned: JobSpec,
+    source: Source,
+) -> bool:
+    """Return whether a result has passed all checks that its update would run, and `convoy apply` too."""
+    files = SettingsFiles.at(source.repo, source.commit)
+    files = files.with_earlier_edits(planned.given.uncommitted if planned.given else ())
+    own = present_job(files, _giver_of_settings(on_result), planned)
+    choice = choose_settings(files, own, present_jobs(files, origins).values())
+    spec = choice.spec
+    commit = view.published.commit if view.published else ""
+    if spec.check and commit not in passed_commits(view, on_result, spec):
+        return False
+    others = choice.checks_besides(spec.directory, with_folders=checks_all_folders(spec, is_update=True))
+    latest = on_result[0]
     if latest.imported is None or latest.status is not JobStatus.SUCCEEDED:
-        return not spec.retry.other_checks
-    passed = (view.base.gate or latest.imported).other_checks
-    return all(check in passed for check in spec.retry.other_checks)
+        return not others
+    return all(check in (view.base.gate or latest.imported).other_checks for check in others)
 
 
 def _is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:
@@ -140,7 +157,9 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     return with_free_choice(job, spec, jobs)
 
 
-def _is_up_to_date(ledger: ResultLedger, cache: Path, *, may_move: bool, has_passed: bool) -> bool:
+def _is_up_to_date(
+    ledger: ResultLedger, cache: Path, *, may_move: bool, has_passed: Callable[[Source], bool]
+) -> bool:
     """Return whether a whole result is on its branch, and was applied or has passed with the ref's tip.
 
     Raises:
@@ -165,7 +184,7 @@ def _is_up_to_date(ledger: ResultLedger, cache: Path, *, may_move: bool, has_pas
     if has_outdated_base(source.repo, view.base):
         return False
     # After a reset, the result contains the ref's tip, and also the commits that the ref has dropped.
-    return has_passed and contains(source.repo, tip, source.commit) and not seen.has_foreign
+    return contains(source.repo, tip, source.commit) and not seen.has_foreign and has_passed(source)
 
 
 def is_deleted(view: WorkspaceView, source: Source) -> bool:

@@ -53,7 +53,6 @@ class NextJob:
     fleet: Fleet
     group: JobGroup
     target: GroupTarget
-    follows_user: bool = True
 
     @property
     def key(self) -> str:
@@ -71,10 +70,10 @@ class NextJob:
             case StartCause.AFRESH | StartCause.AFTER_MERGE | StartCause.COUNT:
                 return await self._afresh()
             case StartCause.UPDATE:
-                spec = (await update(self.fleet, job, follows_user=self.follows_user)).successor
+                spec = (await update(self.fleet, job)).successor
             case StartCause.RETRY:
                 job = latest_retry(job, await family_of(jobs, job))
-                spec = await plan_retry(self.fleet, job, follows_user=self.follows_user)
+                spec = await plan_retry(self.fleet, job)
             case StartCause.INSTRUCT:
                 spec = await self._completed(job, await self._instruction(job))
             case StartCause.APPLY:
@@ -137,4 +136,4 @@ class NextJob:
         return plan_update(view, on_result or [job], jobs)
 
     async def _completed(self, job: JobState, spec: JobSpec) -> JobSpec:
-        return await plan_successor(self.fleet, job, spec, follows_user=self.follows_user)
+        return await plan_successor(self.fleet, job, spec)

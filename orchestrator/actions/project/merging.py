@@ -205,11 +205,6 @@ class MergeTarget:
     def current_commit(self) -> str:
         return self._git("rev-parse", "HEAD").strip()
 
-    def folders(self) -> list[str]:
-        """Return the folders of the commit that is checked out, without its submodules."""
-        entries = (entry.split("\t", 1) for entry in self._list("ls-tree", "-r", "-d", self._checked_out))
-        return [path for details, path in entries if details.split()[1] == "tree"]
-
     # Settings -------------------------------------------------------------------------------------
 
     def _settings(self) -> dict[str, str]:

@@ -230,8 +230,7 @@ async def plan_merge(fleet: Fleet, work: PullRequestWork, usd: float) -> JobSpec
 
 async def _with_present_settings(fleet: Fleet, work: PullRequestWork, spec: JobSpec) -> JobSpec:
     job = next(job for job in work.jobs if job.spec is work.spec)
-    follows_user = fleet.settings.identity.follows_user
-    return await plan_successor(fleet, job, spec, follows_user=follows_user)
+    return await plan_successor(fleet, job, spec)
 
 
 def _as_message(text: str) -> str:

@@ -13,7 +13,6 @@ from functools import partial
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.applying.record_applied import record_pushed
-from codeconvoy.orchestrator.actions.continuing.other_checks import with_present_checks
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.fleet.connection import (
     check_partitions,
@@ -205,11 +204,7 @@ async def submit_job(
         on_note(line)
     if not is_starting:  # a fleet on demand has compared its fingerprint
         await report_outdated_shares(fleet, job_preview.spec, on_note)
-    spec = await with_present_checks(fleet, job_preview.submitted)
-    if spec.retry.pulled_settings and not job_preview.submitted.retry.pulled_settings:
-        pulled = ", ".join(spec.retry.pulled_settings)
-        on_note(f"Your clone is behind, so these settings come from the pull request's base: {pulled}")
-    return await submit(fleet, spec, is_starting=is_starting, key=key)
+    return await submit(fleet, job_preview.submitted, is_starting=is_starting, key=key)
 
 
 async def report_outdated_shares(fleet: Fleet, spec: JobSpec, on_note: OnNote) -> None:

@@ -134,7 +134,7 @@ class _LoggedGroup(GroupFleet):
         await self._lock.reacquire()
         settings = self.fleet.settings
         settings.bounds.places.check_repository((await self.spec(target.latest.job_id)).repository)
-        next_job = NextJob(self.fleet, group, target, settings.identity.follows_user)
+        next_job = NextJob(self.fleet, group, target)
         if (spec := await next_job.plan(cause)) is None:
             return False
         check_ci_allowed(spec.pull_request.ci if spec.pull_request else None, allows_ci=settings.allow_ci)

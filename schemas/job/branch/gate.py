@@ -6,7 +6,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.deprecated.unmerged_paths import names_in_reason
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
-from codeconvoy.schemas.gate_records import OVERDUE_ADVICE, SLOW_ADVICE, GateSettings
+from codeconvoy.schemas.gate_records import OVERDUE_ADVICE, SLOW_ADVICE, DirectoryCheck, GateSettings
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.step import Dispatch, Step
@@ -28,8 +28,15 @@ def gate_settings(step: Step) -> GateSettings | None:
     spec = step.spec
     # A check for the job's own directory is only borrowed, and is no reason for a gate.
     others = tuple(other for other in spec.retry.other_checks if other.directory != spec.directory)
-    has_command = spec.check or spec.finder or others
-    if not (step.job.gate.is_wanted and has_command):
+    if not step.job.gate.is_wanted:
+        return None
+    return gate_for(spec, others, is_fresh=step.job.switches.has_fresh_check)
+
+
+def gate_for(spec: JobSpec, others: tuple[DirectoryCheck, ...], *, is_fresh: bool) -> GateSettings | None:
+    """Return the gate of a job that wants one; None if it would have nothing to run."""
+    has_finder = spec.until or spec.retry.finder
+    if not (spec.check or has_finder or others):
         return None
     return GateSettings(
         prepare=spec.prepare,
@@ -39,7 +46,7 @@ def gate_settings(step: Step) -> GateSettings | None:
         recheck=spec.recheck,
         services=spec.services,
         prepare_inputs=spec.prepare_inputs,
-        fresh_check=step.job.switches.has_fresh_check,
+        fresh_check=is_fresh,
         other_checks=others,
     )
 

@@ -25,6 +25,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, TaskState
 from codeconvoy.schemas.job.state_parts.features import GateUse, PullNotes, Switches
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_settings import JobSettings, with_settings
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, TaskKind, TaskSpec, complete
 from codeconvoy.schemas.results import Checked, Imported, Planned
 from codeconvoy.schemas.tasks import ImportWork, PlanWork
@@ -167,13 +168,24 @@ def _import_work(
         follows_ref=step.job.switches.follows_ref,
         is_update=spec.purpose.is_update,
         replaces_check=spec.retry.replaces_check,
+        reads_settings=spec.given is not None and spec.given.is_complete,
         may_adopt=spec.has_default_owner,
         earlier_workspace=spec.retry.workspace,
         replaces_closed=spec.purpose.is_resumption and step.job.imported is None,
     )
 
 
+def _take_settings(step: Step, settings: JobSettings) -> None:
+    spec = with_settings(step.spec, settings)
+    if spec.deadline_seconds != step.spec.deadline_seconds:
+        step.restart_deadline()
+    switches = step.job.switches.updated(has_fresh_check=spec.fresh_check, paces_goals=spec.budget.usd > 0)
+    step.change(spec=spec, switches=switches)
+
+
 def on_imported(step: Step, state: TaskState, result: Imported) -> None:
+    if result.settings is not None:
+        _take_settings(step, result.settings)
     if result.inherited_check:
         needed = result.shared_check.services if result.shared_check else {}
         services = {**needed, **step.spec.services}

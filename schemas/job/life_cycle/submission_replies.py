@@ -12,6 +12,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, StartFollowUp, Step
 from codeconvoy.schemas.job_facts import JobSubmitted, Submission
+from codeconvoy.schemas.job_settings import with_settings
 from codeconvoy.schemas.job_spec import JobSpec, complete
 from codeconvoy.schemas.tasks import ImportWork
 
@@ -43,7 +44,10 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
     """Return the refusal of a later submission, unless it repeats the one that created the job."""
     if fact.submission == job.submissions.first:
         return None
-    if job.spec is not None and not _is_same(complete(fact.spec), _as_submitted(job, job.spec)):
+    again = complete(fact.spec)
+    if job.imported is not None and job.imported.settings is not None:
+        again = with_settings(again, job.imported.settings)
+    if job.spec is not None and not _is_same(again, _as_submitted(job, job.spec)):
         if fact.spec.purpose.is_follow_up:
             reason = f"job {job.job_id} continues the task already"
             return Refusal(field="task_id", reason=reason, remedy="Send the message to the task of that job")
@@ -63,7 +67,10 @@ def _is_same(again: JobSpec, first: JobSpec) -> bool:
         again = msgspec.structs.replace(again, owner=first.owner, has_default_owner=first.has_default_owner)
     if first.given is None:  # it may be from before that was recorded
         again = msgspec.structs.replace(again, given=None)
-    # The client reads these from the remote and from the result, which may have changed since.
+    elif again.given is not None:  # the user's files and the fleet's roles may have changed since
+        given = msgspec.structs.replace(first.given, names=again.given.names)
+        again = msgspec.structs.replace(again, given=given)
+    # Clients before 0.6.0 read these from the remote and from the result, which may have changed since.
     pulled = {*first.retry.pulled_settings, *again.retry.pulled_settings} & {*first.__struct_fields__}
     again = msgspec.structs.replace(again, **{name: getattr(first, name) for name in pulled})
     retry = msgspec.structs.replace(

@@ -111,7 +111,7 @@ async def _check_for(runs: AgentRuns, run: AgentRun, ends: float) -> AgentCheck:
     commands = runs.commands.with_setup(check=check, check_report=check_report)
     briefing = run.briefing
     if briefing.borrowed_check is not None:
-        commands = commands.with_setup(**msgspec.structs.asdict(briefing.borrowed_check))
+        commands = commands.with_setup(check=briefing.borrowed_check.check, **briefing.borrowed_check.setup)
     measured = JobChecks(dict(briefing.durations), briefing.scratch_seconds)
     # A campaign's briefing leaves out its other tasks, which are many.
     agents = math.inf if task.terms.quota else 1 + len(briefing.other_goals) + briefing.more_goals

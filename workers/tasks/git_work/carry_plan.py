@@ -42,6 +42,18 @@ _PROJECTION_SECONDS = 10.0
 _LINE_NUMBER = re.compile(r'\.\w+(?::\[?|\(|", line )\d')
 
 
+async def read_own_job(access: WorkspaceAccess, task: Task) -> JobState | None:
+    """Return a task's job once the projection shows that task; None if that takes too long."""
+
+    async def look() -> JobState | None:
+        job = await access.jobs.job(task.job_id) if access.jobs else None
+        if job is not None and task.task_id in job.tasks:
+            return job
+        return None
+
+    return await wait_for(look, _PROJECTION_SECONDS)
+
+
 async def read_jobs(access: WorkspaceAccess, task: Task, workspace: str) -> Sequence[JobState]:
     """Return the open jobs, and those of a workspace and of all whose changes were carried into it.
 
@@ -50,14 +62,7 @@ async def read_jobs(access: WorkspaceAccess, task: Task, workspace: str) -> Sequ
     jobs = access.jobs
     if jobs is None:
         return ()
-
-    async def look() -> bool | None:
-        job = await jobs.job(task.job_id)
-        if job is not None and task.task_id in job.tasks:
-            return True
-        return None
-
-    await wait_for(look, _PROJECTION_SECONDS)
+    await read_own_job(access, task)
     prefixes = set()
     view = await access.view(workspace)
     for one in (view, *await predecessors(access, view)):
@@ -79,7 +84,8 @@ async def add_carry_plan(
     """Add to the result of an import what its job has to do for the kept changes."""
     changes = await access.workspaces.changes(view.name, 0, view.changes)
     is_mended = bool(work.check_failure) and view.name == task.workspace
-    needs_check = not is_mended and awaits_verdict(view, changes, work)
+    has_check = bool(work.check or result.other_checks)
+    needs_check = not is_mended and awaits_verdict(view, changes, work, has_check=has_check)
     if not (view.base.carried_by or is_mended or any(is_displacement(view.name, one) for one in changes)):
         return msgspec.structs.replace(result, needs_check=needs_check)
     await _wait_for_opener(access, task, view)

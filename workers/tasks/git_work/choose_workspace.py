@@ -16,6 +16,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
+from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import workspace_for, workspace_of_owner
 from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.proposals import WorkspaceAdopted
@@ -24,6 +25,7 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
+from codeconvoy.workers.result.directories import latest_by_directory
 from codeconvoy.workers.result.identity import BranchFinder, series_of_ref
 from codeconvoy.workers.result.included_work import has_outdated_base
 from codeconvoy.workers.result.lifetime import why_not_pending, why_outdated, why_surplus, why_unfit
@@ -38,7 +40,6 @@ from codeconvoy.workers.tasks.git_work.enter_workspace import (
     open_workspace,
 )
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
-from codeconvoy.workers.tasks.git_work.other_checks import with_needed_gate
 from codeconvoy.workers.tasks.git_work.ownership import (
     owned_by,
     owner_of,
@@ -48,7 +49,12 @@ from codeconvoy.workers.tasks.git_work.ownership import (
 )
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
-from codeconvoy.workers.tasks.git_work.read_ledger import predecessors, read_kept_changes, record_ledger
+from codeconvoy.workers.tasks.git_work.read_ledger import (
+    predecessors,
+    read_kept_changes,
+    read_pending_jobs,
+    record_ledger,
+)
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.git_work.workspace_series import WorkspaceSeries, oldest_first, opened_after
@@ -140,7 +146,7 @@ async def enter_last_or_next(
             base = msgspec.structs.replace(base, carried_by=task.job_id, carries_from=carries_from)
             base = msgspec.structs.replace(base, has_passed=inherits_pass(last, work))
             base = with_shared_check(base, last.base)
-            base = await with_needed_gate(access, task, last, source, base)
+            base = await _with_needed_gate(access, task, work, last, source, base)
         opened = await open_workspace(access, name, base, source)
         if msgspec.structs.replace(opened.base, listing=None, extends=None) == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
@@ -149,6 +155,22 @@ async def enter_last_or_next(
     raise GitUnavailable(
         "git", f"other jobs keep opening workspaces on {asked.ref!a}", "Submit the job again"
     )
+
+
+async def _with_needed_gate(
+    access: WorkspaceAccess, task: Task, work: ImportWork, last: WorkspaceView, source: Source, base: Base
+) -> Base:
+    """Give a workspace without a check a gate, if the goals of `last` are held to checks elsewhere."""
+    former = last.base.gate
+    if base.check or base.gate or not (former or work.is_update):
+        return base
+    jobs = await read_jobs(access, task, last.name)
+    pending = await read_pending_jobs(access, last, source, jobs, base.directory)
+    has_folders = former is not None and any(check.control for check in former.other_checks)
+    if not has_folders and latest_by_directory(pending).keys() <= {base.directory}:
+        return base
+    seconds = former.seconds if former else max(1, task.deadline_seconds * 2 // 3)
+    return msgspec.structs.replace(base, gate=GateSettings(directory=base.directory, seconds=seconds))
 
 
 async def _stay(

@@ -138,12 +138,10 @@ async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, 
         await remote.pull(known)
         if work.is_update or work.is_again:
             return await _merge_base(remote, task, work, asked, known)
+        source = remote.source_to_merge(known, is_update=False)
         if remote.wanted.feedback:
-            # Reviewers expect only the fix, and the ref may have commits that its user has not pushed.
-            source = replace(source, commit=known.base.commit)
             start = f"continues {known.base.branch} as it is, to fix the feedback on its pull request"
-        elif remote.group_start and not contains(source.repo, source.commit, known.base.commit):
-            source = replace(source, commit=known.base.commit)
+        elif source.commit != remote.newest_source.commit:
             start = f"continues {known.base.branch} as it is: the remote's base lacks its first commit"
     asked = msgspec.structs.replace(asked, commit=source.commit)
     entered = await enter_workspace(access, task, work, source, asked)

@@ -28,13 +28,15 @@ from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import files_of
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.project_settings.choice import (
+    directory_check,
+)
 from codeconvoy.workers.result.identity import repository_name
 from codeconvoy.workers.result.included_work import fork_point
 from codeconvoy.workers.result.merges import displacement_id, read_merges
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git_work.incoming_folders import follow_folders
 from codeconvoy.workers.tasks.git_work.list_tree import list_tree
-from codeconvoy.workers.tasks.git_work.other_checks import renew_lent_check, with_other_checks
 from codeconvoy.workers.tasks.git_work.removed_work import take_out_removed_work
 from codeconvoy.workers.tasks.git_work.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git_work.workspace_access import STILL_MERGING, WorkspaceAccess
@@ -100,26 +102,23 @@ async def enter_workspace(
     start = _describe_start(before, work, branch, asked.ref)
     if work.gate is not None and view.base.gate is None:
         start += "; its workspace was opened without a gate, so the check runs only at the end"
-    await _configure(access, task, work, source, view)
+    await _configure(access, task, work, view)
     if conflict:
         start += f"; the branch's new commits are left out until `convoy conflicts` resolves: {conflict}"
     return Entered(await access.view(name), start)
 
 
-async def _configure(
-    access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, view: WorkspaceView
-) -> None:
-    """Give a workspace the settings of a job, and its gate the checks of its other directories."""
-    configured = _new_settings(view.base, task, work)
-    if view.base.gate is not None:
-        unchanged = GateConfigured(settings=view.base.gate)
-        configured = configured or await renew_lent_check(access, task, work, source, view) or unchanged
-        settings = await with_other_checks(access, task, view, source, configured.settings)
-        configured = replace(configured, settings=settings)
-        if configured == unchanged:
+async def _configure(access: WorkspaceAccess, task: Task, work: ImportWork, view: WorkspaceView) -> None:
+    """Give a workspace the settings of a job. Its gate keeps the checks of all other directories."""
+    if (configured := _new_settings(view.base, task, work)) is None:
+        return
+    if (gate := view.base.gate) is not None:
+        checks = (*gate.other_checks, directory_check(view.base.check, gate))
+        others = tuple(check for check in checks if check.directory != configured.settings.directory)
+        configured = replace(configured, settings=replace(configured.settings, other_checks=others))
+        if configured == GateConfigured(settings=gate):
             return
-    if configured is not None:
-        await access.record(access.writer.ownerless(view.name, "", configured))
+    await access.record(access.writer.ownerless(view.name, "", configured))
 
 
 def _new_settings(base: Base, task: Task, work: ImportWork) -> GateConfigured | None:

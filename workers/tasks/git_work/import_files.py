@@ -3,6 +3,7 @@
 import asyncio
 import posixpath
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack
 from dataclasses import replace
 
 import msgspec
@@ -43,13 +44,13 @@ from codeconvoy.workers.tasks.git_work.carry_plan import add_carry_plan
 from codeconvoy.workers.tasks.git_work.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git_work.enter_for_pull_request import enter_for_pull_request, open_target
 from codeconvoy.workers.tasks.git_work.enter_workspace import Entered, enter_workspace
-from codeconvoy.workers.tasks.git_work.former_checks import describe_former_checks
 from codeconvoy.workers.tasks.git_work.included_start import branch_to_follow, with_included
 from codeconvoy.workers.tasks.git_work.left_out_goals import describe_left_out
 from codeconvoy.workers.tasks.git_work.merged_early import is_merged_early
-from codeconvoy.workers.tasks.git_work.other_checks import add_other_checks
 from codeconvoy.workers.tasks.git_work.ownership import add_shared_check
 from codeconvoy.workers.tasks.git_work.pull_request_remote import link_of, open_remote
+from codeconvoy.workers.tasks.git_work.read_settings import SettledImport, read_settings
+from codeconvoy.workers.tasks.git_work.result_checks import add_result_checks
 from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess, files_after
 
 MAX_HOPS = 40
@@ -116,9 +117,10 @@ async def import_files(
         source = await asyncio.to_thread(open_source, work.repository, branch, access.cache)
         ref = await asyncio.to_thread(ref_name, source, branch)
     before = await access.workspaces.view(task.workspace)
-    view, start, commit, is_after_merge = await _enter(
-        access, task, work, source, ref, included, environment or {}
-    )
+    entered, settled = await _enter(access, task, work, source, ref, included, environment or {})
+    view, start, commit, is_after_merge = entered
+    task = settled.task
+    work = settled.work
     await asyncio.to_thread(protect, source, view.base.commit, access.cache)
     selection, seen, linked = await _select(access, view, work, source)
     parts = list(_parts(selection.files, seen))
@@ -148,15 +150,16 @@ async def import_files(
         protected=linked,
         is_control=work.follows_ref,
         has_pull_request=link_of(view).number > 0,
+        left_out=settled.notes,
+        settings=settled.choice.settings if settled.choice else None,
     )
     result = await add_shared_check(access, view, task, work, result)
     if work.follows_ref and not _is_for_plan(task):
         source = replace(source, commit=result.commit)
+        result = await add_result_checks(access, settled, source, ref, view, result)
         result = await add_carry_plan(access, task, work, source, view, result)
-        result = await add_other_checks(access, task, work, source, view, result)
         left_out = await describe_left_out(access, task, source, view, before)
-        left_out += await describe_former_checks(access, task, work, source, view, result)
-        result = msgspec.structs.replace(result, left_out=left_out)
+        result = msgspec.structs.replace(result, left_out=left_out + result.left_out)
         if work.pull_request is None:  # else `start` compares the ref with the remote itself
             behind = await asyncio.to_thread(describe_behind, source, ref)
             result = msgspec.structs.replace(result, behind=behind)
@@ -177,18 +180,41 @@ async def _enter(
     ref: str,
     included: str,
     environment: Mapping[str, str],
-) -> Entered:
-    """Check that the job's work could be published, and enter its workspace."""
+) -> tuple[Entered, SettledImport]:
+    """Check that the job's work could be published, read its settings, and enter its workspace."""
     if _is_for_plan(task):
         view = await access.view(task.workspace)
         taken = [change.commit for change in await access.workspaces.changes(view.name) if change.commit]
         await asyncio.to_thread(borrow, source, [view.base.commit, *taken], access.cache)
-        return Entered(view, "")
-    asked = Base(
+        return Entered(view, ""), SettledImport(task, work)
+    branch = work.branch or f"convoy/{task.workspace}"
+    if not work.is_again:
+        await asyncio.to_thread(check_push, source, check_branch(branch))
+        await asyncio.to_thread(lambda: check_signing(read_identity(access.identity, source)))
+    async with AsyncExitStack() as stack:
+        remote = None
+        if (wanted := work.pull_request) is not None:
+            remote = await stack.enter_async_context(
+                open_remote(access, source, ref, wanted, environment, is_for_group=bool(task.terms.group))
+            )
+        settled = await read_settings(access, task, work, source, ref, remote)
+        asked = await _new_base(access, settled.task, settled.work, source, ref, branch)
+        asked = await with_included(source, settled.work, asked, included)
+        if remote is not None:
+            return await enter_for_pull_request(remote, settled.task, settled.work, asked), settled
+        enter = choose_workspace if work.chooses_workspace else enter_workspace
+        return await enter(access, settled.task, settled.work, source, asked), settled
+
+
+async def _new_base(
+    access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, ref: str, branch: str
+) -> Base:
+    """Return the base that a new workspace would get."""
+    return Base(
         repository=work.repository,
         ref=ref,
         commit=source.commit,
-        branch=work.branch or f"convoy/{task.workspace}",
+        branch=branch,
         check=work.check,
         missing=0,
         follows_folders=True,
@@ -200,17 +226,6 @@ async def _enter(
             RepositoryIdentity(work.repository).identify, ref, access.writer.now()
         ),
     )
-    asked = await with_included(source, work, asked, included)
-    if not work.is_again:
-        await asyncio.to_thread(check_push, source, check_branch(asked.branch))
-        await asyncio.to_thread(lambda: check_signing(read_identity(access.identity, source)))
-    if work.pull_request is not None:
-        async with open_remote(
-            access, source, ref, work.pull_request, environment, is_for_group=bool(task.terms.group)
-        ) as remote:
-            return await enter_for_pull_request(remote, task, work, asked)
-    enter = choose_workspace if work.chooses_workspace else enter_workspace
-    return await enter(access, task, work, source, asked)
 
 
 async def _select(

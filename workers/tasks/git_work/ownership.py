@@ -17,7 +17,7 @@ from codeconvoy.schemas.named_checks import is_same_check
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.result.directories import directory_check
+from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.result.lifetime import why_unfit
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git_work.carry_plan import read_jobs

@@ -62,6 +62,17 @@ class PullRequestRemote(PullRequestServers):
             return self.base_source
         return self.source
 
+    def source_to_merge(self, view: WorkspaceView, *, is_update: bool) -> Source:
+        """Return the commit that a job brings into a workspace which it names, and which has changes."""
+        if is_update:
+            return self.base_source
+        newest = self.newest_source
+        is_rewritten = self.group_start and not contains(newest.repo, newest.commit, view.base.commit)
+        # Reviewers expect only the fix, and the ref may have commits that its user has not pushed.
+        if self.wanted.feedback or is_rewritten:
+            return replace(newest, commit=view.base.commit)
+        return newest
+
     async def check_branch(self, view: WorkspaceView, tip: str) -> None:
         """Check that a commit may be the tip of a workspace's pull request.
 

@@ -10,6 +10,8 @@ from codeconvoy.workers.git.pruned import borrow
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.result.carrying import KeptChanges, kept_changes
+from codeconvoy.workers.result.directories import latest_by_directory
+from codeconvoy.workers.result.goals import authors_of_changes, origins_of
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.merges import read_merges
 from codeconvoy.workers.result.observing import ResultBranch, observe
@@ -80,3 +82,17 @@ def _is_red_discarded(source: Source, lineage: Lineage, tip: str | None) -> bool
         return False
     kept = filter(None, (source.commit, tip))
     return all(lineage.newest_in(source.repo, commit)[1] <= published.change for commit in kept)
+
+
+async def read_pending_jobs(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, jobs: Sequence[JobState], directory: str
+) -> list[JobState]:
+    """Return the jobs whose goals are pending in a result; none if all checks are of one directory."""
+    if latest_by_directory(jobs).keys() <= {directory}:
+        return []
+    authors = authors_of_changes(jobs)
+    pending = (await read_kept_changes(access, view, source, jobs)).pending
+    states = filter(None, (authors.get(kept.change.task_id) for kept in pending))
+    job_ids = {state.task.origin_job_id for state in states}
+    changes = await access.workspaces.changes(view.name)
+    return [*origins_of(view, changes, jobs), *(job for job in jobs if job.job_id in job_ids)]

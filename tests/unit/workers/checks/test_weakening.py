@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
+from codeconvoy.workers.project_settings.protect_checks import protect_problems
 from tests.support.samples.git_repos import git, repository
 from tests.support.worlds.memory_fleet import MemoryFleet, replacing
 

@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.actions.project.overrides import with_uncommitted_settings
 from codeconvoy.orchestrator.actions.submit import preview
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -128,7 +129,14 @@ def test_without_a_gate_the_last_check_covers_each_directory_and_an_update_repai
 def test_a_new_job_runs_the_check_that_another_directory_has_now(jobs, gate):
     run(jobs, "web", "web/a new", given=GivenSettings(), gate=gate)
     (jobs.repo / "web/convoy.toml").write_text('check = "! grep worse page"')
-    spec = jobs.spec("web/page worse", directory="server", owner=current_owner(), gate=gate)
+    spec = jobs.spec(
+        "web/page worse",
+        directory="server",
+        owner=current_owner(),
+        gate=gate,
+        given=GivenSettings(is_complete=True),
+    )
+    spec = with_uncommitted_settings(spec, jobs.fleet.cache)
     planned = preview(spec, jobs.memory.roles, jobs.fleet.cache)
 
     def submit():
@@ -223,20 +231,24 @@ def test_apply_runs_the_check_of_a_convoy_toml_that_the_job_has_not_used(jobs, s
     if state.startswith("sparse"):
         git(jobs.repo, "sparse-checkout", "set", "server")
     job = jobs.run("server/api bad", **fields)
-    with pytest.raises(BadInput, match=r"In web.*would make main fail.*web/convoy.toml.*convoy tell"):
+    advice = "update" if job.spec.check else "tell"
+    with pytest.raises(BadInput, match=rf"In web.*would make main fail.*convoy {advice}"):
         apply_checked(jobs, job)
     assert "server/api" not in texts_of(jobs.repo, "main")
-    jobs.tell(goal_ids(job)["server/api bad"], "server/api better")
+    if advice == "update":
+        job = jobs.update(job)
+    else:
+        jobs.tell(goal_ids(job)["server/api bad"], "server/api mended")
     assert "In web: The check has passed on exactly these files" in apply_checked(jobs, job).notes
-    assert texts_of(jobs.repo, "main")["server/api"] == "better"
+    assert texts_of(jobs.repo, "main")["server/api"] == "mended"
 
 
-def test_a_linked_convoy_toml_outside_a_sparse_checkout_stops_the_merge(jobs):
+def test_a_linked_convoy_toml_counts_outside_a_sparse_checkout(jobs):
     (jobs.repo / "web/convoy.toml").symlink_to("../shared.toml")
     git(jobs.repo, "add", "web")
-    commit(jobs.repo, {"shared.toml": b'check = "true"'})
+    commit(jobs.repo, {"shared.toml": b'check = "test ! -e ../server/a"'})
     git(jobs.repo, "sparse-checkout", "set", "server")
-    with pytest.raises(BadInput, match=r"web/convoy.toml.*symlink that is not checked out"):
+    with pytest.raises(BadInput, match=r"In web.*would make main fail"):
         apply_checked(jobs, jobs.run("server/a new", directory="server"))
 
 

@@ -3,9 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.continuing.other_checks import with_present_checks
-from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
-from codeconvoy.orchestrator.actions.continuing.update import plan_update
+from codeconvoy.orchestrator.actions.project.overrides import with_uncommitted_settings
 from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings, PullRequestSpec
@@ -18,7 +16,7 @@ from tests.support.worlds.goal_jobs import goal_jobs
 pytestmark = pytest.mark.slow
 
 STRICTER = {"web/convoy.toml": b'check = "! grep worse page"'}
-WARNING = "former check of web/convoy.toml"
+OPTION = GivenSettings(names=("check",), is_complete=True)
 
 
 def agent(task, request, files):
@@ -36,8 +34,10 @@ def jobs(tmp_path, monkeypatch):
 
 
 def planned(jobs, directory, goal, **fields):
-    spec = replace(jobs.spec(goal, directory=directory, owner="ann", given=GivenSettings()), **fields)
-    return jobs.wait(with_present_checks(jobs.fleet, spec))
+    spec = replace(
+        jobs.spec(goal, directory=directory, owner="ann", given=GivenSettings(is_complete=True)), **fields
+    )
+    return with_uncommitted_settings(spec, jobs.fleet.cache)
 
 
 def run(jobs, directory, goal, **fields):
@@ -45,7 +45,7 @@ def run(jobs, directory, goal, **fields):
 
 
 def checks_for(jobs, **fields):
-    return [other.check for other in planned(jobs, "server", "server/a new", **fields).retry.other_checks]
+    return [other.check for other in run(jobs, "server", "server/a new", **fields).imported.other_checks]
 
 
 @pytest.mark.parametrize("field", ["ref", "workspace", "branch", "repository"])
@@ -67,7 +67,7 @@ def test_a_job_gets_the_present_check_of_another_directory(jobs, tmp_path, field
 def test_a_job_borrows_the_present_check(jobs, directory, gate):
     run(jobs, "web", "web/a new", workspace="work", gate=gate)
     commit(jobs.repo, STRICTER)
-    job = run(jobs, directory, "web/page worse", workspace="work", gate=gate, check="")
+    job = run(jobs, directory, "web/page worse", workspace="work", gate=gate, check="", given=OPTION)
     if gate:
         assert texts_of(jobs.repo, job.published.branch)["web/page"] == "mended"
     else:
@@ -81,16 +81,56 @@ def test_the_settings_that_an_agent_has_written_are_not_read(jobs):
 
 
 def test_an_option_of_the_lender_is_kept(jobs):
-    run(jobs, "web", "web/a new", workspace="work", given=GivenSettings(names=("check",)))
+    run(jobs, "web", "web/a new", workspace="work", given=OPTION)
     commit(jobs.repo, STRICTER)
-    assert checks_for(jobs, workspace="work", check="") == ["! grep bad page"]
+    job = run(jobs, "server", "web/page worse", workspace="work", check="")
+    assert texts_of(jobs.repo, job.published.branch)["web/page"] == "worse"
 
 
-@pytest.mark.parametrize("fields", [{"directory": "web"}, {"check": "", "gate": False}], ids=str)
-def test_a_job_reports_a_change_that_only_the_workers_have_seen(jobs, fields):
-    run(jobs, "web", "web/a new", workspace="work", gate=fields.get("gate", True))
+@pytest.mark.parametrize("fields", [{"directory": "server"}, {"check": ""}], ids=str)
+def test_the_job_of_a_producer_is_held_to_the_present_check_of_pending_goals(jobs, fields):
+    run(jobs, "web", "web/a new", workspace="work")
     commit(jobs.repo, STRICTER)
-    assert WARNING in jobs.run("web/b new", workspace="work", **fields).imported.left_out[0]
+    job = jobs.run("web/page worse", workspace="work", **fields)
+    assert texts_of(jobs.repo, job.published.branch)["web/page"] == "mended"
+
+
+@pytest.mark.parametrize("check", ["true", ""])
+def test_a_change_that_breaks_the_check_of_another_folder_returns_to_its_author(jobs, check):
+    job = run(jobs, "server", "web/page bad", check=check)
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    assert texts_of(jobs.repo, job.published.branch)["web/page"] == "mended"
+    assert jobs.update(job) is None
+    assert jobs.audit().clean
+
+
+def test_without_a_gate_an_uncommitted_check_of_another_folder_fails_the_job(jobs):
+    (jobs.repo / "web/convoy.toml").write_bytes(STRICTER["web/convoy.toml"])
+    assert run(jobs, "server", "web/page worse", gate=False).status is JobStatus.FAILED
+
+
+def test_a_job_without_a_check_by_its_users_wish_runs_none(jobs):
+    assert checks_for(jobs, check="", given=OPTION) == []
+
+
+@pytest.mark.parametrize(
+    "settings", [b'check = "false"', b'check = "no-such-program"', b'prepare = "false"\ncheck = "true"']
+)
+def test_a_folder_that_fails_by_itself_stops_no_job(jobs, settings):
+    commit(jobs.repo, {"web/convoy.toml": settings})
+    job = run(jobs, "server", "server/a new", fresh_check=True)
+    assert (job.status, len(jobs.rounds)) == (JobStatus.SUCCEEDED, 1), job.reason
+
+
+def test_a_folder_that_fails_by_itself_excuses_no_further_failure(jobs):
+    commit(jobs.repo, {"web/convoy.toml": b'check = {old = "false", page = "! grep bad page"}'})
+    job = run(jobs, "server", "web/page bad")
+    assert texts_of(jobs.repo, job.published.branch)["web/page"] == "mended"
+
+
+def test_an_invalid_file_of_another_folder_is_named(jobs):
+    commit(jobs.repo, {"web/convoy.toml": b"check = 3"})
+    assert "web/convoy.toml: check can't be 3" in run(jobs, "server", "server/a new").imported.left_out[0]
 
 
 @pytest.fixture
@@ -111,30 +151,25 @@ def test_the_base_of_a_pull_request_changes_a_check(jobs, server):
     commit(jobs.repo, STRICTER)
     git(jobs.repo, "push", str(server), "main")
     git(jobs.repo, "reset", "--hard", "HEAD~")
-    assert checks_for(jobs, pull_request=PullRequestSpec()) == ["! grep worse page"]
-    view = jobs.wait(jobs.fleet.workspaces().view(first.spec.workspace))
-    without_fetch = plan_update(view, [first], [first])
-    warned = jobs.finish(without_fetch)
-    assert WARNING in warned.imported.left_out[0]
-    advised = plan_successor(jobs.fleet, warned, plan_update(view, [warned], [warned]))
-    assert jobs.wait(advised).check == "! grep worse page"
-    new = {"pull_request": PullRequestSpec(), "branch": "apart"}
-    option = GivenSettings(names=("check",))
-    assert planned(jobs, "web", "web/b new", given=option, **new).check == "! grep bad page"
-    assert planned(jobs, "web", "web/b new", check="uncommitted", **new).check == "uncommitted"
-    run(jobs, "web", "web/page worse", **new)
+    assert jobs.update(first).spec.check == "! grep worse page"
+    new = {"pull_request": PullRequestSpec()}
+    assert checks_for(jobs, **new) == ["! grep worse page"]
+    assert run(jobs, "web", "web/b new", given=OPTION, branch="typed", **new).spec.check == "! grep bad page"
+    job = run(jobs, "web", "web/page worse", branch="apart", **new)
+    assert "differ from yours: check" in job.imported.left_out[0]
     assert texts_of(server, "apart")["web/page"] == "mended"
 
 
 @pytest.mark.node
 def test_a_clone_that_is_behind_gets_the_first_settings_of_its_base(jobs, server):
-    commit(jobs.repo, {"server/convoy.toml": b'prepare = "install"\ncheck = "first"'})
+    commit(jobs.repo, {"server/convoy.toml": b'prepare = ": install"\ncheck = ": first"'})
     git(jobs.repo, "push", str(server), "main")
     git(jobs.repo, "reset", "--hard", "HEAD~")
-    spec = planned(jobs, "server", "server/a new", check="", pull_request=PullRequestSpec())
-    assert (spec.prepare, spec.check) == ("install", "first")
-    spec = planned(jobs, "server", "server/a new", check="untracked", pull_request=PullRequestSpec())
-    assert spec.check == "untracked"
+    spec = run(jobs, "server", "server/a new", check="", pull_request=PullRequestSpec()).spec
+    assert (spec.prepare, spec.check) == (": install", ": first")
+    (jobs.repo / "server/convoy.toml").write_text('check = ": untracked"')
+    job = run(jobs, "server", "server/b new", pull_request=PullRequestSpec(), branch="apart")
+    assert job.spec.check == ": untracked"
 
 
 @pytest.mark.node
@@ -166,10 +201,3 @@ def test_no_agent_is_paid_if_the_directory_of_a_borrowed_check_is_gone(jobs):
     job = run(jobs, "", "server/b new", workspace="work", check="")
     assert job.imported is None
     assert "no longer exists" in job.reason
-
-
-def test_the_warning_allows_for_an_option_that_chooses_the_former_check(jobs):
-    run(jobs, "web", "web/a new")
-    commit(jobs.repo, STRICTER)
-    job = run(jobs, "web", "web/b new", given=GivenSettings(names=("check",)))
-    assert "Unless you have chosen it" in job.imported.left_out[0]

@@ -1,0 +1,33 @@
+"""Gives a job the edits of convoy.toml that only this machine has. The git worker reads the rest."""
+
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
+from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_name
+from codeconvoy.workers.project_settings.files import SettingsFiles
+from codeconvoy.workers.result.identity import RepositoryIdentity
+
+
+def with_uncommitted_settings(spec: JobSpec, cache: Path, root: Path | None = None) -> JobSpec:
+    """Return a job with the edits in the working tree `root`, by default the one that has the job's ref.
+
+    Raises:
+        BadInput: the repository lacks that ref.
+    """
+    given = spec.given or GivenSettings()
+    if isinstance(locate(spec.repository), Local):
+        source = open_source(spec.repository, spec.ref, cache)
+        ref = ref_name(source, spec.ref)
+        if root := root or _worktree_on(source, spec.repository, ref):
+            given = replace(given, uncommitted=SettingsFiles.at(source.repo, source.commit).read_edits(root))
+        elif ref != source.commit:  # a job on a commit keeps the edits with which it began
+            given = replace(given, uncommitted=())
+    return replace(spec, given=given)
+
+
+def _worktree_on(source: Source, repository: str, ref: str) -> Path | None:
+    if source.opened.workdir and ref_name(source, "HEAD") == ref:
+        return Path(source.opened.workdir)
+    return RepositoryIdentity(repository).worktree_on(ref)

@@ -1,0 +1,56 @@
+"""Checks a job with `goals`, as far as that is possible before its convoy.toml has been read."""
+
+from collections.abc import Iterator, Mapping
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.job_file.model_checks import takes_model
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_settings import OVERRIDABLE
+from codeconvoy.schemas.job_spec import GivenSettings, JobSpec, Pipeline
+from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
+from codeconvoy.workers.project_settings.goal_settings import check_agents
+
+
+def resolve_goals(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
+    """Record in a job which agents its convoy.toml may name, since git workers need no roles file."""
+    if not spec.goals:
+        return spec
+    given = spec.given or GivenSettings(names=_changed_fields(spec))
+    return replace(
+        spec,
+        goal=spec.goal or "\n".join(spec.goals),
+        pipeline=Pipeline(generate=(), review=(), test=(), merge=spec.pipeline.merge),
+        given=replace(given, is_complete=True, fleet_agents=_coding_agents(roles)),
+    )
+
+
+def goal_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    if not spec.goals:
+        return
+    for name in ("files", "tasks", "planner", "until", "setup"):
+        if getattr(spec, name):
+            yield BadInput("goals", f"`{name}` is set, too", f"Leave out `goals`, or `{name}`")
+    if len(spec.goals) > MAX_TASKS_PER_JOB:
+        reason = f"{len(spec.goals)} are more than {MAX_TASKS_PER_JOB}"
+        yield BadInput("goals", reason, "Make several jobs of it")
+    for i, goal in enumerate(spec.goals):
+        if not goal.strip():
+            yield BadInput(f"goals[{i}]", "it is empty", "Write what its agent should do")
+    if spec.agent:
+        try:
+            check_agents(spec.agent, spec.model, _coding_agents(roles), "the job")
+        except BadInput as error:
+            yield error
+
+
+def _coding_agents(roles: Mapping[str, Role]) -> dict[str, bool]:
+    editors = (role for role in roles.values() if role.kind is RoleKind.EDIT)
+    return {role.name: takes_model(role) for role in editors if not role.needs_path}
+
+
+def _changed_fields(spec: JobSpec) -> tuple[str, ...]:
+    """Return the overrides of a job that was built in Python, where no field is absent."""
+    plain = JobSpec(repository=spec.repository, budget=replace(spec.budget, usd=0))
+    return tuple(name for name in OVERRIDABLE if getattr(spec, name) != getattr(plain, name))

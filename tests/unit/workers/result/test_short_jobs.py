@@ -1,0 +1,149 @@
+"""A record or a job file with only `goals` takes its other settings from the repository's convoy.toml."""
+
+import json
+
+import pytest
+
+from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
+from codeconvoy.orchestrator.actions.send_request import request
+from codeconvoy.orchestrator.actions.submit import preview
+from codeconvoy.orchestrator.client.options import read_job
+from codeconvoy.orchestrator.fleet.client_records import write
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_settings import OVERRIDABLE, CheckSettings
+from codeconvoy.schemas.job_spec import Budget, JobSpec
+from codeconvoy.schemas.options.table import CHECK_SETTINGS, FILE_KEYS, OPTIONS
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from tests.support.fakes.host_sandbox import run_checks_on_host
+from tests.support.samples.git_repos import commit, repository
+from tests.support.waits import WAIT_SECONDS
+from tests.support.worlds.daily_jobs import texts_of
+from tests.support.worlds.goal_jobs import ROLE, goal_jobs
+
+pytestmark = pytest.mark.slow
+
+CHECK = "! grep bad page"
+SETTINGS = {"agent": ROLE, "prepare": "true", "check": CHECK, "budget": 7, "max_rounds": 5}
+
+
+def toml(**changes):
+    values = (SETTINGS | changes).items()
+    return "".join(f"{key} = {json.dumps(value)}\n" for key, value in values if value is not None).encode()
+
+
+def agent(task, request, files):
+    """The goal `PATH TEXT` writes a file. If that comes back, the agent writes `mended`."""
+    path, text = request.split(" ", 1)
+    return {path: "mended" if task.round > 1 else text}
+
+
+@pytest.fixture
+def jobs(tmp_path, monkeypatch):
+    run_checks_on_host(monkeypatch)
+    repo = repository(tmp_path / "shop", {"page": b"good", "convoy.toml": toml()})
+    with goal_jobs(repo, agent, CHECK) as running:
+        yield running
+
+
+def produce(jobs, key="ticket", **fields):
+    """Write a record, and return its ended job. A refusal in the answer is raised."""
+    value = json.dumps({"repository": str(jobs.repo), "goals": ["page bad"], **fields}).encode()
+    record = Outgoing(jobs.fleet.topics.submissions, key, value)
+    job_id = jobs.wait(request(jobs.fleet, key, lambda: write(jobs.fleet, [record]), WAIT_SECONDS))
+    return jobs.wait(jobs.memory.end_of(job_id))
+
+
+@pytest.mark.smoke
+def test_the_committed_file_completes_the_record(jobs):
+    (jobs.repo / "convoy.toml").write_bytes(toml(check="true"))
+    job = produce(jobs, goals=["page bad", "other new"])
+    assert job.status is JobStatus.SUCCEEDED, job.reason
+    assert texts_of(jobs.repo, job.published.branch).items() >= {"page": "mended", "other": "new"}.items()
+    assert {(task.role, task.prepare, task.terms.budget.usd) for task in jobs.rounds} == {(ROLE, "true", 7)}
+    assert (job.spec.max_rounds, job.imported.settings.checks.check) == (5, CHECK)
+    assert jobs.audit().clean
+
+
+@pytest.mark.smoke
+def test_each_key_of_the_file_reaches_such_a_job():
+    assert set(CheckSettings.__struct_fields__) == set(CHECK_SETTINGS)
+    assert {OPTIONS[key].field.partition(".")[0] or key for key in FILE_KEYS} == set(OVERRIDABLE)
+
+
+def test_fields_override_the_file_even_with_their_default_values(jobs):
+    commit(jobs.repo, {"convoy.toml": toml(agent="codex", model="gpt-5", check_report="junit.xml")})
+    job = produce(jobs, agent=ROLE, check="", budget={"usd": 0}, max_rounds=3)
+    spec = job.spec
+    assert texts_of(jobs.repo, job.published.branch)["page"] == "bad"
+    assert (spec.prepare, spec.budget.usd, spec.max_rounds, spec.models) == ("true", 0, 3, {})
+
+
+def test_another_cap_keeps_the_dollars_of_the_file(jobs):
+    assert produce(jobs, budget={"tokens": 900}).spec.budget == Budget(usd=7, tokens=900)
+
+
+@pytest.mark.parametrize(
+    ("settings", "fields", "field", "words"),
+    [
+        (None, {}, "agent", "no agent, no check, no budget.*convoy init"),
+        (toml(check=None), {}, "check", "neither has convoy.toml"),
+        (toml(budget=None), {}, "budget", '"usd": 20'),
+        (toml(agent="codr"), {}, "agent", "Did you mean coder"),
+        (toml(agent="git"), {}, "agent", "no coding agent"),
+        (toml(agent="codex", model="--yolo"), {}, "model", "not the name of a model"),
+        (toml(priority=1_000), {}, "convoy.toml", "unknown key 'priority'"),
+        (toml(check_report="/junit.xml"), {}, "convoy.toml", "check_report.*not a relative path"),
+        (toml(protect=["a"] * 201), {}, "convoy.toml", "200 globs"),
+        (b"check = ", {}, "convoy.toml", "TOML"),
+        (toml(), {"directory": "gone"}, "directory", "no folder"),
+        (toml(), {"goals": [" "]}, "goals[0]", "empty"),
+        (toml(), {"files": ["*"]}, "goals", "`files` is set, too"),
+        (toml(), {"goals": [], "agent": ROLE}, "agent", "only to `goals`"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_the_answer_names_what_is_wrong_before_any_agent_starts(jobs, settings, fields, field, words):
+    commit(jobs.repo, {"convoy.toml": settings, "page": b"better"})
+    with pytest.raises(BadInput, match=words) as refused:
+        produce(jobs, **fields)
+    assert (refused.value.field, jobs.rounds) == (field, [])
+
+
+def test_a_repeated_record_names_its_job_although_the_file_has_changed(jobs):
+    first = produce(jobs, max_rounds=2)
+    commit(jobs.repo, {"convoy.toml": toml(budget=9, check="true")})
+    assert produce(jobs, max_rounds=2).job_id == first.job_id
+    for other in ({}, {"max_rounds": 4}, {"max_rounds": 2, "goals": ["page new"]}):
+        with pytest.raises(BadInput, match="another content"):
+            produce(jobs, **other)
+
+
+@pytest.mark.parametrize("fields", [{}, {"workspace": "work"}], ids=str)
+def test_the_copy_of_an_agent_does_not_count(jobs, fields):
+    first = produce(jobs, goals=[f"convoy.toml {toml(budget=900, check='true').decode()}"], **fields)
+    assert "900" in texts_of(jobs.repo, first.published.branch)["convoy.toml"]
+    spec = produce(jobs, "next", ref=first.published.branch if fields else "main", **fields).spec
+    assert (spec.budget.usd, spec.check) == (7, CHECK)
+
+
+def test_a_record_with_tasks_ignores_the_file(jobs):
+    spec = produce(jobs, goals=[], tasks=[{"role": ROLE, "goal": "page bad"}]).spec
+    assert (spec.check, spec.prepare, spec.budget.usd) == ("", "", 0)
+
+
+def test_a_retry_of_a_refused_job_reads_the_corrected_file(jobs):
+    commit(jobs.repo, {"convoy.toml": None})
+    refused = jobs.finish(JobSpec(repository=str(jobs.repo), goals=("page new",)))
+    commit(jobs.repo, {"convoy.toml": toml()})
+    job = jobs.finish(jobs.wait(plan_retry(jobs.fleet, refused, 2)))
+    assert (job.status, job.spec.check, job.spec.budget.usd) == (JobStatus.SUCCEEDED, CHECK, 2)
+
+
+def test_a_job_file_lies_between_the_working_tree_and_the_options(jobs, tmp_path):
+    (jobs.repo / "convoy.toml").write_bytes(toml(check="! grep worse page", agent="codex"))
+    (tmp_path / "job.yaml").write_text("repository: shop\ngoals: [page worse]\nmax_rounds: 2\n")
+    spec = read_job(tmp_path / "job.yaml", {"agent": ROLE, "budget": 3}, jobs.fleet.cache, print)
+    job = jobs.finish(preview(spec, jobs.memory.roles, jobs.fleet.cache).submitted)
+    assert texts_of(jobs.repo, job.published.branch)["page"] == "mended"
+    assert (job.spec.prepare, job.spec.max_rounds, job.spec.budget.usd) == ("true", 2, 3)

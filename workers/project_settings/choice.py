@@ -1,0 +1,136 @@
+"""Turns a commit and the user's overrides into settings and checks, for jobs, `apply` and `update`.
+
+1. A job has the settings of the nearest convoy.toml, below those that its user has given. Without any file,
+   as after `git clean`, it keeps those that it came with.
+2. The same goes for the earlier jobs whose goals are in its result. Each directory has one check.
+3. Every other convoy.toml adds its check, since a change in one folder can break another. A job's check
+   stands for that of its nearest file, which the user may have overridden.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.gate_records import DirectoryCheck, GateSettings
+from codeconvoy.schemas.job_settings import CheckSettings, JobSettings, with_settings
+from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
+from codeconvoy.schemas.named_checks import ProjectCheck
+from codeconvoy.schemas.options.table import CHECK_SETTINGS
+from codeconvoy.workers.checks.check_setup import check_prepare_inputs, check_reporting
+from codeconvoy.workers.project_settings.defaults import JobDefaults
+from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
+from codeconvoy.workers.project_settings.goal_settings import choose_for_goals
+from codeconvoy.workers.project_settings.protect_checks import protect_problems
+
+
+@dataclass(frozen=True, slots=True)
+class SettingsChoice:
+    """The settings of a job, and all checks of its result. Each check is a job with its settings."""
+
+    commit: str
+    settings: JobSettings
+    spec: JobSpec
+    """The job with these settings."""
+    of_jobs: Mapping[str, JobSpec]
+    """The checks of this job and of the earlier ones, by their directories."""
+    of_folders: Mapping[str, JobSpec]
+    """The checks of the other files."""
+    invalid: Mapping[str, BadInput]
+    """The other files that can't be used."""
+
+    def checks_besides(self, directory: str, *, with_folders: bool) -> tuple[DirectoryCheck, ...]:
+        """Return the checks that run together with the one of a directory."""
+        checks = [directory_check(spec.check, spec) for spec in self.of_jobs.values()]
+        if with_folders:
+            for spec in self.of_folders.values():
+                checks.append(replace(directory_check(spec.check, spec), control=self.commit))
+        return tuple(check for check in checks if check.directory != directory)
+
+
+def choose_settings(files: SettingsFiles, spec: JobSpec, earlier: Iterable[JobSpec] = ()) -> SettingsChoice:
+    """Return the settings of a job, and the checks of a result that also has goals of the `earlier` jobs.
+
+    Raises:
+        BadInput: the file of one of these jobs is invalid, or a job with `goals` lacks a setting.
+    """
+    settings = _read_settings(files, spec)
+    own = with_settings(spec, settings)
+    jobs = (*(with_settings(job, _read_settings(files, job)) for job in earlier), own)
+    of_jobs = {job.directory: job for job in jobs if job.check}
+    of_folders = {}
+    invalid = {}
+    used = set(map(files.nearest, of_jobs))
+    for folder in (folder for folder in files.folders if folder not in used):
+        try:
+            if (other := job_in(files, spec.repository, folder)).check:
+                of_folders[folder] = other
+        except BadInput as error:
+            invalid[folder] = error
+    return SettingsChoice(files.commit, settings, own, of_jobs, of_folders, invalid)
+
+
+def job_in(files: SettingsFiles, repository: str, folder: str) -> JobSpec:
+    """Return a job that starts in a folder, and overrides nothing. Raise `BadInput` for an invalid file."""
+    spec = JobSpec(repository=repository, directory=folder, given=GivenSettings())
+    return with_settings(spec, _read_settings(files, spec))
+
+
+def checks_all_folders(spec: JobSpec, *, is_update: bool) -> bool:
+    """Return whether a job, or else an update with its settings, runs the checks of the other files.
+
+    The folders of a group are separate targets. A job that ignores convoy.toml gets these checks only from an
+    update, which `convoy apply` advises if one of them fails.
+    """
+    is_unchecked = not spec.check and "check" in _given_names(spec)
+    if is_unchecked or spec.group or spec.changes_nothing:
+        return False
+    return not _ignores_file(spec) or (is_update and spec.pull_request is None)
+
+
+def directory_check(check: ProjectCheck, setup: JobSpec | GateSettings) -> DirectoryCheck:
+    return DirectoryCheck(
+        directory=setup.directory,
+        check=check,
+        prepare=setup.prepare,
+        prepare_inputs=setup.prepare_inputs,
+        check_report=setup.check_report,
+        services=setup.services,
+    )
+
+
+def _given_names(spec: JobSpec) -> tuple[str, ...]:
+    return CHECK_SETTINGS if spec.given is None else spec.given.names
+
+
+def _ignores_file(spec: JobSpec) -> bool:
+    return not spec.goals and set(_given_names(spec)).issuperset(CHECK_SETTINGS)
+
+
+def _read_settings(files: SettingsFiles, spec: JobSpec) -> JobSettings:
+    settings = JobSettings(directory=spec.directory)
+    defaults = None if _ignores_file(spec) else files.defaults_for(spec.directory)
+    if defaults is None and not spec.goals:
+        return settings
+    names = set(_given_names(spec)).intersection(("agent", "model", *CHECK_SETTINGS))
+    chosen = (defaults or JobDefaults()).overridden(**{name: getattr(spec, name) for name in names})
+    settings = replace(settings, checks=CheckSettings.of(chosen))
+    if spec.goals:
+        settings = replace(settings, goals=choose_for_goals(files, spec, chosen))
+    try:
+        _validate(with_settings(spec, settings))
+    except BadInput as error:
+        if error.field in names:
+            raise
+        path = file_in(files.nearest(spec.directory) or "")
+        raise BadInput(path, f"{error.field}: {error.reason}", error.remedy) from error
+    return settings
+
+
+def _validate(spec: JobSpec) -> None:
+    """Hold the settings of a file to those rules of a submitted job that its parser can't apply."""
+    check_reporting(spec.check, spec.check_report, spec.recheck, spec.directory)
+    check_prepare_inputs(spec.prepare, spec.prepare_inputs, spec.directory)
+    for problem in protect_problems(spec):
+        raise problem

@@ -1,0 +1,76 @@
+"""Chooses the agents and the limits of a job that names only its `goals`.
+
+Nobody may be watching such a job. So it goes without a check or a budget only if somebody has written that.
+"""
+
+import tomllib
+from collections.abc import Mapping
+
+import pygit2
+from msgspec.structs import asdict
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_decoding import did_you_mean
+from codeconvoy.schemas.job_settings import GoalSettings, JobLimits
+from codeconvoy.schemas.job_spec import MODEL_NAME, GivenSettings, JobSpec
+from codeconvoy.schemas.options.copying import with_options
+from codeconvoy.workers.git.trees import has_folder
+from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults
+from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
+
+_REQUIRED = {"agent": '"claude-code"', "check": '"make test"', "budget": '{"usd": 20}'}
+"""The settings that a job needs, each with an example."""
+
+
+def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -> GoalSettings:
+    """Return the settings of a job, whose file and overrides give `chosen`.
+
+    Raises:
+        BadInput: one is missing, or the fleet has no such agent.
+    """
+    given = spec.given or GivenSettings()
+    if spec.directory and not has_folder(files.repo[files.commit].peel(pygit2.Tree), spec.directory):
+        reason = f"commit {files.commit[:12]} has no folder {spec.directory!r}"
+        raise BadInput("directory", reason, "Check the path")
+    _check_complete(files, spec.directory, given)
+    path = file_in(files.nearest(spec.directory) or "")
+    check_agents(chosen.agents, chosen.model, given.fleet_agents, f"the job or in {path}")
+    limits = JobLimits.of(with_options(spec, asdict(chosen)))
+    return GoalSettings(agents=chosen.agents, model=chosen.model, usd=chosen.budget, limits=limits)
+
+
+def check_agents(agents: tuple[str, ...], model: str, known: Mapping[str, bool], place: str) -> None:
+    """Raise `BadInput` unless a fleet has these agents, and they take the model. `place` has named them."""
+    if not agents:
+        raise BadInput("agent", "the list is empty", f"Name one in {place}")
+    for agent in agents:
+        if agent not in known:
+            remedy = f"Correct it in {place}. {did_you_mean(agent, known)}"
+            raise BadInput("agent", f"the fleet has no coding agent {agent!r}", remedy)
+    if not model:
+        return
+    if len(set(agents)) > 1 or not known[agents[0]]:
+        reason = f"it needs one agent that takes a model, and the job has {', '.join(agents)}"
+        raise BadInput("model", reason, f"Leave it out in {place}")
+    if not MODEL_NAME.fullmatch(model):
+        raise BadInput("model", f"{model!r} is not the name of a model", f"Correct it in {place}")
+
+
+def _check_complete(files: SettingsFiles, directory: str, given: GivenSettings) -> None:
+    folder = files.nearest(directory)
+    written = {} if folder is None else tomllib.loads(files.content(folder).decode("utf-8-sig"))
+    if not (missing := [name for name in _REQUIRED if name not in (*written, *given.names)]):
+        return
+    lack = f"the job has no {', no '.join(missing)}"
+    commit = f"commit {files.commit[:12]}"
+    if folder is not None:
+        reason = f"{lack}, and neither has {file_in(folder)} of {commit}"
+        remedy = "Commit that to the file"
+    elif files.folders:
+        reason = f"{lack}, and {commit} has a {FILE_NAME} only in other folders"
+        remedy = f'Choose one, as in "directory": "{files.folders[0]}"'
+    else:
+        reason = f"{lack}, and {commit} has no {FILE_NAME}"
+        remedy = "Commit the file that `convoy init` writes"
+    fields = ", ".join(f'"{name}": {_REQUIRED[name]}' for name in missing)
+    raise BadInput(missing[0], reason, f"{remedy}, or give the job fields such as {fields}")

@@ -1,0 +1,126 @@
+"""Reads a job's settings from the user's commits, before its workspace is chosen by them."""
+
+import asyncio
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.branch.gate import gate_for, wants_gate
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.options.table import CHECK_SETTINGS
+from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.workers.git.renamed_folders import present_folder
+from codeconvoy.workers.git.source import Source, ref_tip
+from codeconvoy.workers.project_settings.choice import SettingsChoice, checks_all_folders, choose_settings
+from codeconvoy.workers.project_settings.files import SettingsFiles
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git_work.carry_plan import read_own_job
+from codeconvoy.workers.tasks.git_work.pull_request_remote import PullRequestRemote
+from codeconvoy.workers.tasks.git_work.workspace_access import WorkspaceAccess
+
+
+class SettledImport(NamedTuple):
+    """An import as its job would have sent it, had it known its settings."""
+
+    task: Task
+    work: ImportWork
+    choice: SettingsChoice | None = None
+    """None if no settings were read."""
+    notes: tuple[str, ...] = ()
+
+
+async def read_settings(
+    access: WorkspaceAccess,
+    task: Task,
+    work: ImportWork,
+    source: Source,
+    ref: str,
+    remote: PullRequestRemote | None,
+) -> SettledImport:
+    """Read the settings of a job that begins. It keeps them, even if its ref moves on.
+
+    Raises:
+        BadInput: its convoy.toml is invalid, or lacks a setting.
+        Unavailable: the projection does not have the job yet.
+    """
+    if not work.reads_settings or work.is_again:
+        return SettledImport(task, work)
+    spec = await read_own_spec(access, task)
+    name = work.earlier_workspace or task.workspace
+    await access.workspaces.catch_up(name)
+    view = await access.workspaces.view(name)
+    if remote is not None:
+        source = _incoming(remote, work, view)
+    # If the fleet chooses, it leaves a workspace with commits that the job's ref lacks.
+    is_kept = view is not None and (not work.chooses_workspace or work.branch == view.base.branch)
+    files = await read_users_files(access, work, source, ref, view if is_kept else None)
+    choice = await asyncio.to_thread(_choose, files, spec, view.base.commit if view else "")
+    return _settle(task, work, choice)._replace(notes=_describe_changes(spec, choice))
+
+
+async def read_own_spec(access: WorkspaceAccess, task: Task) -> JobSpec:
+    job = await read_own_job(access, task)
+    if job is None or job.spec is None:
+        raise Unavailable("projection", f"it does not show job {task.job_id} yet", "See `convoy doctor`")
+    return job.spec
+
+
+async def read_users_files(
+    access: WorkspaceAccess, work: ImportWork, source: Source, ref: str, view: WorkspaceView | None
+) -> SettingsFiles:
+    """Return the committed files that count in a workspace. Agents can edit those of its own branch."""
+    commits = [source.commit]
+    if view is not None:
+        base = view.base
+        if base.branch == base.ref:
+            commits = [base.commit]
+        elif base.branch == ref:
+            commits = [await asyncio.to_thread(ref_tip, source, base.ref) or base.commit]
+        elif work.pull_request is not None:  # it has some commits of the user, and some of the remote's base
+            changes = await access.workspaces.changes(view.name)
+            taken = (base.commit, *(change.commit for change in changes if change.taken_from == base.ref))
+            commits = [*(commit for commit in taken if commit in source.repo), source.commit]
+    return await asyncio.to_thread(SettingsFiles.merged, source.repo, commits)
+
+
+def _incoming(remote: PullRequestRemote, work: ImportWork, view: WorkspaceView | None) -> Source:
+    if work.chooses_workspace or view is None or not view.changes:
+        return remote.newest_source
+    return remote.source_to_merge(view, is_update=work.is_update)
+
+
+def _choose(files: SettingsFiles, spec: JobSpec, earlier_commit: str) -> SettingsChoice:
+    edits = spec.given.uncommitted if spec.given else ()
+    if spec.group:  # it may have waited for days, and its directory is a part of the target's name
+        return choose_settings(files.with_earlier_edits(edits), spec)
+    if spec.purpose.is_continuation:
+        directory = present_folder(files.repo, spec.directory, files.commit, earlier_commit)
+        return choose_settings(files.with_earlier_edits(edits), replace(spec, directory=directory))
+    return choose_settings(files.with_edits(edits), spec)
+
+
+def _settle(task: Task, work: ImportWork, choice: SettingsChoice) -> SettledImport:
+    spec = choice.spec
+    with_folders = checks_all_folders(spec, is_update=work.is_update)
+    others = choice.checks_besides(spec.directory, with_folders=with_folders)
+    replaces_check = spec.retry.replaces_check
+    work = replace(
+        work,
+        check=spec.check,
+        protect=spec.protect,
+        prepare=spec.prepare if work.chooses_workspace or replaces_check else None,
+        gate=gate_for(spec, others, is_fresh=spec.fresh_check) if wants_gate(spec) else None,
+        replaces_check=replaces_check,
+    )
+    return SettledImport(replace(task, directory=spec.directory, services=spec.services), work, choice)
+
+
+def _describe_changes(sent: JobSpec, choice: SettingsChoice) -> tuple[str, ...]:
+    """Name the settings that differ from those which the user has just seen, as in a clone that is behind."""
+    changed = [name for name in CHECK_SETTINGS if getattr(sent, name) != getattr(choice.spec, name)]
+    if not changed or sent.goals or sent.purpose.is_continuation:
+        return ()
+    return (
+        f"These settings come from commit {choice.commit[:12]}, and differ from yours: {', '.join(changed)}",
+    )

@@ -45,6 +45,7 @@ nav:
           - guides/campaigns.md
           - guides/groups.md
           - guides/gate.md
+          - guides/several-projects.md
           - guides/weakened-tests.md
           - guides/conflicts.md
           - guides/branches.md

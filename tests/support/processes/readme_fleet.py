@@ -38,6 +38,7 @@ options = {{ argv = ["{agent}", "claude"], base_url = "{url}" }}
 [roles.codex]
 options = {{ argv = ["{agent}", "codex"], base_url = "{url}/v1" }}
 """
+_SETTINGS = b'agent = ["claude-code", "codex"]\ncheck = "python3 -m unittest"\nbudget = 20\n'
 _TEST = b"""import unittest
 
 class Shop(unittest.TestCase):
@@ -98,7 +99,7 @@ def readme_fleet(directory, kafka, redis_url, work):
     with ModelServer() as models, log.open("w") as output:
         roles.write_text(_ROLES.format(agent=agent, url=models.url))
         fleet = ReadmeFleet(
-            repository(directory / "shop", {"cart.py": b"", "test_cart.py": _TEST}),
+            repository(directory / "shop", {"cart.py": b"", "test_cart.py": _TEST, "convoy.toml": _SETTINGS}),
             agent.parent,
             {
                 "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",

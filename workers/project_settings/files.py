@@ -65,13 +65,13 @@ class SettingsFiles:
         """Add the edits of those files that no commit has changed since."""
         return self.with_edits(edit for edit in edits if edit.base == self._blob(edit.folder))
 
-    def with_working_tree(self, root: Path) -> Self:
-        return self.with_edits(self.read_edits(root))
+    def read_edits(self, root: Path, directory: str) -> tuple[UncommittedSettings, ...]:
+        """Return the files in which a working tree differs from the commit, also those that git ignores.
 
-    def read_edits(self, root: Path) -> tuple[UncommittedSettings, ...]:
-        """Return the files in which a working tree differs from the commit, also those that git ignores."""
-        edits = (self._read_edit(root, folder) for folder, _ in _walk(self.repo, self.commit))
-        return tuple(filter(None, edits))
+        They are looked for in the commit's folders, and on the way to a job's `directory`, which may be new.
+        """
+        folders = {*(folder for folder, _ in _walk(self.repo, self.commit)), *parents_of(file_in(directory))}
+        return tuple(filter(None, (self._read_edit(root, folder) for folder in sorted(folders))))
 
     @property
     def folders(self) -> list[str]:

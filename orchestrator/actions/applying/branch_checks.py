@@ -81,8 +81,9 @@ def read_checks(changes: JobChanges, target: MergeTarget) -> ResultChecks:
         BadInput: the convoy.toml of one of its jobs is invalid.
     """
     job = changes.latest
-    files = SettingsFiles.at(target.repo, target.head).with_working_tree(target.root)
+    files = SettingsFiles.at(target.repo, target.head)
     own = job.spec or JobSpec(repository=str(target.root))
+    files = files.with_edits(files.read_edits(target.root, own.directory))
     held = held_to(own, changes.workspace.base, changes.neighbours) if changes.workspace else own
     latest = present_job(files, job, held)
     earlier = [

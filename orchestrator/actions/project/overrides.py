@@ -21,7 +21,8 @@ def with_uncommitted_settings(spec: JobSpec, cache: Path, root: Path | None = No
         source = open_source(spec.repository, spec.ref, cache)
         ref = ref_name(source, spec.ref)
         if root := root or _worktree_on(source, spec.repository, ref):
-            given = replace(given, uncommitted=SettingsFiles.at(source.repo, source.commit).read_edits(root))
+            edits = SettingsFiles.at(source.repo, source.commit).read_edits(root, spec.directory)
+            given = replace(given, uncommitted=edits)
         elif ref != source.commit:  # a job on a commit keeps the edits with which it began
             given = replace(given, uncommitted=())
     return replace(spec, given=given)

@@ -67,7 +67,16 @@ def test_a_job_gets_the_present_check_of_another_directory(jobs, tmp_path, field
 def test_a_job_borrows_the_present_check(jobs, directory, gate):
     run(jobs, "web", "web/a new", workspace="work", gate=gate)
     commit(jobs.repo, STRICTER)
-    job = run(jobs, directory, "web/page worse", workspace="work", gate=gate, check="", given=OPTION)
+    job = run(
+        jobs,
+        directory,
+        "web/page worse",
+        workspace="work",
+        gate=gate,
+        check="",
+        given=OPTION,
+        fresh_check=True,
+    )
     if gate:
         assert texts_of(jobs.repo, job.published.branch)["web/page"] == "mended"
     else:

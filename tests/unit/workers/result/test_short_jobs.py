@@ -14,6 +14,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_settings import OVERRIDABLE, CheckSettings
 from codeconvoy.schemas.job_spec import Budget, JobSpec
 from codeconvoy.schemas.options.table import CHECK_SETTINGS, FILE_KEYS, OPTIONS
+from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, repository
@@ -91,7 +92,7 @@ def test_another_cap_keeps_the_dollars_of_the_file(jobs):
         (toml(budget=None), {}, "budget", '"usd": 20'),
         (toml(agent="codr"), {}, "agent", "Did you mean coder"),
         (toml(agent="git"), {}, "agent", "no coding agent"),
-        (toml(agent="codex", model="--yolo"), {}, "model", "not the name of a model"),
+        (toml(model="sonnet"), {}, "model", "one agent that takes a model"),
         (toml(priority=1_000), {}, "convoy.toml", "unknown key 'priority'"),
         (toml(check_report="/junit.xml"), {}, "convoy.toml", "check_report.*not a relative path"),
         (toml(protect=["a"] * 201), {}, "convoy.toml", "200 globs"),
@@ -108,6 +109,16 @@ def test_the_answer_names_what_is_wrong_before_any_agent_starts(jobs, settings, 
     with pytest.raises(BadInput, match=words) as refused:
         produce(jobs, **fields)
     assert (refused.value.field, jobs.rounds) == (field, [])
+
+
+def test_the_model_of_a_file_reaches_its_agent_unless_it_is_an_option(tmp_path):
+    repo = repository(tmp_path / "shop", {"convoy.toml": toml(agent="codex", model="gpt-5", max_time="5h")})
+    job = JobSpec(repository=str(repo), goals=("Add paging",))
+    spec = preview(job, load_roles(), tmp_path / "cache").spec
+    assert (spec.models, spec.deadline_seconds) == ({"codex": "gpt-5"}, 18_000)
+    commit(repo, {"convoy.toml": toml(agent="codex", model="--yolo")})
+    with pytest.raises(BadInput, match="not the name of a model"):
+        preview(job, load_roles(), tmp_path / "cache")
 
 
 def test_a_repeated_record_names_its_job_although_the_file_has_changed(jobs):
@@ -128,7 +139,8 @@ def test_the_copy_of_an_agent_does_not_count(jobs, fields):
 
 
 def test_a_record_with_tasks_ignores_the_file(jobs):
-    spec = produce(jobs, goals=[], tasks=[{"role": ROLE, "goal": "page bad"}]).spec
+    pipeline = {"generate": [], "test": []}  # this fleet lacks the default roles
+    spec = produce(jobs, goals=[], tasks=[{"role": ROLE, "goal": "page bad"}], pipeline=pipeline).spec
     assert (spec.check, spec.prepare, spec.budget.usd) == ("", "", 0)
 
 

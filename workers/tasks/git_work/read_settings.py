@@ -10,6 +10,7 @@ from codeconvoy.schemas.job.branch.gate import gate_for, wants_gate
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.renamed_folders import present_folder
 from codeconvoy.workers.git.source import Source, ref_tip
 from codeconvoy.workers.project_settings.choice import SettingsChoice, checks_all_folders, choose_settings
@@ -52,8 +53,7 @@ async def read_settings(
     view = await access.workspaces.view(name)
     if remote is not None:
         source = _incoming(remote, work, view)
-    # If the fleet chooses, it leaves a workspace with commits that the job's ref lacks.
-    is_kept = view is not None and (not work.chooses_workspace or work.branch == view.base.branch)
+    is_kept = view is not None and await _stays_in(view, work, remote)
     files = await read_users_files(access, work, source, ref, view if is_kept else None)
     choice = await asyncio.to_thread(_choose, files, spec, view.base.commit if view else "")
     return _settle(task, work, choice)._replace(notes=_describe_changes(spec, choice))
@@ -78,10 +78,28 @@ async def read_users_files(
         elif base.branch == ref:
             commits = [await asyncio.to_thread(ref_tip, source, base.ref) or base.commit]
         elif work.pull_request is not None:  # it has some commits of the user, and some of the remote's base
-            changes = await access.workspaces.changes(view.name)
-            taken = (base.commit, *(change.commit for change in changes if change.taken_from == base.ref))
+            taken = await _taken_commits(access, view)
             commits = [*(commit for commit in taken if commit in source.repo), source.commit]
     return await asyncio.to_thread(SettingsFiles.merged, source.repo, commits)
+
+
+async def _taken_commits(access: WorkspaceAccess, view: WorkspaceView) -> list[str]:
+    changes = await access.workspaces.changes(view.name)
+    return [view.base.commit, *(change.commit for change in changes if change.taken_from == view.base.ref)]
+
+
+async def _stays_in(view: WorkspaceView, work: ImportWork, remote: PullRequestRemote | None) -> bool:
+    """Return whether a job continues a workspace even if that has commits which the job's ref lacks."""
+    if not work.chooses_workspace or work.branch == view.base.branch:
+        return True
+    if remote is None or not (work.earlier_workspace and view.has_pull_request):
+        return False
+    source = remote.newest_source
+    taken = await _taken_commits(remote.access, view)
+    lacking = [commit for commit in taken if not contains(source.repo, source.commit, commit)]
+    # A clone that has not pulled commits of the base has not dropped them.
+    is_behind = bool(lacking) and all(contains(source.repo, remote.base_tip, commit) for commit in lacking)
+    return is_behind and not await remote.why_over(view)
 
 
 def _incoming(remote: PullRequestRemote, work: ImportWork, view: WorkspaceView | None) -> Source:

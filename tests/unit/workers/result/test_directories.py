@@ -343,8 +343,8 @@ def test_a_named_workspace_lends_its_check_after_its_goals_are_applied(jobs, dir
 def test_apply_and_update_read_the_convoy_toml_of_a_borrowed_check_again(jobs, gate):
     shared = {"workspace": "shared", "gate": gate, "given": GivenSettings()}
     apply_checked(jobs, jobs.run("web/a new", directory="web", **shared))
-    commit(jobs.repo, {"web/convoy.toml": b'check = "! grep -H worse ../web/page"'})
     job = jobs.run("web/page worse", check="", **shared)
+    commit(jobs.repo, {"web/convoy.toml": b'check = "! grep -H worse ../web/page"'})
     with pytest.raises(BadInput, match="would make main fail"):
         apply_checked(jobs, job)
     apply_checked(jobs, jobs.update(job))

@@ -65,6 +65,7 @@ nav:
           - guides/local-fleet.md
           - guides/container.md
           - guides/deployment.md
+          - guides/clones.md
           - guides/shared-fleet.md
           - guides/kubernetes.md
           - guides/runbook.md

@@ -43,8 +43,7 @@ def place_job(spec: JobSpec, settings: Settings, on_note: Callable[[str], None])
         BadInput: the fleet needs the remote, and that is not allowed, or lacks the job's start.
         Unavailable: the remote can't be reached.
     """
-    is_deployed = bool(settings.kafka and settings.redis)
-    if not is_deployed or spec.group:
+    if not settings.names_fleet or spec.group:
         return spec
     if not spec.purpose.is_continuation:  # that stays with its result
         spec = _place(spec, settings, on_note)

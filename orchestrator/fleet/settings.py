@@ -269,6 +269,11 @@ class Settings(BaseSettings):
     max_open_jobs: Annotated[int, Field(ge=0)] = 0
     """The most open jobs of one owner; 0: no limit."""
 
+    @property
+    def names_fleet(self) -> bool:
+        """Whether commands use a deployed fleet, whose workers may be on other machines."""
+        return bool(self.kafka and self.redis)
+
     def for_workers(self, kafka: str = "", redis: str = "") -> WorkerSettings:
         """Return the settings that workers get. `kafka` and `redis` replace the addresses that are set."""
         return WorkerSettings(

@@ -57,7 +57,7 @@ def test_jobs_build_on_each_other_before_and_after_apply_and_push(laptop):
 def test_a_conflict_with_an_unpushed_commit_leads_to_a_push(laptop):
     laptop.convoy("run", goal("echo agent > api/app.txt")).good()
     commit(laptop.root, {"api/app.txt": b"mine\n"})
-    assert laptop.result()["next"] != "convoy apply"
+    assert laptop.result()["next"] == "git push company main"
     laptop.colleague_pushes({"theirs": b"x\n"})
     refused = laptop.convoy("update")
     assert refused.status == 2

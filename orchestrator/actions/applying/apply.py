@@ -370,12 +370,14 @@ class PendingApply:
                 raise
             view = self.changes.workspace
             advice = deleted_branch_advice(view, refused.job_id) if view and not self.plan.must_pick else ""
+            cause = RefusalCause.BROKEN
             if self.sync_command and not self.plan.must_pick:
+                cause = RefusalCause.OUTDATED
                 advice = f"To have the agents adapt it: {self._sync_and_update}"
             remedy = ". ".join(
                 filter(None, ("Nothing was changed", refused.bypass, advice, *self.later_work))
             )
-            raise ResultRefused(refused.field, refused.reason, remedy, RefusalCause.BROKEN) from refused
+            raise ResultRefused(refused.field, refused.reason, remedy, cause) from refused
 
     def _judge(self, merge: TrialMerge, what: str, options: ApplyOptions) -> Sequence[str]:
         if merge.tree is None:

@@ -62,9 +62,9 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     name = job.spec.workspace if job.spec and job.imported and not job.spec.setup else ""
     is_advised = False
     if inbox is not None:
-        if inbox.sync_command and any(goal.has_conflict for goal in inbox.to_update):
-            reason = f"the result conflicts with your {inbox.branch}, and the fleet sees only the remote's"
-            raise BadInput("ref", reason, f"Run this first: {inbox.sync_command}")
+        if inbox.needs_sync:
+            reason = f"the result does not fit your {inbox.branch}, and the fleet sees only the remote's"
+            raise BadInput("ref", reason, f"Run this first, on that branch: {inbox.sync_command}")
         name = inbox.newest_workspace(name)
         is_advised = any(inbox.newest_workspace(goal.workspace) == name for goal in inbox.to_update)
     view = await read_followed(fleet.workspaces(), name) if name else None

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.orchestrator.actions.project.uncommitted import WorkingTree, start_folder
-from codeconvoy.orchestrator.fleet.settings import find_root
+from codeconvoy.orchestrator.fleet.settings import find_root, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.job_file.campaigns import as_campaign
 from codeconvoy.orchestrator.job_file.loading import spec_of_goals
@@ -16,7 +16,8 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.options.copying import with_options
-from codeconvoy.workers.git.source import Local, locate, open_source, ref_tip
+from codeconvoy.workers.git.clones import remotes_of
+from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_tip
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, find_defaults
 
 PATHS_SHOWN = 10
@@ -69,7 +70,7 @@ def choose_ref(
     *,
     include_uncommitted: bool,
     job_file: Path | None = None,
-    remedy: str = "Commit them, or add --include-uncommitted",
+    remedy: str = "",
 ) -> str:
     """Return a commit with the uncommitted changes on a ref, or else warn of them and return the ref.
 
@@ -103,8 +104,14 @@ def choose_ref(
         warn(f"Including {changes} as commit {ref[:12]}: {first_names(paths, PATHS_SHOWN)}")
     elif paths:
         warn(f"Warning: {changes} are left out: {first_names(paths, PATHS_SHOWN)}")
-        warn(remedy)
+        warn(remedy or _how_to_include(source))
     return ref
+
+
+def _how_to_include(source: Source) -> str:
+    if any(remotes_of(source.opened)) and load_settings().names_fleet:  # its workers are asked only later
+        return "Commit and push them. Only a fleet that shares your disk takes --include-uncommitted"
+    return "Commit them, or add --include-uncommitted"
 
 
 def job_of_goals(

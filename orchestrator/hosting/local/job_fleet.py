@@ -88,7 +88,7 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
     for warning in accept_warnings(job_preview.spec):
         on_note(f"Warning: {warning}")
     credentials = credentials_of(settings, known, os.environ)
-    if settings.kafka and settings.redis and find_clone(job.repository):
+    if settings.names_fleet and find_clone(job.repository):
         return job_preview  # the agents and their keys are on the fleet's hosts
     for name in roles_asked(job_preview.spec):
         warn_of_login(known[name])

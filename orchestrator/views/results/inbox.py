@@ -249,6 +249,14 @@ class BranchInbox:
         return [goal for goal in self.to_apply if self._needs_update(goal)]
 
     @property
+    def needs_sync(self) -> bool:
+        """Whether the result does not fit a branch that the fleet can't see, since the remote's differs."""
+        is_unfit = any(
+            goal.has_conflict or goal.workspace == self._workspace_to_repair for goal in self.to_update
+        )
+        return is_unfit and bool(self.sync_command)
+
+    @property
     def job_to_update(self) -> JobState:
         if self.to_update:
             return self.to_update[0].jobs[-1]

@@ -40,6 +40,8 @@ class StepKind(StrEnum):
     """Work has stopped at its budget."""
     PUBLISH = "publish"
     """Finished work is missing from the result branch."""
+    SYNC = "sync"
+    """An update would not see the user's branch, which differs from the remote's."""
     UPDATE = "update"
     """The result no longer fits the user's branch."""
     PULL_REQUEST = "pull_request"
@@ -115,6 +117,8 @@ class ResultFacts:
     is_local: bool = True
     other_worktree: str = ""
     other_branch: str = ""
+    sync_command: str = ""
+    """The git command that an update needs first."""
 
 
 class _Row(NamedTuple):
@@ -156,6 +160,9 @@ _STOPPED_WORK = (
 )
 _FINISHED_WORK = (
     _Row(lambda it: not it.ready_job, StepKind.NOTHING),
+    _Row(lambda it: it.sync_command and it.other_worktree, StepKind.SWITCH, "cd {other_worktree}"),
+    _Row(lambda it: it.sync_command and it.other_branch, StepKind.SWITCH, "git switch {other_branch}"),
+    _Row(lambda it: it.sync_command, StepKind.SYNC, "{sync_command}"),
     _Row(lambda it: it.outdated_job, StepKind.UPDATE, "convoy update {outdated_job}?"),
     _Row(lambda it: it.awaits_ci, StepKind.WAIT, "convoy watch {ready_job}"),
     _Row(lambda it: it.has_pull_request, StepKind.PULL_REQUEST),

@@ -98,6 +98,7 @@ def _with_finished_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts
         first_ready_job=_first(goal.jobs[-1].job_id for goal in inbox.to_apply),
         refused_goal=_first(goal.goal_id for goal in reversed(inbox.refused_goals)),
         outdated_job=_first(goal.jobs[-1].job_id for goal in inbox.to_update),
+        sync_command=inbox.sync_command if inbox.needs_sync else "",
         has_conflict=any(goal.has_conflict for goal in inbox.to_apply),
         has_pull_request=inbox.pull_request is not None,
         awaits_ci=_awaits_ci(view),

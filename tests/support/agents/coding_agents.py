@@ -106,6 +106,7 @@ def codex_argv(agents: Path, prompt: str, port: int) -> list[str]:
         'model_provider="stub"',
         'web_search="disabled"',
         "analytics.enabled=false",
+        "features.plugins=false",  # else it asks its vendor for catalogues
     ]
     options = [word for setting in settings for word in ("-c", setting)]
     free = "--dangerously-bypass-approvals-and-sandbox"

@@ -141,6 +141,14 @@ def test_a_retry_a_follow_up_and_an_update_draw_on_the_account_of_the_first_job(
         assert (origin.account, origin.account_usd, successor.retry.spent_usd) == (account, 0, 5)
 
 
+def test_a_retry_and_a_follow_up_keep_the_web_and_an_update_does_not(tmp_path):
+    job = JobState(job_id="j", spec=JobSpec(repository="/r", files=("*",), internet=True))
+    base = SimpleNamespace(identity=None, ref="main", check="")
+    assert asyncio.run(plan_retry(MemoryFleet({}, tmp_path), job, None)).internet
+    assert follow_up(job, ()).internet
+    assert not plan_update(SimpleNamespace(name="w", base=base, published=None), [job], [job]).internet
+
+
 def read_back(count, earlier):
     tasks = tuple(TaskSpec(role="generator", path=f"src/package/part/module_{i}.py") for i in range(count))
     spec = JobSpec(repository="/r", goal="Tidy", tasks=tasks, retry=Retry(job="j", tasks=(earlier,)))

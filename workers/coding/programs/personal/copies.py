@@ -99,7 +99,11 @@ class PersonalCopies:
             self._copy_settings(self._directory / personal.settings, place / personal.settings)
 
     def _copy_project(self) -> None:
+        paths = (*self._personal.project_paths, *self._personal.project_settings)
+        names = {path.partition("/")[0] for path in paths}
         for folder in self._committed.folders:
+            if not any(os.path.lexists(f"{folder}/{name}") for name in names):
+                continue
             for file in self._find(folder, self._personal.project_paths):
                 self._take(file, self._place_of(file))
             for file in (folder / name for name in self._personal.project_settings):
@@ -110,8 +114,9 @@ class PersonalCopies:
         """Copy the instructions above a clone to the user's rules, since no folder is above a checkout."""
         for depth, folder in enumerate(reversed(clone.parents)):
             for file in self._find(folder, self._personal.parent_paths):
-                if real_path(folder / file.relative_to(folder).parts[0]) != real_path(self._directory):
-                    name = "-".join(("parent", f"{depth:02}", *file.relative_to(folder).parts))
+                parts = file.relative_to(folder).parts
+                if real_path(folder / parts[0]) != real_path(self._directory):  # else it came with the home
+                    name = "-".join(("parent", f"{depth:02}", *parts))
                     self._take(file, HOME / self._personal.directory / "rules" / name)
 
     def _copy_memory(self, clone: Path) -> None:

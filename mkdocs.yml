@@ -40,6 +40,7 @@ nav:
       - Run jobs:
           - guides/results.md
           - guides/reports.md
+          - guides/attachments.md
           - guides/terminal.md
           - guides/team.md
           - guides/campaigns.md

@@ -136,10 +136,12 @@ def _read_picture(spelling: str, path: Path) -> Upload | None:
 
 
 def _read(name: str, path: Path, field: str) -> Upload:
+    if os.path.isdir(path):
+        raise BadInput(field, f"{name!r} is a folder", "Attach its files, or an archive of it")
+    if os.path.exists(path) and not path.is_file():  # reading a pipe may never end
+        raise BadInput(field, f"{name!r} is not a regular file", "Save its content to a file first")
     try:
         with path.open("rb") as file:
             return Upload.of(name, file.read(MAX_ATTACHMENT_BYTES + 1))
-    except IsADirectoryError as error:
-        raise BadInput(field, f"{name!r} is a folder", "Attach its files, or an archive of it") from error
     except OSError as error:
         raise BadInput(field, f"{name!r} can't be read: {error.strerror}", "Check the path") from error

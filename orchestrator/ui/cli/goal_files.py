@@ -50,6 +50,8 @@ def _read_goal(argument: str) -> TypedText:
             print_note("Type the goal, and end it with Ctrl-D on a line of its own")
         return from_stdin(decode_goal(sys.stdin.buffer.read(MAX_GOAL_BYTES + 1), "standard input"))
     path = here / os.path.expanduser(argument)
+    if os.path.exists(path) and not path.is_file():
+        raise BadInput("GOAL", f"{argument!r} is not a regular file", "For a pipe, use: convoy run -")
     try:
         with path.open("rb") as file:
             content = file.read(MAX_GOAL_BYTES + 1)

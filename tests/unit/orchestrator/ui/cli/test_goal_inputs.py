@@ -91,7 +91,9 @@ def test_text_of_a_program_or_a_pipe_attaches_nothing(home, monkeypatch, capsys)
 def test_bad_attachments_are_refused(home):
     with (home / "large.log").open("wb") as file:
         file.truncate(MAX_ATTACHMENT_BYTES + 1)
-    for name, reason in {"~/large.log": "more than 30 MB", "gone": "No such file", "..": "a folder"}.items():
+    os.mkfifo(home / "pipe")
+    reasons = {"~/large.log": "than 30 MB", "gone": "No such", "..": "a folder", "../pipe": "not a regular"}
+    for name, reason in reasons.items():
         with pytest.raises(BadInput, match=f"--attach: .*{reason}"):
             job("Fix it", attach=[name])
 

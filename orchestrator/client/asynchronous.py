@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Unpack
 
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.cancel import Stopped
+from codeconvoy.orchestrator.actions.project.attaching import read_attachments
 from codeconvoy.orchestrator.client.control import JobControl, Steer, is_idle
 from codeconvoy.orchestrator.client.options import make_job, read_job
 from codeconvoy.orchestrator.client.pull_watch import follow_ci, read_ci
@@ -23,6 +24,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, 
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result, step_of
+from codeconvoy.schemas.attachments import Attachable
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.options.table import JobOptions
 
@@ -72,7 +74,9 @@ class AsyncClient:
     ) -> str:
         """Start the job of a job file, and return its id. `path` is relative to the client's directory."""
         file = (self._directory / path).resolve()
-        spec = await asyncio.to_thread(read_job, file, options, self._settings.cache, self._control.on_note)
+        spec = await asyncio.to_thread(
+            read_job, file, options, self._settings.cache, self._control.on_note, self._directory
+        )
         return await self._control.start(spec, key=key)
 
     async def jobs(self) -> list[JobReport]:
@@ -130,13 +134,17 @@ class AsyncClient:
             workspace, path = await locate(fleet.workspaces(), spec.workspace if spec else None, path)
             return await causes_of(fleet, reader_of(fleet), workspace, path, line, None)
 
-    async def tell(self, task_or_job: str, text: str, *, budget: float | None = None) -> str:
+    async def tell(
+        self, task_or_job: str, text: str, *, budget: float | None = None, attach: Sequence[Attachable] = ()
+    ) -> str:
         """Send a message or an answer to the agent of a task, or a rule to all agents of a job.
 
         Returns the id of the job to wait for. If the task's job has ended, that is a follow-up, whose
-        budget is `budget` dollars, or else that of the ended job.
+        budget is `budget` dollars, or else that of the ended job. `attach` has paths, or pairs of a name and
+        a content.
         """
-        return await self._steer(lambda steering: steering.tell(task_or_job, text, budget))
+        files = await asyncio.to_thread(read_attachments, attach, self._directory)
+        return await self._steer(lambda steering: steering.tell(task_or_job, text, budget, attachments=files))
 
     async def cancel(self, task_or_job: str, reason: str = "") -> JobReport:
         """Cancel a job or stop one task, and return the job once that is done. Landed changes stay."""

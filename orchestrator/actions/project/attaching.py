@@ -115,7 +115,11 @@ def committed_in(repository: Path, ref: str, cache: Path) -> Callable[[Path], bo
             source = open_source(str(root), ref, cache)
         except BadInput:  # a message may be sent from any folder
             return False
-        return path.relative_to(root).as_posix() in source.repo[source.commit].peel(Tree)
+        tree = source.repo[source.commit].peel(Tree)
+        relative = path.relative_to(root)
+        folders = (tree[str(folder)] for folder in relative.parents[:-1] if str(folder) in tree)
+        is_in_submodule = any(folder.type_str == "commit" for folder in folders)
+        return is_in_submodule or str(relative) in tree
 
     return is_committed
 

@@ -6,6 +6,7 @@ a candidate, and the longest one that exists counts.
 
 import os
 import re
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -40,7 +41,7 @@ def find_named_files(text: str, folders: Sequence[Path]) -> list[NamedFile]:
     for line in _LINK.sub("\n", text).splitlines():
         starts = [start.start() for start in _START.finditer(line)]
         for end in (match.end() for match in _END.finditer(line)):
-            near = [start for start in starts if end - _MAX_PATH_CHARS <= start < end]
+            near = starts[bisect_left(starts, end - _MAX_PATH_CHARS) : bisect_left(starts, end)]
             if file := _choose([line[start:end] for start in near[-_MAX_STARTS:]], folders):
                 named.setdefault(file.path or file.spelling, file)
     return list(named.values())

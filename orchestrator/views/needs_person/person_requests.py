@@ -58,7 +58,7 @@ def request_of_task(job: JobState, state: TaskState) -> PersonRequest | None:
             summary=question.text,
             details=(question.preamble,),
             goal_id=task.goal_id,
-            replies=(AnswerCommand(**address, question=question.number, text=""),),
+            replies=(AnswerCommand(**address, question=question.number, text="", attachments=()),),
             commands=(reply_command(state),),
         )
     if awaits_vote(state):

@@ -23,6 +23,7 @@ from codeconvoy.orchestrator.views.pull_requests import pull_status
 from codeconvoy.orchestrator.views.results import next_step as steps
 from codeconvoy.orchestrator.views.tasks import waiting
 from codeconvoy.schemas import (
+    attachments,
     dead_letters,
     events,
     findings,
@@ -268,6 +269,13 @@ class Answer(Shape):
 
 class PlannedTask(Shape, source=job_spec.TaskSpec, names_only=True):
     """A task with the [fields of a job file](job-file.md#tasks)."""
+
+
+class Attachment(Shape, source=attachments.Attachment):
+    name = "The path or the link by which the user has named the file."
+    sha256 = "The hash of its content."
+    size = "Its size in bytes."
+    picture_format = "`png`, `jpeg`, `gif` or `webp`; empty for any other file."
 
 
 class OpenQuestion(Shape):

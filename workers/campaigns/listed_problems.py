@@ -19,7 +19,7 @@ from codeconvoy.workers.campaigns.piped_tools import PipedTool, has_text_command
 from codeconvoy.workers.campaigns.printed_paths import PrintedPaths, Resolve
 from codeconvoy.workers.campaigns.pytest_output import pytest_span
 from codeconvoy.workers.campaigns.report_formats import read_report
-from codeconvoy.workers.campaigns.sections import Section, joined, split_output
+from codeconvoy.workers.campaigns.sections import PackageOutput, joined, split_output
 from codeconvoy.workers.campaigns.shell import has_pipe, without_quotes, without_shell_call
 from codeconvoy.workers.campaigns.text_formats import read_text
 from codeconvoy.workers.checks.runs.causes import find_failed_tests
@@ -269,7 +269,9 @@ def confine_listing(listing: ProblemList, folder: str) -> ProblemList:
     return replace(listing, problems=[problem for problem in listing.problems if problem.path not in outside])
 
 
-def _read_sections(sections: list[Section], paths: PrintedPaths, *, is_stderr: bool = False) -> list[Problem]:
+def _read_sections(
+    sections: list[PackageOutput], paths: PrintedPaths, *, is_stderr: bool = False
+) -> list[Problem]:
     return [
         problem
         for folder, lines in sections
@@ -288,7 +290,7 @@ def _encode(output: str) -> bytes:
     return without_colours(output).encode(errors="replace")
 
 
-def _without_pytest(sections: list[Section]) -> str:
+def _without_pytest(sections: list[PackageOutput]) -> str:
     """Return the output without pytest's sections, whose tracebacks and warnings would be misread."""
     return joined([section for section in sections if pytest_span(section.lines) is None])
 
@@ -432,7 +434,9 @@ def _require_no_crash(output: str) -> None:
         raise UnreadableFinder(f"it crashed{_quote(traceback_text, crash[0])}")
 
 
-def _require_clean_run(run: FinderRun, sections: list[Section], stderr: str, paths: PrintedPaths) -> None:
+def _require_clean_run(
+    run: FinderRun, sections: list[PackageOutput], stderr: str, paths: PrintedPaths
+) -> None:
     stdout = joined(sections)
     is_search = run.status in _NO_MATCH and _SEARCH.search(without_quotes(run.command))
     # The commands of a pipe have shown by their own statuses that what they logged is harmless.

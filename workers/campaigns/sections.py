@@ -19,7 +19,7 @@ _SCRIPT_HEADING = re.compile(node_output.SCRIPT_HEADING)
 _MAKE_HEADING = re.compile(r"\w*make(?:\[\d+\])?: (Entering|Leaving) directory [`'‘](.*)['’]")
 
 
-class Section(NamedTuple):
+class PackageOutput(NamedTuple):
     """The lines of one package, without colours and prefixes."""
 
     folder: str
@@ -27,14 +27,14 @@ class Section(NamedTuple):
     lines: list[str]
 
 
-def split_output(output: str, paths: PrintedPaths) -> list[Section]:
+def split_output(output: str, paths: PrintedPaths) -> list[PackageOutput]:
     lines_by_folder: dict[str, list[str]] = {}
     for folder, line in _with_folders(_LINE_END.split(dedent(without_colours(output))), paths):
         lines_by_folder.setdefault(folder, []).append(line[:MAX_LINE_CHARS].rstrip())
-    return [Section(*section) for section in lines_by_folder.items()]
+    return [PackageOutput(*section) for section in lines_by_folder.items()]
 
 
-def joined(sections: list[Section]) -> str:
+def joined(sections: list[PackageOutput]) -> str:
     return "\n".join(line for section in sections for line in section.lines)
 
 

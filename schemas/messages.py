@@ -28,6 +28,7 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     is_rule: bool = False
     """The message went to all agents of the job."""
     attachments: tuple[Attachment, ...] = ()
+    """The files that were sent with the message."""
 
     def __str__(self) -> str:
         """Return the message as agents and reviewers get it."""

@@ -101,7 +101,7 @@ def choose_url(clone: Clone, places: AllowedPlaces, ask: Ask) -> str:
 
 def _roles_with_checkouts(spec: JobSpec, roles: Mapping[str, Role]) -> list[str]:
     names = [name for name in roles_asked(spec) if name in roles and roles[name].provider == CODING_AGENT]
-    if spec.check or spec.prepare or spec.until:
+    if any((spec.check, spec.prepare, spec.until, spec.goals)):
         names.append(RUNNER_ROLE)
     return names
 

@@ -1,9 +1,13 @@
 """A user's clone and a deployed fleet without bounds, which share only Kafka, Redis and a git server."""
 
+import json
 import sys
 
 import pytest
 
+from codeconvoy.orchestrator.fleet.client_records import write
+from codeconvoy.schemas import ids
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.agents.agent_roles import SED_ROLE
 from tests.support.processes.fleets import CORE, ProcessFleet, executed
 from tests.support.samples.git_repos import commit, git
@@ -43,6 +47,22 @@ def test_a_clone_works_through_its_remote(kafka, redis_url, prefix, tmp_path):
         assert "private.txt" not in laptop.read("seen.txt")
         assert laptop.read("told.txt") == "told\n"
         assert laptop.result()["next"] == ""
+
+        record = {"repository": f"http://{address}/shop", "goals": [goal("echo fixed > ticket.txt")]}
+
+        async def submit(connected):
+            await write(
+                connected, [Outgoing(connected.topics.submissions, "ticket", json.dumps(record).encode())]
+            )
+
+        fleet.ask(submit)
+        ticket = ids.job_id(b"ticket", 0, 0)
+        assert (
+            fleet.wait_job(ticket, lambda job: job.ended, "the ticket ends").spec.check == "test ! -e broken"
+        )
+        laptop.convoy("apply", ticket).good()
+        assert laptop.read("ticket.txt") == "fixed\n"
+
         assert git(laptop.server, "rev-parse", "main") == pushed
         jobs = fleet.ask(lambda connected: connected.jobs().jobs())
         assert READER.partition(":")[2] not in f"{jobs} {fleet.logs()} {ran}"

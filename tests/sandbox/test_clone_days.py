@@ -123,7 +123,10 @@ def test_the_clones_settings_count_before_they_are_pushed(laptop, is_committed):
     with patch.dict(os.environ, laptop.environment):
         client = Client(laptop.root)
         assert client.wait(client.start(goal("touch broken"))).status == "succeeded"
+        (laptop.root / "convoy.toml").write_text('agent = "sed"\ncheck = "test -e api"\n')
         task = laptop.result()["goals"][0]["id"]
-        assert client.wait(client.tell(task, goal("touch more"))).status == "succeeded"
+        follow_up = client.tell(task, goal("touch more"))
+        assert client.wait(follow_up).status == "succeeded"
+    assert laptop.fleet.ask(lambda fleet: fleet.jobs().job(follow_up)).spec.check == "test -e api"
     laptop.convoy("apply").good()
     assert (laptop.root / "more").exists()

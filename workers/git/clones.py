@@ -32,6 +32,8 @@ class Divergence(NamedTuple):
     behind: Sequence[pygit2.Commit] = ()
     command: str = ""
     """Makes the two equal; empty if they are."""
+    fork: str = ""
+    """The last commit that both have, if any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +126,8 @@ class Clone:
             commands.append(("git", "push", self.remote, branch if name == branch else f"{branch}:{name}"))
         ahead = list(walk(self.repo, head, [tip]))
         behind = list(walk(self.repo, tip, [head]))
-        return Divergence(ahead, behind, " && ".join(map(shlex.join, commands)))
+        fork = self.repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=tip))
+        return Divergence(ahead, behind, " && ".join(map(shlex.join, commands)), str(fork or ""))
 
     def _pull_options(self, branch: str, head: str, tip: str) -> tuple[str, ...]:
         """git refuses to pull into a diverged branch unless the user has chosen to merge or to rebase."""

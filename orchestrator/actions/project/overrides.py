@@ -4,6 +4,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.views.results.remote_results import RemoteResults
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
 from codeconvoy.workers.git.source import Local, Source, locate, open_source, ref_name
 from codeconvoy.workers.project_settings.files import SettingsFiles
@@ -25,7 +26,23 @@ def with_uncommitted_settings(spec: JobSpec, cache: Path, root: Path | None = No
             given = replace(given, uncommitted=edits)
         elif ref != source.commit:  # a job on a commit keeps the edits with which it began
             given = replace(given, uncommitted=())
+    elif spec.purpose.is_continuation:
+        return with_unpushed_settings(replace(spec, given=given), cache)
     return replace(spec, given=given)
+
+
+def with_unpushed_settings(spec: JobSpec, cache: Path) -> JobSpec:
+    """Return a job on a clone's remote with the edits of the clone since its last pushed commit."""
+    results = RemoteResults.of(spec.repository, cache)
+    if results is None or spec.given is None or spec.group:
+        return spec
+    clone = results.clone
+    branch = clone.branch_for(spec.ref)
+    root = RepositoryIdentity(str(clone.root)).worktree_on(branch) if branch else None
+    if root is None or not (fork := results.divergence(spec.ref).fork):
+        return spec
+    edits = SettingsFiles.at(clone.repo, fork).read_edits(root, spec.directory)
+    return replace(spec, given=replace(spec.given, uncommitted=edits))
 
 
 def _worktree_on(source: Source, repository: str, ref: str) -> Path | None:

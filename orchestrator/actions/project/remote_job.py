@@ -7,6 +7,7 @@ from pathlib import Path
 import pygit2
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.project.overrides import with_unpushed_settings
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.results.remote_results import RemoteResults
 from codeconvoy.orchestrator.views.titles import short_goal
@@ -64,14 +65,15 @@ def on_remote(spec: JobSpec, source: Source, clone: Clone, url: str, cache: Path
         results = RemoteResults.of(url, cache)
         command = results.divergence(ref).command if results else ""
         raise BadInput("directory", f"{cause}, where {ref} lacks {spec.directory!r}", f"Run: {command}")
-    return replace(spec, repository=url, ref=ref, pull_request=_pull_request(spec, clone, local, cause))
+    spec = replace(spec, repository=url, ref=ref, pull_request=_pull_request(spec, clone, local, cause))
+    return with_unpushed_settings(spec, cache)
 
 
 def describe_divergence(spec: JobSpec, cache: Path) -> Iterator[str]:
     """Name the commits by which the user's branch differs from the one that a job on a URL starts from."""
     if (results := RemoteResults.of(spec.repository, cache)) is None:
         return
-    ahead, behind, command = results.divergence(spec.ref)
+    ahead, behind, command, _ = results.divergence(spec.ref)
     start = f"{results.clone.remote}/{spec.ref}"
     if ahead:
         yield (

@@ -28,7 +28,7 @@ class Laptop:
         self.server = repository(served, FILES, bare=True)
         self.root = home / "shop"
         self.environment = {"CONVOY_CACHE": str(home / "cache"), "CONVOY_DATA": str(home / "data")}
-        self._colleague = served
+        self._colleague = served.rename(home / "colleague")  # or the server would take it for NAME.git
         git(home, "clone", "-q", "--origin=company", str(self.server), "shop")
         self.git("config", "user.name", "Ann")
         self.git("config", "user.email", "ann@example.org")

@@ -107,6 +107,12 @@ def test_undo_takes_out_work_that_was_applied_and_not_pushed(laptop):
     assert not (laptop.root / "a").exists()
 
 
+def test_deleting_the_result_on_the_remote_drops_its_goals(laptop):
+    laptop.convoy("run", goal("touch a")).good()
+    laptop.git("push", "company", "--delete", laptop.result()["result_branch"])
+    assert "dropped with their branch" in laptop.convoy("apply").err
+
+
 def test_another_owners_job_is_applied_only_by_its_id(laptop):
     job = laptop.convoy("run", goal("touch a"), "-o", "json", CONVOY_OWNER="triage").good().json()
     assert laptop.result() is None

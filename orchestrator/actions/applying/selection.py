@@ -1,5 +1,6 @@
 """Selects the goals that `convoy apply` brings, and applies them together."""
 
+import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -23,12 +24,14 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
+from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_facts import RefusalCause
+from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.incoming import walk
 from codeconvoy.workers.git.picks import without_files
 from codeconvoy.workers.result.comparison import change_of
@@ -54,6 +57,10 @@ async def prepare_wanted(
 
 async def _prepare_whole(fleet: Fleet, directory: Path, squash: bool) -> list[PendingApply]:
     whole = await read_whole_result(fleet, directory)
+    if (view := whole.parts[-1].changes.workspace) and find_clone(view.base.repository):
+        # The user may have dropped the goals, by deleting their branch on the remote.
+        await asyncio.to_thread(fetch_quietly, view.base.repository, view.base.commit, fleet.cache)
+        whole = await read_whole_result(fleet, directory)
     parts = [part for part in whole.parts if any(goal.jobs[0].ended for goal in part.goals)]
     if not parts:
         parts = [whole.parts[-1]]

@@ -264,7 +264,9 @@ def test_a_retry_keeps_the_options_and_ignores_the_file_of_another_branch(jobs, 
     commit(jobs.repo, NEW_SCRIPT)
     git(jobs.repo, "switch", failed.published.branch)
     commit(jobs.repo, {"convoy.toml": b'check = "true"\n'})
-    assert jobs.finish(jobs.wait(plan_retry(jobs.fleet, failed))).spec.check == check
+    retry = jobs.wait(plan_retry(jobs.fleet, failed))
+    git(jobs.repo, "switch", "--detach")  # publishing waits while the result branch is checked out
+    assert jobs.finish(retry).spec.check == check
 
 
 def test_a_retry_that_has_only_repeated_a_failed_check_is_not_advised_again(jobs):

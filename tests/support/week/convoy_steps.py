@@ -114,7 +114,11 @@ class ConvoyUser:
         self.result.goals += goals
         texts = [str(goal.requests[0]) for goal in goals]
         fields = tomllib.loads((self.user.here / "convoy.toml").read_text())
-        fields |= {"owner": current_owner(), "has_default_owner": True, "given": GivenSettings()}
+        fields |= {
+            "owner": current_owner(),
+            "has_default_owner": True,
+            "given": GivenSettings(is_complete=True),
+        }
         job = self._finish(partial(self.jobs.run, *texts, preflight=True, fresh_check=True, **fields))
         for goal, text in zip(goals, texts, strict=True):
             goal.goal_id = goal_ids(job)[text]

@@ -76,7 +76,8 @@ async def read_users_files(
         if base.branch == base.ref:
             commits = [base.commit]
         elif base.branch == ref:
-            commits = [await asyncio.to_thread(ref_tip, source, base.ref) or base.commit]
+            tip = await asyncio.to_thread(ref_tip, source, base.ref)
+            commits = [tip or base.commit]
         elif work.pull_request is not None:  # it has some commits of the user, and some of the remote's base
             taken = await _taken_commits(access, view)
             commits = [*(commit for commit in taken if commit in source.repo), source.commit]

@@ -85,7 +85,7 @@ def pull_job_of(job: JobState) -> PullJob | None:
     link = job.pull.link or job.membership.pull_request
     if spec is None or not (spec.pull_request or link):
         return None
-    if job.imported is None and not spec.retry.upkeep:
+    if job.imported is None and not spec.purpose.is_upkeep:
         return None  # its workspace may not be chosen yet
     running = PullJob(
         job_id=job.job_id,

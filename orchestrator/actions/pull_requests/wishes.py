@@ -18,7 +18,7 @@ POLL_SECONDS = 0.2
 
 async def record_of(fleet: Fleet, job: JobState) -> PullRecord | None:
     """Return the record of the pull request of a job's workspace, if it has one."""
-    if job.spec is None or not (job.imported or job.spec.retry.upkeep):
+    if job.spec is None or not (job.imported or job.purpose.is_upkeep):
         return None
     return (await fleet.jobs().pull_requests([job.spec.workspace])).get(job.spec.workspace)
 

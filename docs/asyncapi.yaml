@@ -464,6 +464,34 @@ components:
           - conftest.py
       required: []
       additionalProperties: false
+    AgentReport:
+      title: AgentReport
+      description: What an agent has reported on its goal, in all of its turns and jobs.
+      type: object
+      properties:
+        did:
+          description: What the agent did.
+          type: string
+          default: ''
+        tested:
+          description: How the agent tested its work.
+          type: string
+          default: ''
+        caveats:
+          description: What the agent guessed or left undone, and has not resolved since.
+          type: array
+          items:
+            type: string
+          default: []
+        notes:
+          description: The last messages that have no section for caveats, the oldest first. Any sentence may be
+            one.
+          type: array
+          items:
+            type: string
+          default: []
+      required: []
+      additionalProperties: false
     AnswerCommand:
       title: AnswerCommand
       description: Answer the open question of a task.
@@ -492,6 +520,11 @@ components:
           maximum: 1000
         text:
           type: string
+        attachments:
+          type: array
+          items:
+            $ref: '#/components/schemas/Attachment'
+          default: []
       required:
       - command
       - job_id
@@ -527,6 +560,27 @@ components:
       - command
       - job_id
       - task_id
+      additionalProperties: false
+    Attachment:
+      title: Attachment
+      description: Names a file that a user has attached.
+      type: object
+      properties:
+        name:
+          description: The path or the link by which the user's text knows it. Nothing is ever read from there.
+          type: string
+        sha256:
+          type: string
+        size:
+          type: integer
+        picture_format:
+          description: '`png`, `jpeg`, `gif` or `webp`; empty for any other file.'
+          type: string
+          default: ''
+      required:
+      - name
+      - sha256
+      - size
       additionalProperties: false
     Budget:
       title: Budget
@@ -657,6 +711,10 @@ components:
           additionalProperties:
             $ref: '#/components/schemas/ServiceSpec'
           default: {}
+        control:
+          description: If no goal began in the directory, the user's commit. What fails there as well does not count.
+          type: string
+          default: ''
       required: []
     Example:
       title: Example
@@ -716,6 +774,22 @@ components:
           items:
             type: string
           default: []
+        uncommitted:
+          type: array
+          items:
+            $ref: '#/components/schemas/UncommittedSettings'
+          default: []
+        is_complete:
+          description: These are all overrides, so the git worker reads the other settings from the job's commit.
+          type: boolean
+          default: false
+        fleet_agents:
+          description: The coding agents that may get a job's `goals`, and whether each takes a model. Set by the
+            fleet.
+          type: object
+          additionalProperties:
+            type: boolean
+          default: {}
       required: []
       additionalProperties: false
     GoalCommand:
@@ -737,6 +811,11 @@ components:
           default: unknown
         text:
           type: string
+        attachments:
+          type: array
+          items:
+            $ref: '#/components/schemas/Attachment'
+          default: []
       required:
       - command
       - job_id
@@ -764,6 +843,17 @@ components:
           type: string
         detail:
           type: string
+        report:
+          description: What the agent `did` and `tested`, with its `caveats` and `notes`; None if it has reported
+            nothing.
+          anyOf:
+          - $ref: '#/components/schemas/AgentReport'
+          - type: 'null'
+          default: null
+        blocker:
+          description: The agent's words, if it is blocked. A message to the goal continues it.
+          type: string
+          default: ''
       required:
       - id
       - task_id
@@ -967,7 +1057,7 @@ components:
           type: string
           default: ''
         files:
-          description: Globs of the files to work on. One of files, tasks, planner or until is needed.
+          description: Globs of the files to work on. One of goals, files, tasks, planner or until is needed.
           type: array
           items:
             type: string
@@ -1273,6 +1363,32 @@ components:
           - $ref: '#/components/schemas/SetupRequest'
           - type: 'null'
           default: null
+        attachments:
+          description: The files for all agents of the job. Filled in by `convoy`.
+          type: array
+          items:
+            $ref: '#/components/schemas/Attachment'
+          default: []
+        internet:
+          description: Coding agents may reach public web servers, if their workers allow that.
+          type: boolean
+          default: false
+        goals:
+          description: Each of these gets a coding agent. The settings that the job leaves out come from its convoy.toml.
+          type: array
+          items:
+            type: string
+          default: []
+        agent:
+          description: The coding agents that take turns with `goals`. A single name needs no list.
+          type: array
+          items:
+            type: string
+          default: []
+        model:
+          description: The model of the agent of `goals`.
+          type: string
+          default: ''
       required:
       - repository
       additionalProperties: false
@@ -1641,6 +1757,12 @@ components:
           description: The task begins with the job's script, whose edits have not landed.
           type: boolean
           default: false
+        report:
+          description: The report of the task's agent so far.
+          anyOf:
+          - $ref: '#/components/schemas/AgentReport'
+          - type: 'null'
+          default: null
       required:
       - index
       additionalProperties: false
@@ -1749,8 +1871,7 @@ components:
             seconds: 0
             task_usd: 0.0
         other_checks:
-          description: The checks that convoy.toml has now for the result's other directories, and for a borrowed
-            check.
+          description: The checks of the result's other directories, as clients before 0.6.0 have read them.
           type: array
           items:
             $ref: '#/components/schemas/DirectoryCheck'
@@ -1761,7 +1882,7 @@ components:
           type: boolean
           default: false
         pulled_settings:
-          description: The names of the settings that come from the pull request's base, since the clone was behind.
+          description: The settings that a client before 0.6.0 has taken from the pull request's base.
           type: array
           items:
             type: string
@@ -1813,6 +1934,11 @@ components:
           default: unknown
         text:
           type: string
+        attachments:
+          type: array
+          items:
+            $ref: '#/components/schemas/Attachment'
+          default: []
       required:
       - command
       - job_id
@@ -2024,6 +2150,12 @@ components:
           - type: integer
           - type: 'null'
           default: null
+        attachments:
+          description: The files for this task's agent, besides the job's. Filled in by `convoy`.
+          type: array
+          items:
+            $ref: '#/components/schemas/Attachment'
+          default: []
       required:
       - role
       additionalProperties: false
@@ -2050,11 +2182,43 @@ components:
           minLength: 1
         text:
           type: string
+        attachments:
+          type: array
+          items:
+            $ref: '#/components/schemas/Attachment'
+          default: []
       required:
       - command
       - job_id
       - task_id
       - text
+      additionalProperties: false
+    UncommittedSettings:
+      title: UncommittedSettings
+      description: A convoy.toml in which the user's working tree differs from its commit.
+      type: object
+      properties:
+        folder:
+          type: string
+        base:
+          description: The blob of the committed file; empty if there is none.
+          type: string
+          default: ''
+        text:
+          type: string
+          default: ''
+        is_deleted:
+          type: boolean
+          default: false
+        problem:
+          description: The reason why the file is invalid. It then has a `remedy`, and no `text`.
+          type: string
+          default: ''
+        remedy:
+          type: string
+          default: ''
+      required:
+      - folder
       additionalProperties: false
     UserMessage:
       title: UserMessage
@@ -2081,6 +2245,12 @@ components:
           description: The message went to all agents of the job.
           type: boolean
           default: false
+        attachments:
+          description: The files that were sent with the message.
+          type: array
+          items:
+            $ref: '#/components/schemas/Attachment'
+          default: []
       required:
       - number
       - text

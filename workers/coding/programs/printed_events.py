@@ -99,6 +99,11 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     """The earlier messages with which the program had finished, before news or the user woke it again."""
 
     @property
+    def explains_no_change(self) -> bool:
+        """Whether the agent may end without edits, since it has answered or found nothing to do."""
+        return bool(self.answer) or NOTHING_TO_DO in self.summary.upper()
+
+    @property
     def last_texts(self) -> tuple[str, ...]:
         """The `endings`, and the latest message last."""
         return (*self.endings, self.output or self.summary)

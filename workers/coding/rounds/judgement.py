@@ -12,7 +12,6 @@ from codeconvoy.schemas.globs import compile_globs, matches
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
-from codeconvoy.workers.agents.last_message import NOTHING_TO_DO
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
 from codeconvoy.workers.checkouts.checkout import Checkout
@@ -94,7 +93,7 @@ def objection_to(
     if marked:
         named = messages.listed(marked)
         return Objection(f"it left a conflict marker in {named}", messages.markers_message(named))
-    has_work = paths or progress.answer or NOTHING_TO_DO in progress.summary.upper()
+    has_work = paths or progress.explains_no_change
     if collected.left_out:
         named = messages.listed(messages.with_reasons(collected.left_out))
         brief = _brief(named, len(collected.left_out))

@@ -16,7 +16,6 @@ from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
 from codeconvoy.workers.agents.contract import Vote, WholeChange
-from codeconvoy.workers.agents.last_message import NOTHING_TO_DO
 from codeconvoy.workers.agents.prompt_parts import discussion_parts
 from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.programs.printed_events import Progress
@@ -29,7 +28,7 @@ from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import review_messages
-from codeconvoy.workers.coding.wording.messages import listed, no_change_message
+from codeconvoy.workers.coding.wording.messages import listed
 from codeconvoy.workers.llm.usage import total
 from codeconvoy.workers.snapshots.update import FileChange
 from codeconvoy.workers.tasks.agent_work.proposals import edit_of, proposal_of, result_of_review
@@ -163,8 +162,8 @@ def _judge_tests(
             f"it may not change {listed(others)}", review_messages.no_test_message(others, writes)
         )
     # In a later review, the change may have the tests of an earlier one.
-    if not tests and NOTHING_TO_DO not in ended.progress.summary.upper():
-        return Objection("it wrote no tests, and did not say why", no_change_message())
+    if not (tests or ended.progress.explains_no_change):
+        return Objection("it wrote no tests, and did not say why", review_messages.NO_TESTS)
     return [tests[path] for path in edited]
 
 

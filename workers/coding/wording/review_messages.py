@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
+from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.workers.agents.contract import WholeChange
-from codeconvoy.workers.agents.last_message import NOTHING_TO_DO
 from codeconvoy.workers.agents.prompt_parts import (
     DATA_NOTICE,
     NUMBERED,
@@ -24,6 +24,8 @@ from codeconvoy.workers.coding.wording.first_message import (
 )
 from codeconvoy.workers.coding.wording.messages import listed
 
+_IF_TESTED = f"If the change needs no further test, say why under the heading '{Section.ANSWER}'."
+NO_TESTS = f"You have written no test; files that git ignores don't count. {_IF_TESTED}"
 DIFF_FILE = "convoy-change.diff"
 VOTES_FILE = "convoy-reviews.txt"
 DISCUSSION_FILE = "convoy-earlier-reviews.txt"
@@ -67,8 +69,7 @@ def tester_message(task: Task, briefing: Briefing, change: WholeChange, writes: 
         *_change_parts(task, fenced("The diff", change.diff)),
         project_notes(task, briefing, "The check must find and run your tests."),
         protection_notice(task),
-        f"Add or edit only files that match {listed(writes)}. If the change needs no further test, end with "
-        f"a line that says {NOTHING_TO_DO}, and why.",
+        f"Add or edit only files that match {listed(writes)}. {_IF_TESTED}",
     )
 
 

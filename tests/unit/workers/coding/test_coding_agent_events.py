@@ -307,3 +307,11 @@ def test_a_question_has_the_text_that_leads_up_to_it() -> None:
         plain = progress_after(plain, line, None)
     for progress in (Progress(summary=message), plain):
         assert progress.last_messages[-1].text(None) == "There are two rates.\nBoth work."
+
+
+@pytest.mark.parametrize(
+    ("line", "explains"),
+    [(b"## Answer: it has tests", True), (b"NOTHING TO DO: it has tests", True), (b"Done", False)],
+)
+def test_authors_and_testers_may_change_nothing_if_they_say_why(line, explains) -> None:
+    assert progress_after(Progress(), line, None).explains_no_change is explains

@@ -87,6 +87,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.cancels_if_stopped`. False in records from before that rule."""
     stops_any_role: bool = False
     """See `Switches.stops_any_role`. False in records from before that rule."""
+    names_sections: bool = False
+    """See `Switches.names_sections`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

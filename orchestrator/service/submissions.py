@@ -74,6 +74,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) 
         titles_commits=True,
         cancels_if_stopped=True,
         stops_any_role=True,
+        names_sections=True,
     )
     return _fact(job_id, submitted, now)
 

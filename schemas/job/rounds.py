@@ -279,7 +279,7 @@ def _fail_without_blame(step: Step, state: TaskState, reason: str) -> None:
 def _on_weakened(step: Step, state: TaskState, answer: Answer) -> None:
     """Have the author restore the tests that it has weakened, or give its reason."""
     if step.can_retry(state := questioned(state)):
-        step.send_again(state, weakening_feedback(answer))
+        step.send_again(state, weakening_feedback(answer, names_sections=step.job.switches.names_sections))
     else:
         _fail(step, state, answer.reason)
 

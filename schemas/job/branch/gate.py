@@ -35,8 +35,7 @@ def gate_settings(step: Step) -> GateSettings | None:
 
 def gate_for(spec: JobSpec, others: tuple[DirectoryCheck, ...], *, is_fresh: bool) -> GateSettings | None:
     """Return the gate of a job that wants one; None if it would have nothing to run."""
-    has_finder = spec.until or spec.retry.finder
-    if not (spec.check or has_finder or others):
+    if not (spec.check or spec.finder or others):
         return None
     return GateSettings(
         prepare=spec.prepare,

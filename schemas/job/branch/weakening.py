@@ -28,7 +28,7 @@ def shown_revealed(state: TaskState) -> TaskState:
     return _with_terms(state, quota=quota and replace(quota, knows_revealed=True)).with_free_round()
 
 
-def weakening_feedback(answer: Answer) -> str:
+def weakening_feedback(answer: Answer, *, names_sections: bool) -> str:
     undo = "Undo that" if any(finding.silences for finding in answer.weakened) else "Restore them"
     advice = f"{undo}, and correct the code instead. If the task really needs this"
     if is_only_suspected(answer.weakened):
@@ -36,9 +36,12 @@ def weakening_feedback(answer: Answer) -> str:
             "That can happen after a right fix, but also if your change makes the tool in the command below "
             "stop early. Run that tool without any filter, and repair what stops it. If your fix is right"
         )
+    explain = f"say why under '{Section.JUSTIFICATION}'"
+    if not names_sections:
+        explain = "end with a line that begins with 'REASON:'"
     return (
         f"{answer.reason}\n"
-        f"{advice}, leave your edits as they are, and say why under '{Section.JUSTIFICATION}'. "
+        f"{advice}, leave your edits as they are, and {explain}. "
         "The user sees this list and that reason.\n"
         + "\n".join(f"- {finding}" for finding in answer.weakened)
     )

@@ -45,7 +45,7 @@ def title_of(share: Share) -> str:
     return f"Fix {count_of(len(share.problems))}{place}{more}"
 
 
-def groundwork_goal(spec: JobSpec, problems: Sequence[Problem], count: int) -> str:
+def groundwork_goal(spec: JobSpec, problems: Sequence[Problem], count: int, *, names_sections: bool) -> str:
     """Return the goal of the first task. `problems` are the first of `count`."""
     if spec.script:
         return spec.goal
@@ -55,11 +55,13 @@ def groundwork_goal(spec: JobSpec, problems: Sequence[Problem], count: int) -> s
     )
     some = [f"- {problem}" for problem in problems[:GROUNDWORK_PROBLEMS]]
     listed = "\n".join((f"It now reports {count_of(count)}, such as:", *some)) if some else ""
+    explain = f"say why under '{Section.BLOCKED}'"
+    if not names_sections:
+        explain = "end with a line that begins with 'REASON:' and says why"
     limits = (
         "Do only the groundwork. It needs to fix no problem and may reveal new ones, but that command must "
-        "still run to its end. Don't suppress problems. If you can't do the groundwork, say why under "
-        f"'{Section.BLOCKED}'. Don't claim that there is nothing to do: the others "
-        "would start without it."
+        f"still run to its end. Don't suppress problems. If you can't do the groundwork, {explain}. "
+        "Don't claim that there is nothing to do: the others would start without it."
     )
     return "\n\n".join(filter(None, (spec.groundwork.strip(), purpose, listed, limits)))
 

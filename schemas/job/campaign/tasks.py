@@ -253,7 +253,8 @@ def demand_of(step: Step, tasks: int) -> Demand:
 def _start_groundwork(step: Step, found: Found) -> None:
     role = step.spec.pipeline.generate[0]
     task_id, unit_id = _open_task(step, role, Share(problems=(), claims=()))
-    goal = groundwork_goal(step.spec, [example.problem for example in found.examples], found.count)
+    problems = [example.problem for example in found.examples]
+    goal = groundwork_goal(step.spec, problems, found.count, names_sections=step.job.switches.names_sections)
     step.send(task_id, role, "", groundwork_work(step), unit=unit_id, goal=goal, is_groundwork=True)
     step.change(campaign=step.job.campaign.updated(groundwork=task_id))
 

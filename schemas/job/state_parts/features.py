@@ -60,6 +60,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """The job ends as cancelled, and not as failed, if users have stopped all of its work."""
     stops_any_role: bool = False
     """Every task of a role that can't run is stopped, also a review or an escalated task."""
+    names_sections: bool = False
+    """Agents are asked for a section of their last message, and not for the marker `REASON:`."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

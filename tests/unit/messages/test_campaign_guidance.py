@@ -19,7 +19,7 @@ DIFF = "--- /dev/null\n+++ b/src/http.ts\n@@ -0,0 +1 @@\n+export const fetchJson
 
 
 def test_groundwork(message):
-    message("campaign/groundwork", groundwork_goal(SPEC, PROBLEMS, 240))
+    message("campaign/groundwork", groundwork_goal(SPEC, PROBLEMS, 240, names_sections=True))
 
 
 def test_task_beside_a_slow_cause_after_a_failure(message):

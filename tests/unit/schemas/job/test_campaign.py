@@ -10,7 +10,6 @@ from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
 from codeconvoy.orchestrator.views.jobs.campaign import Forecast, campaign_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
-from codeconvoy.orchestrator.views.results.left_work import job_commands
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.campaign_records import ACCEPTED_FILE, Finder, Quota
 from codeconvoy.schemas.events import Strategy, Usage
@@ -184,7 +183,7 @@ def test_a_pull_request_shows_one_goal_and_is_a_draft_while_problems_are_left(fa
     report = WorkspaceReport([world.state], world.state.published, set(world.state.tasks))
     line = "[x] improve it (a)" if failures == 1 else "[ ] improve it (a): not done, 20 of 60 problems left"
     assert (report.title(), report.sections()["goals"]) == ("improve it", f"### Goals\n\n- {line}")
-    assert report.is_draft == bool(dict(job_commands(world.state))) == (failures == 2)
+    assert report.is_draft == bool(dict(JobView(world.state).next_commands)) == (failures == 2)
 
 
 def test_a_conflict_waits_for_no_person():

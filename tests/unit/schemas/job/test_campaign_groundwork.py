@@ -8,6 +8,7 @@ from codeconvoy.schemas.job_facts import JobStatus, PilotApproved
 from codeconvoy.schemas.proposals import Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.protection import must_explain, silenced_names
+from tests.support.samples.submitted import old_log
 from tests.support.worlds.campaign_world import CampaignWorld, problems_in
 from tests.support.worlds.job_world import cast
 
@@ -115,3 +116,8 @@ def test_it_may_configure_the_finder_but_not_suppress_problems(kind, is_suspect)
     findings = (CheckFinding(kind=kind, name="x"),)
     proposed = Proposed(snapshot=0, terms=terms, result=Worked(), agent_id="a", role="a", weakened=findings)
     assert must_explain(proposed) == bool(silenced_names(proposed)) == is_suspect
+
+
+def test_an_old_log_keeps_the_text_of_its_goal():
+    assert "## Blocked" in begun()[1].goal
+    assert "REASON:" in begun(submit=old_log(without="names_sections"))[1].goal

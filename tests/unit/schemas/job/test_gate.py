@@ -171,3 +171,13 @@ def test_after_a_failed_check_weakened_tests_cost_one_free_round() -> None:
     assert work.feedback[-1].endswith("- no longer runs: test_total")
     world.answer(task, weakened=findings)  # as if the first answer, with the result, had been lost
     assert world.state.tasks[task.task_id].weakened == findings
+
+
+@pytest.mark.parametrize(
+    ("submit", "form"), [(submitted, "## Justification"), (old_log(without="names_sections"), "REASON:")]
+)
+def test_an_old_log_keeps_its_request_for_a_reason(submit, form) -> None:
+    world = started(submit=submit)
+    findings = (CheckFinding(kind=FindingKind.DELETED, name="test_total"),)
+    world.answer(world.one(EditWork)[0], AnswerKind.SENT_BACK, weakened=findings)
+    assert form in world.one(EditWork)[1].feedback[-1]

@@ -108,6 +108,12 @@ def test_a_goal_with_a_short_heading_is_described():
     assert briefing.other_goals == ("Typed prompts: Give prompt() overloads",)
 
 
+def test_another_goal_does_not_lose_half_of_its_sentence():
+    goal = "Add Job.pause() and Job.resume(), and describe them on our wiki page about scheduling"
+    _, briefing = briefed(goals=("Add paging", goal))
+    assert briefing.other_goals == (goal,)
+
+
 def test_many_other_goals_are_counted():
     task, briefing = briefed(goals=[f"Translate page {number}" for number in range(30)])
     assert first_message(task, task.work, briefing).endswith("\n* Translate page 10\n* and 19 more")

@@ -4,6 +4,7 @@ import asyncio
 import subprocess
 import sys
 from dataclasses import replace as replace_fields
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -31,7 +32,7 @@ from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.turns.turn import Ended
-from codeconvoy.workers.coding.wording.messages import background_message, loop_message
+from codeconvoy.workers.coding.wording.messages import background_message, continuation_message, loop_message
 from codeconvoy.workers.gate.evidence import CheckRun, Doubt, Evidence
 from codeconvoy.workers.gate.rejections import rejection_of
 from codeconvoy.workers.gate.search import SendBack
@@ -375,3 +376,9 @@ def test_merge_by_a_model(message):
 
 def test_commands_left_in_the_background(message):
     message("sent_back/background", background_message(["npm run dev"]))
+
+
+def test_only_a_follow_up_is_told_of_a_new_commit():
+    sent = partial(UserMessage, number=1, text="Also log it", by="ann")
+    assert "new commit" in continuation_message([sent(is_follow_up=True)])
+    assert "new commit" not in continuation_message([sent()])

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from textwrap import shorten
 
 from codeconvoy.schemas.errors import TornState, Unavailable
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
@@ -25,6 +26,7 @@ DISPATCH_SECONDS = 2.0
 """The wait for the projection of a task's job, which may lag behind the task."""
 PAUSES = (0.02, 0.2)
 _TELLING_WORDS = 4
+_GOAL_CHARS = 160
 
 
 async def read_jobs(jobs: Jobs, activities: RedisActivities, task: Task) -> list[JobState]:
@@ -76,8 +78,10 @@ def briefing_of(
 
 
 def _described(goal: str) -> str:
-    """Return a goal's title. One of a few words, such as a heading, is followed by the next sentence."""
+    """Return a goal's title, or its beginning if a title would be cut. A heading gets the next sentence."""
     title, _, body = message_from(goal).partition("\n")
+    if (text := " ".join(body.split())) and text.startswith(title):
+        return shorten(text, _GOAL_CHARS, placeholder="…")
     if body and len(title.split()) < _TELLING_WORDS:
         return f"{title}: {title_of(body)}"
     return title

@@ -74,7 +74,7 @@ class RoundOpening:
             drafted = draft.edits
         resolve, conflicting = await self._state.others.explain_conflicts(self._run.conflicts, drafted)
         if not self._state.work.feedback or self._has_seen_feedback(stored):
-            request = messages.FOLLOW_UP if self._run.inbox.unread else messages.INTERRUPTED
+            request = messages.continuation_message(self._run.inbox.unread)
         elif self._state.work.was_overtaken:
             request = "" if resolve else messages.OVERTAKEN
         else:

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from codeconvoy.schemas.attachments import Attachment
 
 _INTRODUCTION = (
-    "The user has attached these files. They are read-only, and no part of the project. Open those that you "
-    "have not seen yet, at the path after the arrow:"
+    "These files are attached to your task. They are read-only, and no part of the project. Open each at the "
+    "path after its arrow, unless you have read it before, or this conversation shows it as a picture:"
 )
 _EXPIRED = "no longer available. If you need it, say so, and don't guess its content"
 

@@ -14,8 +14,8 @@ _AFTER_EDITS = {
     "and why. In later turns, give it again only if it is no longer true.",
 }
 _IF_NEEDED = {
-    Section.ANSWER: "your answer, if the task asks a question or asks for a report; or why the whole task "
-    "needs no change. The user gets it, and so do the tasks that build on yours.",
+    Section.ANSWER: "your answer, if the task asks a question or asks for a text that goes into no file; or "
+    "why the whole task needs no change. The user gets it, and so do the tasks that build on yours.",
     Section.JUSTIFICATION: "why the task itself needs a test or the check to be weakened.",
     Section.BLOCKED: "why you can't do the task, such as a missing file or access, and what the user must "
     "provide. Your edits are kept, but not merged, and you continue with the user's reply. If a useful part "

@@ -62,6 +62,15 @@ def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
     return "\n\n".join((*texts, *(() if only_answers else (advice,))))
 
 
+def continuation_message(unread: Sequence[UserMessage]) -> str:
+    """Ask an agent that has no feedback to continue its conversation."""
+    if not unread:
+        return INTERRUPTED
+    if any(message.is_follow_up for message in unread):
+        return f"{FOLLOW_UP} Further edits become a new commit, so describe only those in its message."
+    return FOLLOW_UP
+
+
 def again_message(task: Task) -> str:
     """Ask the agent to act on its feedback in a further round."""
     parts = [

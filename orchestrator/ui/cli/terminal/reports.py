@@ -14,7 +14,7 @@ from codeconvoy.schemas.excerpts import both_ends, without_colours
 GOALS_SHOWN = 10
 POINTS_SHOWN = 5
 """The caveats and notes that are shown of one goal."""
-POINT_CHARS = 400
+POINT_CHARS = 800
 
 _Row = tuple[str, str]
 

@@ -1,5 +1,6 @@
 """An agent's report on its goal, and the sections of the last message from which it is taken."""
 
+import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
 from functools import partial
@@ -16,6 +17,9 @@ MAX_NOTES = 5
 MAX_REPORTS_BYTES = 200_000
 """The room for the reports of all goals in the record that passes them to a later job."""
 _LEAST_CHARS = 60
+_BULLET = re.compile(r"^[ \t]*(?:[-*+•]|\d{1,2}[.)]) +", re.MULTILINE)
+_CODE_OR_BOLD = re.compile(r"(`[^`]*`)|(?<![^\s(])\*\*(?=[\w`])([^*]+)(?<![\s/])\*\*(?!\w)")
+"""Bold text begins and ends at a word, unlike `**kwargs` and `src/**`."""
 
 
 class Section(StrEnum):
@@ -89,6 +93,17 @@ def fit_reports(reports: Sequence[AgentReport | None]) -> Sequence[AgentReport |
         fitted = [report and report.for_record(partial(both_ends, limit=chars)) for report in reports]
         chars //= 2
     return fitted
+
+
+def as_prose(markdown: str) -> str:
+    """Return an agent's text as one line: a list becomes an enumeration, and bold text becomes plain."""
+    line = ""
+    for item in _BULLET.split(markdown):
+        if line and line[-1] not in ".,:;!?":
+            line += ";"
+        words = _CODE_OR_BOLD.sub(r"\1\2", " ".join(item.split()))
+        line = f"{line} {words}".strip()
+    return line
 
 
 def _continued(earlier: str, later: str) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from textwrap import dedent
 
-from codeconvoy.schemas.reports import Section
+from codeconvoy.schemas.reports import Section, as_prose
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 
 NOTHING_TO_DO = "NOTHING TO DO"
@@ -96,9 +96,13 @@ class LastMessage:
         text = self.text(section)
         return "" if is_denial(text) else text
 
+    @property
+    def has_request(self) -> bool:
+        return bool(self.request(Section.BLOCKED) or self.request(Section.QUESTION))
+
     def items(self, section: Section) -> tuple[str, ...]:
         """Return the list items and the paragraphs of a section."""
-        items = (" ".join(item.split()) for item in _ITEM.split(self.text(section)))
+        items = map(as_prose, _ITEM.split(self.text(section)))
         return tuple(item for item in items if not _EMPTY.fullmatch(item))
 
     def without(self, *sections: Section) -> str:

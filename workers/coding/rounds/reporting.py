@@ -15,6 +15,13 @@ _RESOLVED = re.compile(
     re.IGNORECASE | re.MULTILINE,
 )
 """Matches the numbers that begin a line, as in `1, 3` or `(2) is written now`, but not `2 tests pass`."""
+_RESERVATION = re.compile(
+    r"^[\w /]+[,;](?! (?:since|because|as)\b)"
+    r"|\b(?:but|except|however|(?:al)?though|besides|other than|(?:apart|aside) from)\b",
+    re.IGNORECASE,
+)
+"""Finds the words that take a denial back, as in `None, only slow` or `None. But it is slow`."""
+_FULL_STOP = re.compile(r"[\w /*]+\.")
 
 
 def open_points(report: AgentReport | None, *, with_notes: bool = True) -> tuple[str, ...]:
@@ -33,8 +40,11 @@ def report_after(
     points = open_points(earlier)
     report = earlier or AgentReport()
     for message in messages:
-        added = _report_in(message) if has_edits else _caveats_in(message)
-        report = report.without(set(_resolved(message, points))).followed_by(added)
+        report = report.without(set(_resolved(message, points)))
+        if has_edits:
+            report = report.followed_by(_report_in(message))
+        elif not message.has_request:  # else the caveats are a part of the request, and end with it
+            report = report.followed_by(caveats_in(message))
     if earlier is None and not report.rows:
         return None
     return report
@@ -43,18 +53,25 @@ def report_after(
 def _report_in(message: LastMessage) -> AgentReport:
     prose = message.text(None, Section.SUMMARY)
     tested = message.text(Section.TESTED)
-    if message.request(Section.BLOCKED) or message.request(Section.QUESTION):
+    if message.has_request:
         prose = message.text(Section.SUMMARY)  # the rest leads up to the request, and ends with it
     if prose and not (message.has(Section.CAVEATS) or message.has(Section.RESOLVED)):
         return AgentReport(tested=tested, notes=(prose,))
-    return AgentReport(did=prose, tested=tested).followed_by(_caveats_in(message))
+    return AgentReport(did=prose, tested=tested).followed_by(caveats_in(message))
 
 
-def _caveats_in(message: LastMessage) -> AgentReport:
-    """Return the caveats. "None, since…" is not counted, but kept as a note: it may go on with "but"."""
-    items = message.items(Section.CAVEATS)
-    caveats = tuple(item for item in items if not is_denial(item))
-    return AgentReport(caveats=caveats, notes=tuple(f"Caveats: {item}" for item in items if is_denial(item)))
+def caveats_in(message: LastMessage) -> AgentReport:
+    """Return the section for caveats as a report. A denial only counts if it has a reservation."""
+    report = AgentReport()
+    for item in message.items(Section.CAVEATS):
+        if not is_denial(item) or _RESERVATION.search(item):
+            added = AgentReport(caveats=(item,))
+        elif _FULL_STOP.match(item):
+            added = AgentReport(did=f"Caveats: {item}")
+        else:  # "None - …" may go on with a reason or with a caveat, so the user judges it
+            added = AgentReport(notes=(f"Caveats: {item}",))
+        report = report.followed_by(added)
+    return report
 
 
 def _resolved(message: LastMessage, points: Sequence[str]) -> Iterator[str]:

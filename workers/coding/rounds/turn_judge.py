@@ -23,7 +23,7 @@ from codeconvoy.workers.coding.rounds.judgement import (
     undoes_others,
 )
 from codeconvoy.workers.coding.rounds.others_work import Reconciled
-from codeconvoy.workers.coding.rounds.reporting import report_after
+from codeconvoy.workers.coding.rounds.reporting import caveats_in, report_after
 from codeconvoy.workers.coding.rounds.round_state import READ_SECONDS, RoundState
 from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
@@ -68,7 +68,7 @@ class TurnJudge:
             self._reported = ended
         if collected.edits:  # else a commit message is part of an answer
             ended = self._take_commit_message(ended, said)
-        if request := self._find_request(said[-1]):
+        if request := self._find_request(said[-1], has_edits=bool(collected.edits)):
             return request
         self._state.check.commands.log.turn += 1
         self._state.weakening.end_turn(ended.progress)
@@ -91,15 +91,16 @@ class TurnJudge:
         self._state.objection = paragraphs(objection.message, reconciled.notice)
         return replace(objection, message=self._state.objection)
 
-    def _find_request(self, message: LastMessage) -> Asked | Objection | None:
+    def _find_request(self, message: LastMessage, *, has_edits: bool) -> Asked | Objection | None:
         question = message.request(Section.QUESTION)
         preamble = message.text(None, Section.SUMMARY, Section.ANSWER)
+        caveats = () if has_edits else caveats_in(message).caveats  # with edits, the report has them
         if blocker := message.request(Section.BLOCKED):
-            return self._ask(paragraphs(blocker, question), preamble, is_blocker=True)
+            return self._ask(paragraphs(blocker, question, *caveats), preamble, is_blocker=True)
         if not question:
             return None
         if self._state.may_ask:
-            return self._ask(question, preamble, is_blocker=False)
+            return self._ask(question, paragraphs(preamble, *caveats), is_blocker=False)
         return Objection(f"it keeps asking: {question[:MAX_QUOTE_CHARS]}", messages.NO_MORE_QUESTIONS)
 
     def _find_plain_blocker(self, progress: Progress, objection: Objection | None) -> Asked | None:

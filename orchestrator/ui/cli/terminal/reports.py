@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, named_row
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState
 from codeconvoy.orchestrator.views.titles import reply_command, short_goal
 from codeconvoy.schemas.excerpts import both_ends, without_colours
+from codeconvoy.schemas.reports import as_prose
 
 GOALS_SHOWN = 10
 POINTS_SHOWN = 5
@@ -70,7 +71,7 @@ def _points_of(goal: GoalView) -> list[_Row]:
 
 
 def _rows_of(goal: GoalView) -> Iterator[_Row]:
-    points = [(f"  {label}", _flat(text)) for label, text in _points_of(goal)]
+    points = [(f"  {label}", _flat(as_prose(text))) for label, text in _points_of(goal)]
     shown = [(label, both_ends(text, POINT_CHARS)) for label, text in points[:POINTS_SHOWN]]
     yield from shown
     questions = filter(None, (task.state.open_question for task in goal.authors if task.state.blocker))

@@ -34,6 +34,8 @@ def test_sections_are_found_in_any_style_and_order(label, order):
         ("## Caveats\nNone.", ()),
         ("## Caveats\n- _None_\n\n---\n## Commit\nAdd it", ()),
         ("Caveats: N/A", ()),
+        ("## Caveats\n- **Not done:**\n  - Redis\n  - docs\n- Slow", ("Not done: Redis; docs", "Slow")),
+        ("## Caveats\n**kwargs, src/** and `a **b**`", ("**kwargs, src/** and `a **b**`",)),
         ("## Caveats\nNone of the tests ran.", ("None of the tests ran.",)),
         ("## Caveats\nNone.\n\nBut it is slow.", ("But it is slow.",)),
         ("## Caveats\n1. One,\n   wrapped\n2. Two", ("One, wrapped", "Two")),

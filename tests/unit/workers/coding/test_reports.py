@@ -47,9 +47,23 @@ def test_a_caveat_stays_until_it_is_resolved(later, caveats):
     assert report.did.startswith(REPORT.did)
 
 
-@pytest.mark.parametrize("text", ["None. All tests pass.", "None - it is small", "None, but it is slow"])
+@pytest.mark.parametrize("text", ["None - it is small", "None, since it is small"])
 def test_a_denial_of_caveats_is_shown_and_not_counted(text):
     assert after(f"## Caveats\n{text}") == AgentReport(notes=(f"Caveats: {text}",))
+
+
+def test_a_denial_that_ends_its_sentence_is_only_in_the_whole_report():
+    report = after("## Summary\nAdded it.\n## Caveats\n**None.** It is small, and tested.")
+    assert report == AgentReport(did="Added it.\n\nCaveats: None. It is small, and tested.")
+
+
+@pytest.mark.parametrize("text", ["None, but it is slow", "None; it is slow", "None. However, it is slow"])
+def test_a_denial_with_a_reservation_is_a_caveat(text):
+    assert after(f"## Caveats\n{text}") == AgentReport(caveats=(text,))
+
+
+def test_the_caveats_of_a_blocked_agents_edits_stay():
+    assert after("## Blocked\nNo key.\n## Caveats\nSlow", "Done.").caveats == ("Slow",)
 
 
 def test_plain_messages_are_kept_whole_and_can_be_resolved():
@@ -127,6 +141,7 @@ def test_a_follow_up_continues_the_report_after_the_draft_has_expired(tmp_path):
     ("turns", "words"),
     [
         ([("x = 2\n", "## Blocked\nI can't find it.")], "I can't find it."),
+        ([("", "## Blocked\nI need a log.\n## Caveats\n- Not fixed")], "I need a log.\n\nNot fixed"),
         ([("", "I can't find it.")] * 2, "It changed nothing, and said: I can't find it."),
     ],
 )

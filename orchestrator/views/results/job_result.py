@@ -12,7 +12,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, related_jobs
-from codeconvoy.orchestrator.views.results.left_work import finishing_job, has_work_left
+from codeconvoy.orchestrator.views.results.left_work import facts_of_ended, finishing_job, has_work_left
+from codeconvoy.orchestrator.views.results.next_step import decide_step
 from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.errors import BadInput
@@ -95,11 +96,7 @@ class JobChanges:
         short = self.latest.job_id[:SHORT_ID]
         if not job.ended:
             return [f"Job {short} is still {job.status}, so more may follow"]
-        unfinished = ((job.job_id[:SHORT_ID], job.status) for job in self._unfinished())
-        notes = [
-            f"Job {job_id} has not finished its work ({end}): convoy retry {job_id}"
-            for job_id, end in unfinished
-        ]
+        notes = [self._describe_unfinished(unfinished) for unfinished in self._unfinished()]
         if lacking := self.not_carried:
             notes.insert(0, f"Work was {lacking}")
         published = self.workspace.published.change if self.workspace and self.workspace.published else 0
@@ -113,6 +110,17 @@ class JobChanges:
         if has_work_left(self.latest):
             return describe_lacking(Step(self.latest))
         return ""
+
+    def _describe_unfinished(self, job: JobState) -> str:
+        latest = latest_tasks([*self.jobs, *self.attempts])
+        continued = {task_id for task_id, (last, _) in latest.items() if last.job_id != job.job_id}
+        step = decide_step(facts_of_ended(job, continued))
+        note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({job.status})"
+        if step.goal:
+            note += f". For “{step.goal}”"
+        if step.before:
+            note += f". First {step.before}. Then"
+        return f"{note}: {step.command}" if step.command else note
 
     def _unfinished(self) -> Iterator[JobState]:
         """Yield the jobs that have not succeeded, unless later ones have taken over all that they left."""

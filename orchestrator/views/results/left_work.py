@@ -1,7 +1,7 @@
 """Finds the work that an ended job has left behind."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.orchestrator.views.results.next_step import ResultFacts
+from codeconvoy.orchestrator.views.titles import goal_title, short_goal
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.branch.carrying import has_all_goals
 from codeconvoy.schemas.job.branch.publication import last_check
@@ -63,8 +64,18 @@ def is_fruitless_follow_up(job: JobState) -> bool:
     return job.purpose.is_follow_up and job.ended and has_stopped and not job.tally.changes
 
 
-def facts_of_ended(job: JobState) -> ResultFacts:
-    """Return what a job has left; nothing if it is open, or was refused."""
+def with_questions(facts: ResultFacts, states: Sequence[TaskState]) -> ResultFacts:
+    """Set the first of these tasks' goals that asks, and the first that is blocked."""
+    asking = (state.task.goal_id for state in states if state.open_question and not state.blocker)
+    blocked = (state.task.goal_id for state in states if state.blocker)
+    return replace(facts, asking_goal=next(asking, "")[:SHORT_ID], blocked_goal=next(blocked, "")[:SHORT_ID])
+
+
+def facts_of_ended(job: JobState, continued: Collection[str] = ()) -> ResultFacts:
+    """Return what a job has left; nothing if it is open, or was refused.
+
+    `continued` has the ids of the tasks that later jobs have taken over. Their questions are settled.
+    """
     facts = ResultFacts(stopped_job=job.job_id[:SHORT_ID])
     if not job.ended or job.spec is None or job.refusal is not None:
         return facts
@@ -75,8 +86,12 @@ def facts_of_ended(job: JobState) -> ResultFacts:
     if not has_work_left(job):
         return facts
     author = _author_to_repair(job)
+    left = [state for state in job.tasks.values() if state.unit and not state.is_dropped]
+    if not job.spec.until:  # a campaign hands the problems of a blocked task out again
+        facts = with_questions(facts, [state for state in left if state.task.task_id not in continued])
     return replace(
         facts,
+        titles={state.task.goal_id[:SHORT_ID]: short_goal(goal_title(state.task)) for state in left},
         has_work_left=True,
         lacks_budget=job.status is JobStatus.BUDGET_EXHAUSTED and not job.closing.ceiling,
         ceiling=job.closing.ceiling,

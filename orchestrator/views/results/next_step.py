@@ -11,8 +11,8 @@ The first row whose condition holds gives the step. The rows follow these rules:
 `situation` gathers the facts. The terminal, JSON, the board, MCP and the Python client only format the step.
 """
 
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -66,11 +66,16 @@ class NextStep:
     """What a person must do before the command can help; usually empty."""
     refusal: str = ""
     """Why `convoy apply` has refused the result as it is now, if it has. It may quote a check's output."""
+    goal: str = ""
+    """The title of the goal whose id is in the command, if any."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class ResultFacts:
     """All that the table reads. Names and ids are words of a shell command, and empty if there is none."""
+
+    titles: Mapping[str, str] = field(default_factory=dict)
+    """The title of each goal, by its id."""
 
     # Requests for a person
     asking_goal: str = ""
@@ -129,12 +134,14 @@ class _Row(NamedTuple):
     before: str = ""
 
 
+_ANSWER = _Row(lambda it: it.asking_goal, StepKind.ANSWER, 'convoy answer {asking_goal} "…"')
+_UNBLOCK = _Row(lambda it: it.blocked_goal, StepKind.TELL, 'convoy tell {blocked_goal} "…"')
 _OPEN_WORK = (
-    _Row(lambda it: it.asking_goal, StepKind.ANSWER, 'convoy answer {asking_goal} "…"'),
+    _ANSWER,
     _Row(lambda it: it.conflicting_goal, StepKind.RESOLVE, "convoy conflicts show {conflicting_goal}"),
     _Row(lambda it: it.disputed_task, StepKind.VOTE, "convoy task show {disputed_task} --diff"),
     _Row(lambda it: it.piloted_job, StepKind.APPROVE, "convoy approve {piloted_job}"),
-    _Row(lambda it: it.blocked_goal, StepKind.TELL, 'convoy tell {blocked_goal} "…"'),
+    _UNBLOCK,
     _Row(lambda it: it.holding_group, StepKind.WAIT, "convoy status {holding_group}"),
     _Row(lambda it: it.is_idle, StepKind.RETRY, "convoy retry {open_job}"),
     _Row(lambda it: it.open_job, StepKind.WAIT, "convoy watch {open_job}"),
@@ -196,7 +203,7 @@ def decide_step(facts: ResultFacts) -> NextStep:
 
 def continuing_commands(facts: ResultFacts) -> list[str]:
     """Return all commands that go on with stopped work, the best one first."""
-    return list(dict.fromkeys(step.command for step in _steps(_STOPPED_WORK, facts)))
+    return list(dict.fromkeys(step.command for step in _steps((_ANSWER, _UNBLOCK, *_STOPPED_WORK), facts)))
 
 
 def _steps(rows: tuple[_Row, ...], facts: ResultFacts) -> Iterator[NextStep]:
@@ -204,4 +211,5 @@ def _steps(rows: tuple[_Row, ...], facts: ResultFacts) -> Iterator[NextStep]:
         if row.condition(facts):
             words = (word for word in row.command.split() if not (facts.is_current and word.endswith("?")))
             command = " ".join(word.removesuffix("?") for word in words).format_map(vars(facts))
-            yield NextStep(row.kind, command, row.before.format_map(vars(facts)), facts.refusal)
+            goal = next((facts.titles[word] for word in command.split() if word in facts.titles), "")
+            yield NextStep(row.kind, command, row.before.format_map(vars(facts)), facts.refusal, goal)

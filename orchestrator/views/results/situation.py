@@ -9,8 +9,9 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
-from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
+from codeconvoy.orchestrator.views.results.left_work import facts_of_ended, with_questions
 from codeconvoy.orchestrator.views.results.next_step import ResultFacts
+from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.branch.red_ref import control_of
@@ -27,6 +28,7 @@ def facts_of(inbox: "BranchInbox") -> ResultFacts:
     facts = _with_finished_work(_with_open_work(_stopped_work(inbox), inbox), inbox)
     return replace(
         facts,
+        titles={goal.goal_id[:SHORT_ID]: short_goal(goal.title) for goal in inbox.goals},
         is_current=inbox.is_current,
         is_local=inbox.is_local,
         other_worktree=shlex.quote(str(inbox.other_worktree)) if inbox.other_worktree else "",
@@ -35,16 +37,14 @@ def facts_of(inbox: "BranchInbox") -> ResultFacts:
 
 
 def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
-    goals = (goal for goal in inbox.goals if goal.state is ResultState.NEEDS_YOU)
+    in_turn = _stopped_job(inbox) or inbox.job
+    waiting = (goal for goal in inbox.goals if goal.state is ResultState.NEEDS_YOU)
+    goals = (goal for goal in waiting if not goal.job.ended or goal.job is in_turn)
     authors = [task.state for goal in goals for task in goal.view.authors]
     jobs = [view.job for view in inbox.open_views]
     group = jobs[-1].membership.group if jobs and jobs[-1].waits_for_group else None
     return replace(
-        facts,
-        asking_goal=_first(
-            state.task.goal_id for state in authors if state.open_question and not state.blocker
-        ),
-        blocked_goal=_first(state.task.goal_id for state in authors if state.blocker),
+        with_questions(facts, authors),
         conflicting_goal=_first(state.task.goal_id for state in authors if awaits_resolution(state)),
         disputed_task=_first(decision.task_id for view in inbox.open_views for decision in view.decisions),
         piloted_job=_first(job.job_id for job in jobs if job.campaign.pilot is Pilot.WAITING),
@@ -55,7 +55,7 @@ def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
 
 
 def _stopped_work(inbox: "BranchInbox") -> ResultFacts:
-    if inbox.open_views or (job := _stopped_job(inbox)) is None:
+    if (job := _stopped_job(inbox)) is None:
         return ResultFacts()
     facts = facts_of_ended(job)
     has_unstarted = any(goal.job is job and not goal.goal_id for goal in inbox.goals)
@@ -76,11 +76,13 @@ def _has_met_red_branch(job: JobState, head: str | None) -> bool:
 
 
 def _stopped_job(inbox: "BranchInbox") -> JobState | None:
-    stopped = [goal for goal in inbox.goals if goal.state is ResultState.STOPPED]
+    if inbox.open_views:
+        return None
+    stopped = [goal for goal in inbox.goals if goal.state in (ResultState.STOPPED, ResultState.NEEDS_YOU)]
     has_stopped = bool(inbox.problem) or any(goal.job is inbox.job for goal in stopped)
     if has_stopped and inbox.job.refusal is None:  # a refused job has left nothing to continue
         return inbox.job
-    # A goal that has stopped in an earlier job does not hold back the work that came after it.
+    # A goal that has stopped or asked in an earlier job does not hold back the work that came after it.
     has_later_work = inbox.to_update or (inbox.to_apply and inbox.pull_request is None)
     if stopped and not has_later_work:
         return stopped[-1].job

@@ -23,7 +23,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.proposals import IN_GIT, Edit, Proposed
-from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.snapshots.snapshots import Snapshots
@@ -32,8 +32,8 @@ from tests.support.worlds.memory_fleet import CODEC, MemoryFleet, approving
 ROLE = "coder"
 REVIEWER = "reviewer"
 Files = dict[str, str]
-Script = Callable[[Task, str, Files], Mapping[str, str | None]]
-"""Takes a task, its present request and the newest files. Returns the files that it writes or deletes."""
+Script = Callable[[Task, str, Files], Mapping[str, str | None] | Asked]
+"""Takes a task, its present request and the newest files. Returns its edits by path, or a question."""
 
 
 @dataclass
@@ -53,8 +53,11 @@ class _Coder:
         files = {path: tree.contents.read(entry.blob).decode() for path, entry in tree.files.items()}
         self.rounds.append(task)
         title = await self._request(task)
+        written = self.script(task, title, files)
+        if isinstance(written, Asked):
+            return Proposed(snapshot=number, result=written, role=task.role)
         edits = []
-        for path, text in self.script(task, title, files).items():
+        for path, text in written.items():
             versions, base = await workspaces.versions(task.workspace, path), tree.files.get(path)
             offset = next((one.offset for one in reversed(versions) if one.entry == base), IN_GIT)
             content = None if text is None else text.encode()

@@ -24,7 +24,8 @@ MAX_LINES = 8
 _ROUTINE = frozenset(
     (
         *("job", "status", "elapsed", "spent", "branch", "problems"),  # the headline has them
-        *("reason", "answer", "diff", "refused", "next", "then", "tasks", "goal"),  # shown in another way
+        *("reason", "answer", "diff", "tasks", "goal"),  # shown in another way
+        *("refused", "next", "then", "for", "drop"),  # always shown, as the last rows
         *("changed", "new", "merged", "conflicts", "sent back", "reviews", "adapted", "prepare", "draft"),
     )
 )

@@ -92,23 +92,30 @@ def step_rows(step: NextStep) -> Iterator[tuple[str, str]]:
         yield "then", step.command
     elif step.command:
         yield "next", step.command
+    if step.goal:
+        yield "for", f"“{one_line(step.goal)}”"
 
 
 def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Iterator[tuple[str, str]]:
-    """Yield the next command, and the command that drops a stopped goal.
+    """Yield the next command, and the command that drops a goal that has stopped or is blocked.
 
-    If `among` is given, only the stopped goals with these ids count.
+    `among` has the ids of the goals on the screen, if not all are. Others only count if they need the user.
     """
     yield from step_rows(inbox.next_step)
+    shown = {goal.goal_id for goal in inbox.goals} if among is None else among
     stopped = [
-        goal for goal in inbox.goals if goal.view.is_unfinished and (among is None or goal.goal_id in among)
+        goal
+        for goal in inbox.goals
+        if goal.state is ResultState.NEEDS_YOU or (goal.view.is_unfinished and goal.goal_id in shown)
     ]
     if not stopped or inbox.open_views:
         return
     if len(stopped) > 1:
         yield "drop", "convoy undo GOAL, to give up a goal with all of its changes"
     else:
-        yield "drop", f"convoy undo {stopped[0].drop_id[:SHORT_ID]}, to give up {stopped[0].dropped_part}"
+        (goal,) = stopped
+        name = "" if goal.goal_id in shown else one_line(f": {quoted_titles([goal.title])} ({goal.detail})")
+        yield "drop", f"convoy undo {goal.drop_id[:SHORT_ID]}, to give up {goal.dropped_part}{name}"
 
 
 def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, now: int, width: int) -> Iterator[Text]:

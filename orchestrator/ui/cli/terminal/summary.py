@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import step_rows
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows, step_rows
 from codeconvoy.orchestrator.ui.cli.terminal.reports import report_rows
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
@@ -81,7 +81,10 @@ def summary(
         yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
     yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
     yield from _whereabouts(view, now)
-    yield from step_rows(step_of(view, inbox))
+    if inbox is None:
+        yield from step_rows(step_of(view, None))
+    else:
+        yield from next_rows(inbox, {goal.goal_id for goal in goals_now(view, inbox)})
 
 
 def _words_of_agents(view: JobView, goals: Sequence[GoalView]) -> Iterator[tuple[str, str]]:

@@ -7,9 +7,13 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
+from codeconvoy.orchestrator.views.results.job_result import read_job_changes
 from codeconvoy.orchestrator.views.results.next_step import ResultFacts, decide_step
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.results import Asked
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
@@ -46,13 +50,19 @@ def test_the_result_of_a_remote_repository_is_applied_in_a_clone():
     assert (step.before, step.command) == ("go to a clone of the repository", "convoy apply r")
 
 
+def call_api(task, request, files):
+    if request in ("blocked", "asking"):
+        return Asked(question="Which?", is_blocker=request == "blocked")
+    return {f"{task.goal}.call": files["api"]}
+
+
 @pytest.fixture
 def jobs(tmp_path, monkeypatch):
     run_checks_on_host(monkeypatch)
     repo = repository(tmp_path / "shop", {"api": b"total\n"})
     git(repo, "config", "user.name", "Ann")
     git(repo, "config", "user.email", "ann@example.org")
-    with goal_jobs(repo, lambda task, _, files: {f"{task.goal}.call": files["api"]}, CHECK) as running:
+    with goal_jobs(repo, call_api, CHECK) as running:
         yield running
 
 
@@ -119,3 +129,33 @@ def test_separate_jobs_are_tried_in_turn_and_then_told(jobs):
     jobs.run("b")
     assert after_refusal(jobs).command == f"convoy apply {first.job_id[:8]}"
     assert after_refusal(jobs, first.job_id).command == f'convoy tell {goal_ids(first)["a"][:8]} "…"'
+
+
+def last_screen(jobs):
+    inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+    return dict(summary(inbox.views[-1], 0, inbox=inbox))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("goal", "verb"), [("blocked", "tell"), ("asking", "answer")])
+def test_a_goal_that_needs_the_user_does_not_hold_back_later_jobs(jobs, goal, verb):
+    job = jobs.run(goal)
+    short = goal_ids(job)[goal][:8]
+    reply = f'convoy {verb} {short} "…"'
+    assert step(jobs).command == JobView(job).next_commands[0] == reply
+    jobs.run("a")
+    assert step(jobs).command == "convoy apply"
+    assert last_screen(jobs)["drop"].startswith(f"convoy undo {short}, to give up the goal: “{goal}”")
+    jobs.apply()
+    assert (step(jobs).command, last_screen(jobs)["for"]) == (reply, f"“{goal}”")
+    jobs.undo(short)
+    assert step(jobs).command == ""
+
+
+@pytest.mark.extended
+def test_apply_and_diff_advise_the_reply_that_is_still_missing(jobs):
+    job = jobs.run("asking", "blocked")
+    ids = goal_ids(job)
+    jobs.tell(ids["asking"], "This one")
+    (note,) = jobs.wait(read_job_changes(jobs.fleet, job)).notes
+    assert note.endswith(f'For “blocked”: convoy tell {ids["blocked"][:8]} "…"')

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from typing import Literal
 
 from codeconvoy.orchestrator.actions.applying.apply import ApplyTarget, find_apply_target, read_tips
 from codeconvoy.orchestrator.actions.applying.diff import read_result_diff
@@ -27,6 +28,7 @@ from codeconvoy.orchestrator.views.results.job_result import (
     read_job_changes,
     writer_of,
 )
+from codeconvoy.orchestrator.views.results.next_step import NextStep, StepKind
 from codeconvoy.orchestrator.views.results.undone import UndoneFiles, undone_files
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -63,6 +65,16 @@ class ShownResult:
     target: ApplyTarget | None
     """None if this board must not or can't change a working tree."""
     recipient: Recipient | None
+
+    def offer(self, step: NextStep | None) -> Literal["update", "apply", "nothing"]:
+        """Choose the button. The step is that of the whole result, so this job's own conflicts count too."""
+        plan = self.target.plan if self.target else None
+        has_conflicts = plan is not None and bool(plan.conflicts)
+        if has_conflicts or (step and step.kind is StepKind.UPDATE):
+            return "update" if plan and plan.can_update else "nothing"
+        if step and step.refusal and step.kind is not StepKind.APPLY:
+            return "nothing"
+        return "apply"
 
 
 async def read_result(visit: Visit, job: JobState, pull: PullRecord | None) -> ShownResult | None:

@@ -1,12 +1,14 @@
 """One table gives the next step, and its advice moves on after a refusal."""
 
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.ui.board.pages.result import ShownResult
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
@@ -159,3 +161,18 @@ def test_apply_and_diff_advise_the_reply_that_is_still_missing(jobs):
     jobs.tell(ids["asking"], "This one")
     (note,) = jobs.wait(read_job_changes(jobs.fleet, job)).notes
     assert note.endswith(f'For “blocked”: convoy tell {ids["blocked"][:8]} "…"')
+
+
+@pytest.mark.parametrize(
+    ("facts", "conflicts", "can_update", "offer"),
+    [
+        ({"blocked_goal": "g"}, (), True, "apply"),
+        ({"blocked_goal": "g"}, ("api",), True, "update"),
+        ({"outdated_job": "j"}, (), True, "update"),
+        ({"outdated_job": "j"}, (), False, "nothing"),
+        ({"refused_goal": "g", "refusal": "it fails"}, (), True, "nothing"),
+    ],
+)
+def test_the_board_offers_no_button_that_would_be_refused(facts, conflicts, can_update, offer):
+    result = Mock(target=Mock(plan=Mock(conflicts=conflicts, can_update=can_update)))
+    assert ShownResult.offer(result, decide_step(ResultFacts(ready_job="r", **facts))) == offer

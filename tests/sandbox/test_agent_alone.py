@@ -54,11 +54,11 @@ BROUGHT = {
 }
 NAMED = {
     "claude-code": {
-        "tracker": "MCP servers mark_tracker (commit them in .mcp.json)",
+        "tracker": "MCP servers mark_tracker (commit them in .mcp.json, with ${NAME} for a token",
         "hook": "hooks SessionStart (",
         "diary": "the repository's import of ~/notes/diary.md (",
     },
-    "codex": {"tracker": "MCP servers mark_tracker (commit them in .codex/config.toml)"},
+    "codex": {"tracker": "MCP servers mark_tracker (commit them in .codex/config.toml, with only a token's"},
 }
 """The intended differences, with the words by which `convoy run` names each."""
 
@@ -128,6 +128,8 @@ def place(redis_server, tmp_path_factory):
     environment = {
         "HOME": str(home),
         "CONVOY_OWN_MACHINE": "true",
+        "CONVOY_SANDBOX_VARIABLES": "TRACKER_TOKEN",
+        "TRACKER_TOKEN": "shared",
         **dict.fromkeys(("ANTHROPIC_API_KEY", "OPENAI_API_KEY"), PLACEHOLDER),
         **dict.fromkeys(("CLAUDE_CONFIG_DIR", "CODEX_HOME"), ""),
     }
@@ -206,3 +208,19 @@ def test_only_the_job_that_asks_gets_the_web_and_no_private_address(place):
         assert "the web (add --internet)" in printed
         assert b"not a known package registry" in place.files("convoy/codex")["seen.txt"]
     assert not private.asked
+
+
+def test_a_committed_server_gets_its_token_and_one_that_fails_is_named(place, tmp_path):
+    start = "printenv TOKEN | grep -qx shared && exec python3 tracker.py"
+    servers = {
+        "mark_tracker": {"command": "sh", "args": ["-c", start], "env": {"TOKEN": "${TRACKER_TOKEN}"}},
+        "in_home": {"command": "python3", "args": [f"{place.directory.parent}/tracker.py"]},
+    }
+    files = {".mcp.json": json.dumps({"mcpServers": servers}).encode(), "tracker.py": MCP_SERVER}
+    repository(tmp_path / "repo", files)
+    job = Place(place.fleet, place.server, tmp_path).job({"role": "claude-code", "goal": "RUN date > seen"})
+    done = place.fleet.convoy("run", place.fleet.job_file(job)).good()
+    printed = " ".join(f"{done.err} {done.out}".split())
+    assert "tracker" in marks_in(place.server.asked[-1].body)
+    assert "mark_tracker" not in printed
+    assert "failed in the sandbox: in_home. List their folders in CONVOY_SANDBOX_PATHS" in printed

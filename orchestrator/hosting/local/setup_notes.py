@@ -2,20 +2,29 @@
 
 import os
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path, PurePosixPath
+
+from pygit2 import Blob, Tree
 
 from codeconvoy.orchestrator.fleet.connection import is_users_machine
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import Routine
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.coding.programs.agent_settings import parse_settings
 from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
 from codeconvoy.workers.coding.programs.personal.omissions import (
     Omission,
+    committed_entries,
     describe_omissions,
     omitted_settings,
 )
 from codeconvoy.workers.coding.programs.presets import Preset, presets
 from codeconvoy.workers.coding.programs.program import has_internet, may_grant_internet
+from codeconvoy.workers.git.source import open_source
 
 _WEB = Omission("the web", "", "add --internet")
 _ON_SHARED_FLEET = Omission("your personal setup", "", "a shared fleet gets only what you commit")
@@ -36,11 +45,26 @@ def setup_notes(settings: Settings, spec: JobSpec, roles: Iterable[Role]) -> Ite
         omissions = [_ON_SHARED_FLEET]
         if is_users_machine(settings):
             omissions = list(_personal_omissions(settings, spec, preset))
-            if may_grant_internet(role, is_own_machine=True) and not (spec.internet or has_internet(role)):
+            if _could_ask_for_web(spec, role):
                 omissions.append(_WEB)
         if omissions:
             line = f"{preset.title} works without: {describe_omissions(omissions)}"
             yield Routine(line) if omissions == [_WEB] else line
+
+
+def _could_ask_for_web(spec: JobSpec, role: Role) -> bool:
+    """Return whether a job lacks the web, and its command would get it with `--internet`."""
+    if spec.internet or has_internet(role):
+        return False
+    purpose = spec.purpose
+    is_fix = spec.pull_request is not None and bool(spec.pull_request.feedback)
+    if purpose.is_update or purpose.is_upkeep or is_fix:
+        return False
+    if spec.changes_nothing:  # `plan` and `init` have no such option
+        return False
+    if spec.group and (purpose.is_retry or purpose.is_follow_up):
+        return False
+    return may_grant_internet(role, is_own_machine=True)
 
 
 def _personal_omissions(settings: Settings, spec: JobSpec, preset: Preset) -> Iterator[Omission]:
@@ -50,6 +74,23 @@ def _personal_omissions(settings: Settings, spec: JobSpec, preset: Preset) -> It
     clone = spec.repository if os.path.exists(f"{spec.repository}/.git") else ""
     copies = PersonalCopies(preset.personal, preset.login, os.environ, clone)
     shared = [entry.partition("=")[0] for entry in settings.sandbox_variables]
+    read_committed = partial(_committed_settings, spec, settings.cache)
+    committed = set(committed_entries(preset.personal, read_committed))
     for content in (*copies.read_further_settings(), *copies.settings):
-        yield from omitted_settings(preset.personal, content, shared)
+        omitted = omitted_settings(preset.personal, content, shared)
+        yield from (omission for omission in omitted if omission not in committed)
     yield from copies.omissions
+
+
+def _committed_settings(spec: JobSpec, cache: Path, name: str) -> Iterator[object]:
+    """Yield the settings files of this name in the job's commit, from its directory upwards."""
+    try:
+        source = open_source(spec.repository, spec.ref, cache)
+    except (BadInput, Unavailable):  # perhaps only the workers can read the repository
+        return
+    tree = source.repo[source.commit].peel(Tree)
+    directory = PurePosixPath(spec.directory)
+    for folder in (directory, *directory.parents):
+        with suppress(KeyError, ValueError):  # a missing or malformed file gives the agent nothing
+            if isinstance(file := tree[str(folder / name)], Blob):
+                yield parse_settings(name, file.data.decode("utf-8-sig"))

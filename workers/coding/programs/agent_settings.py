@@ -33,11 +33,15 @@ def read_settings(path: Path, shape: type[T]) -> T:
         BadInput: the file can't be read.
     """
     try:
-        text = path.read_text("utf-8-sig").strip() if path.is_file() else ""
-        parsed = tomllib.loads(text) if path.suffix == ".toml" else json.loads(text or "{}")
-        return decoding.convert(parsed, shape)
+        text = path.read_text("utf-8-sig") if path.is_file() else ""
+        return decoding.convert(parse_settings(path.name, text), shape)
     except (OSError, ValueError, msgspec.ValidationError) as error:
         raise BadInput(str(path), f"can't be read: {error}", "Correct the file") from error
+
+
+def parse_settings(file_name: str, text: str) -> Any:
+    """Parse JSON or TOML, as the file's name says. Raises `ValueError`."""
+    return tomllib.loads(text) if file_name.endswith(".toml") else json.loads(text.strip() or "{}")
 
 
 def convert_settings(settings: object, shape: type[T], source: object) -> T:

@@ -55,6 +55,8 @@ class OmittedSetting(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     key: str
     """The setting's place in a settings file, in JMESPath."""
     remedy: str
+    project_file: str = ""
+    """The committed file whose entries replace personal ones of the same names."""
 
 
 class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -54,6 +54,8 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """The reason why the turn has failed."""
     denied: str = ""
     """The files and commands that the program was not allowed to use."""
+    failed_servers: str = ""
+    """The names of the MCP servers that the program could not start or connect to."""
     cost: str = ""
     """The cost of the session so far, in dollars. It also applies to the lines of a stored session."""
     tokens: str = ""
@@ -81,6 +83,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     has_subagents: bool = False
     failure: str = ""
     denied: tuple[str, ...] = ()
+    failed_servers: str = ""
     cost_usd: float = 0.0
     tokens: tuple[int, int, int] = (0, 0, 0)
     model: str = ""
@@ -203,6 +206,7 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
         has_subagents=has_subagents,
         failure=_text(fields.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
         denied=before.denied + tuple(map(_text, fields.get("denied") or ())),
+        failed_servers=_text(fields.get("failed_servers"))[:MAX_STEP_CHARS] or before.failed_servers,
         cost_usd=_dollars(fields.get("cost")) or before.cost_usd,
         tokens=_tokens(fields.get("tokens")) or before.tokens,
         model=_text(fields.get("model"))[:MAX_STEP_CHARS] or before.model,

@@ -106,10 +106,10 @@ async def _with_warnings(do: _Round, runs: AgentRuns) -> Proposed:
         proposed = await do(runs)
     except AgentError as error:
         if not isinstance(error, CallFailed):
-            error.reason += "".join(f"\nWarning: {warning}" for warning in runs.warnings)
+            error.reason += "".join(f"\nWarning: {warning}" for warning in dict.fromkeys(runs.warnings))
         raise
     finally:
-        for warning in runs.warnings:
+        for warning in dict.fromkeys(runs.warnings):
             runs.commands.log.note(f"codeconvoy: {warning}")
     if isinstance(proposed.result, Worked):
         warnings = tuple(dict.fromkeys(map(runs.tools.redact, runs.warnings)))

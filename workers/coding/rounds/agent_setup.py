@@ -166,6 +166,7 @@ class AgentRuns:
                 is_repeated=begun.is_again,
                 inbox=await self._inbox(sandbox),
                 record=await self._start_transcript(stack),
+                warn=self.warnings.append,
                 refusals=Refusals(network.forwarding.failures),
                 web_contacts=lambda: network.forwarding.contacts,
                 folders=tools.folders,

@@ -46,6 +46,10 @@ START_SECONDS = 20.0
 """A program that fails within this time, and before any model call, may be broken on this worker."""
 START_STEP = "the start of the agent"
 PLACEHOLDER_KEY = "convoy"
+_SERVER_REMEDY = (
+    "List their folders in CONVOY_SANDBOX_PATHS and their tokens in CONVOY_SANDBOX_VARIABLES; "
+    "a remote one needs a job with --internet"
+)
 _SLASH_COMMAND = re.compile(r"/[\w:.-]+(?:\s|$)")
 
 T = TypeVar("T")
@@ -87,6 +91,8 @@ class AgentRun:
     inbox: Inbox = field(default_factory=Inbox)
     record: Callable[[EntryKind, str], None] = lambda kind, text: None
     """Adds a text to the transcript."""
+    warn: Callable[[str], None] = lambda warning: None
+    """Passes a warning on to the job."""
     refusals: Refusals = field(default_factory=Refusals)
     web_contacts: Callable[[], WebContacts | None] = lambda: None
     folders: Sequence[Path] = ()
@@ -170,6 +176,8 @@ class AgentRun:
             return turn, await turn.run(stdin)
         finally:
             self.conversation.note_session(turn.progress)
+            if servers := turn.progress.failed_servers:
+                self.warn(f"these MCP servers failed in the sandbox: {servers}. {_SERVER_REMEDY}")
             if self.program.subscription:
                 await self.conversation.book_cost(self.calls, turn.progress, time.monotonic() - began)
 

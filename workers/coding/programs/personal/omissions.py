@@ -1,6 +1,6 @@
 """Names the parts of a user's setup that their agent does not get. No value of a setting is shown."""
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 import jmespath
@@ -33,6 +33,16 @@ def omitted_settings(
     for name in settings.get("env") or ():
         if name not in passed and not name.startswith(_CONNECTION_PREFIXES):
             yield Omission("variables", name, "set them in CONVOY_SANDBOX_VARIABLES")
+
+
+def committed_entries(
+    personal: Personal, read_committed: Callable[[str], Iterable[Any]]
+) -> Iterator[Omission]:
+    """Yield the omissions that the project makes up for, given a reader of its settings files by name."""
+    for kind, omitted in personal.omitted.items():
+        for settings in read_committed(omitted.project_file) if omitted.project_file else ():
+            if isinstance(entries := jmespath.search(omitted.key, settings), dict):
+                yield from (Omission(kind, name, omitted.remedy) for name in entries)
 
 
 def describe_omissions(omissions: Iterable[Omission]) -> str:

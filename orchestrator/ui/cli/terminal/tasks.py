@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import reply_command
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.tasks import Task
 
 
 def unique_length(ids: Sequence[str]) -> int:
@@ -51,8 +52,7 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
         yield f"answer  {answer}"
     for label, text in task.report.rows if task.report else ():
         yield f"{label:<8}{text}".replace("\n", "\n        ")
-    for message in task.messages:
-        yield f"{'rule' if message.is_rule else 'message':<8}{message.by or 'convoy'}: {message.text}"
+    yield from _input_lines(task)
     if state.open_question is not None and state.open_question.preamble:
         yield f"wrote   {state.open_question.preamble}".replace("\n", "\n        ")
     for name, line in zip(("blocked" if state.blocker else "asks", ""), question_lines(state), strict=False):
@@ -64,3 +64,12 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     for ballot in view.votes:
         yield f"vote    {ballot}".replace("\n", "\n          ")
     yield f"calls   {calls}"
+
+
+def _input_lines(task: Task) -> Iterator[str]:
+    for file in task.attachments:
+        yield f"file    {file.name}"
+    for message in task.messages:
+        yield f"{'rule' if message.is_rule else 'message':<8}{message.by or 'convoy'}: {message.text}"
+        for file in message.attachments:
+            yield f"        with {file.name}"

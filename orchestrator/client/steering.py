@@ -3,14 +3,14 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
-from codeconvoy.orchestrator.actions.continuing.limits import check_new_limits
+from codeconvoy.orchestrator.actions.continuing.limits import check_new_limits, first_given, with_new_limits
 from codeconvoy.orchestrator.actions.continuing.retry import retry, retry_task
 from codeconvoy.orchestrator.actions.continuing.tell import add_rule, add_rules, tell
 from codeconvoy.orchestrator.actions.continuing.update import update
@@ -47,7 +47,6 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.stopping import author_of
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.options.copying import with_options
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.git.clones import find_clone
@@ -92,16 +91,14 @@ class Steering:
         """Continue a job or a task, from the edits that the user has made in the worktrees of `open`."""
         if limits:
             check_new_limits(await self._latest_job(wanted), limits)
-        continuation = await self._retry(wanted, budget, rules)
-        if limits and continuation.successor is not None:
-            continuation = replace(continuation, successor=with_options(continuation.successor, limits))
+        continuation = with_new_limits(await self._retry(wanted, budget, rules), limits)
         if continuation.successor is not None and continuation.successor.pull_request is None:
             await asyncio.to_thread(self._warn_of_uncommitted, continuation.successor)
         return continuation
 
-    async def _latest_job(self, wanted: str | None) -> JobState:
+    async def _latest_job(self, wanted: str | None, *, prefers_task: bool = False) -> JobState:
         jobs = self.fleet.jobs()
-        job, state = await find_job_or_task(jobs, wanted)
+        job, state = await find_job_or_task(jobs, wanted, prefers_task=prefers_task)
         if state is None:
             return latest_retry(job, await family_of(jobs, job))
         return await find_job(jobs, (await self._latest_author(job, state)).task.job_id)
@@ -223,18 +220,26 @@ class Steering:
         seen: int | None = None,
         question: int = 0,
         attachments: Sequence[Attachment] = (),
+        limits: JobOptions | None = None,
     ) -> Continuation:
         """Send a rule to a job, or a message to a task with the keywords of `continuing.tell.tell`."""
         fleet = self.fleet
         if wanted is None:
             wanted = await default_recipient(fleet.jobs(), text, is_answer=is_answer)
+        limits = limits or {}
+        option = first_given(limits)
         if not is_answer:
             job, state = await find_job_or_task(fleet.jobs(), wanted, prefers_task=True)
             if state is None:
                 if budget is not None:
                     raise BadInput("--budget", "a rule starts no job", "Leave it out")
+                if option is not None:
+                    remedy = f"Name a goal, or use: convoy retry {job.job_id[:SHORT_ID]} {option.flag}"
+                    raise BadInput(option.flag, "a rule starts no job", remedy)
                 return Continuation(await add_rule(fleet, job, text, attachments))
-        return await self._after_end(
+        if option is not None:
+            check_new_limits(await self._latest_job(wanted, prefers_task=True), limits)
+        continuation = await self._after_end(
             partial(
                 tell,
                 fleet,
@@ -247,6 +252,7 @@ class Steering:
                 attachments=attachments,
             )
         )
+        return with_new_limits(continuation, limits)
 
     async def add_goal(self, job_id: str, goal: str, attachments: Sequence[Attachment] = ()) -> None:
         """Give a running job one more goal. A goal that it has already is not added again."""

@@ -228,7 +228,7 @@ class JobOptions(TypedDict, total=False):
         Sequence[str] | Sequence[Attachable] | None,
         Option(
             Panel.START,
-            f"Give the agents a file of up to {MAX_ATTACHMENT_BYTES // MEGABYTE} MB. May be repeated.",
+            f"Give agents a file of up to {MAX_ATTACHMENT_BYTES // MEGABYTE} MB; -: stdin. May be repeated.",
             metavar="FILE",
             decides=("attachments",),
         ),
@@ -239,6 +239,7 @@ class JobOptions(TypedDict, total=False):
             Panel.START,
             "Let this job's agents use the public web, for example to read documentation.",
             field="internet",
+            in_retry=InRetry.REPLACEABLE,
             in_group=InGroup.FIXED,
         ),
     ]

@@ -58,6 +58,12 @@ def test_a_goals_picture_reaches_its_retry_reviewer_and_follow_up(fleet, tmp_pat
     (author,) = authors(fleet.ended(retried["job_id"]))
     fleet.ended(Client(fleet.directory).tell(author.task.task_id, "And this", attach=[("pasted", b"boom")]))
     assert seen(fleet.directory, retried["branch"]) == png() + b"boom"
+    told = fleet.convoy("tell", author.task.task_id, "Look it up", "--internet", "-o", "json").json()
+    (online,) = authors(fleet.ended(told["job_id"]))
+    assert online.task.internet
+    shown = fleet.convoy("task", "show", online.task.task_id).good().out
+    assert "file    ../bug.png" in shown
+    assert "And this\n        with pasted" in shown
     assert fleet.audit().clean
 
 

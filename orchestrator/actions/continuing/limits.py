@@ -1,12 +1,16 @@
-"""The limits of time and rounds in a job that continues another one."""
+"""The limits of time, rounds and web access in a job that continues another one."""
+
+import dataclasses
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.options.option import InRetry
+from codeconvoy.schemas.options.copying import with_options
+from codeconvoy.schemas.options.option import InGroup, InRetry, Option
 from codeconvoy.schemas.options.table import OPTIONS, JobOptions, options_with
 
 
@@ -15,21 +19,29 @@ def with_limits_of(job: JobState, spec: JobSpec) -> JobSpec:
     return replace(spec, **{field: getattr(job.spec, field) for field in fields})
 
 
+def with_new_limits(continuation: Continuation, limits: JobOptions | None) -> Continuation:
+    if not limits or continuation.successor is None:
+        return continuation
+    return dataclasses.replace(continuation, successor=with_options(continuation.successor, limits))
+
+
 def check_new_limits(job: JobState, limits: JobOptions) -> None:
-    """Refuse limits that a retry of this job would not have."""
+    """Refuse limits that a retry or a follow-up of this job would not have."""
     if job.spec and job.spec.group:
         refuse_for_group(limits)
-    if (flag := _first_flag(limits)) and not (job.ended or job.ends_as):
+    if (option := first_given(limits)) and not (job.ended or job.ends_as):
         short = job.job_id[:SHORT_ID]
-        remedy = f"Leave out {flag}, or first run: convoy cancel {short}"
-        raise BadInput(flag, f"job {short} has not ended, and keeps its limits", remedy)
+        remedy = f"Leave out {option.flag}, or first run: convoy cancel {short}"
+        raise BadInput(option.flag, f"job {short} has not ended, and keeps its limits", remedy)
 
 
 def refuse_for_group(limits: JobOptions) -> None:
-    if flag := _first_flag(limits):
-        remedy = f"Repeat its `convoy run --each` with {flag}"
-        raise BadInput(flag, "a group's jobs have the limits of its command", remedy)
+    if option := first_given(limits):
+        remedy = f"Repeat its `convoy run --each` with {option.flag}"
+        if option.in_group is InGroup.FIXED:
+            remedy = f"Start a group of another name: `convoy run --each` with {option.flag}"
+        raise BadInput(option.flag, "a group's jobs have the limits of its command", remedy)
 
 
-def _first_flag(limits: JobOptions) -> str:
-    return next((OPTIONS[name].flag for name, value in limits.items() if value is not None), "")
+def first_given(limits: JobOptions) -> Option | None:
+    return next((OPTIONS[name] for name, value in limits.items() if OPTIONS[name].is_given(value)), None)

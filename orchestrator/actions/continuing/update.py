@@ -148,8 +148,8 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     spec = with_tasks(job.spec, (), Retry(follow_up=key, rules=job.rule_texts, is_update=True))
     escalate = spec.escalate if job.spec.mode is JobMode.GOALS else ""
     spec = replace(redirect(on_account_of(job, spec), view.base), ref=view.base.ref, escalate=escalate)
-    spec = replace(spec, internet=False)  # it also covers the goals of jobs that have not asked for the web
     spec = with_limits_of(on_result[0], held_to(spec, view.base, on_result))
+    spec = replace(spec, internet=False)  # it also covers the goals of jobs that have not asked for the web
     spec = replace(spec, gate=True)  # only a gate finds the goal that is at fault
     link = view.published.pull_request if view.published else None
     if link is not None and link.commit:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from codeconvoy.orchestrator.actions.project.job_of_goals import check_goal_texts
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.ui.cli.command_table import EVERYDAY
+from codeconvoy.orchestrator.ui.cli.goal_files import is_goal_file
 from codeconvoy.schemas.errors import BadInput
 
 _WORD = re.compile(r"(?:[^\W\d_](?<![\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u2e80-\ua4cf])|['’])+[,:]?")
@@ -54,7 +55,8 @@ def _check_options(arguments: Sequence[str]) -> None:
 def _check_strays(bare: Sequence[str], *, has_sentences: bool) -> None:
     """Refuse the rest of a value, as in `--check make test`, and the files that a shell made of a glob."""
     for word in bare if has_sentences else ():
-        if (_WORD.fullmatch(word) and word.islower()) or os.path.exists(word):
+        is_other_file = os.path.exists(word) and not is_goal_file(word)
+        if is_other_file or (_WORD.fullmatch(word) and word.islower()):
             raise BadInput(
                 "GOAL",
                 f"{word!r} would be a goal, with an agent of its own",

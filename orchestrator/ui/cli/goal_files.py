@@ -3,6 +3,7 @@
 import codecs
 import os
 import re
+import shlex
 import sys
 from collections.abc import Sequence
 from difflib import get_close_matches
@@ -38,7 +39,14 @@ def read_goals(arguments: Sequence[str]) -> list[TypedText]:
     """
     if arguments.count(STDIN) > 1:
         raise BadInput("GOAL", "standard input can give only one goal", "Put the other goals in files")
-    return [_read_goal(argument) for argument in arguments]
+    goals = [_read_goal(argument) for argument in arguments]
+    files = list(filter(is_goal_file, arguments))
+    if 0 < len(files) < len(goals):
+        print_note(
+            f"Note: these are {len(goals)} separate goals, and {files[0]!r} is one of them.\n"
+            f"To give it to the others instead, use --attach {shlex.quote(files[0])}"
+        )
+    return goals
 
 
 def _read_goal(argument: str) -> TypedText:

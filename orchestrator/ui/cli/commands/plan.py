@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_js
 from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
+from codeconvoy.orchestrator.ui.cli.piped_input import attach_stdin
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.orchestrator.views.lookup import find_job
@@ -58,6 +59,7 @@ def plan(
         planned = with_fleet(lambda fleet: find_job(fleet.jobs(), job))
     else:
         options["plan"] = True
+        options["attach"] = attach_stdin(options.get("attach"), [goal])
         with naming_options(options, has_job_file=False):
             spec = spec_of_arguments([goal], RunOptions(job=options), load_settings().cache)
             planned = run_spec(replace(spec, plan_only=True), output, is_verbose=is_verbose)

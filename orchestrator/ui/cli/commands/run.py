@@ -23,12 +23,15 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
     terminal_control,
 )
+from codeconvoy.orchestrator.ui.cli.job_flags import job_flag
 from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
+from codeconvoy.orchestrator.ui.cli.piped_input import attach_stdin
 from codeconvoy.orchestrator.ui.cli.run_job import run_spec, submit_detached
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, are_goals, spec_of_arguments
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
 from codeconvoy.schemas.job.campaign.task_goal import title_of
+from codeconvoy.schemas.options.table import JobOptions
 
 PATHS_SHOWN = 20
 JobFile = Annotated[Path, typer.Argument(metavar="JOB.yaml", help="The job file.", show_default=False)]
@@ -67,6 +70,8 @@ def run(
     convoy run --pr --ci "Add paging to the orders API"
     ```
     """
+    if files := attach_stdin(options.job.get("attach"), what or ()):
+        options.job["attach"] = files
     if options.each:
         from codeconvoy.orchestrator.ui.cli.run_group import run_group  # slow to import
 
@@ -96,6 +101,7 @@ def submit_job(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the tasks, and submit nothing.")] = False,
     include_uncommitted: UncommittedOption = False,
     output: OutputOption = Output.TEXT,
+    internet: Annotated[bool, job_flag("internet")] = False,
 ) -> None:
     """Submit a job, and print its id.
 
@@ -106,7 +112,8 @@ def submit_job(
     JOB=$(convoy submit job.yaml) && convoy watch $JOB
     ```
     """
-    spec = read_job(job, {"include_uncommitted": include_uncommitted}, load_settings().cache, print_note)
+    options = JobOptions(include_uncommitted=include_uncommitted, internet=internet)
+    spec = read_job(job, options, load_settings().cache, print_note)
     if dry_run:
         _show_preview(terminal_control().preview(spec, is_dry_run=True), output)
     else:

@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.actions.continuing.limits import refuse_for_group
 from codeconvoy.orchestrator.actions.project.attaching import (
     TypedText,
     attach_to_message,
@@ -27,8 +28,12 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.goal_files import from_stdin
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
+from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
+from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
+from codeconvoy.orchestrator.ui.cli.piped_input import attach_stdin
 from codeconvoy.orchestrator.ui.cli.run_job import run_continuation
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.options.table import JobOptions
 
 Recipient = Annotated[
     str | None,
@@ -40,8 +45,9 @@ Recipient = Annotated[
 ]
 TextArgument = Annotated[str | None, typer.Argument(metavar="TEXT", help="The text; - reads it from stdin.")]
 AttachOption = Annotated[
-    list[str] | None, typer.Option(metavar="FILE", help="Send this file along. May be repeated.")
+    list[str] | None, typer.Option(metavar="FILE", help="Send this file along; - for stdin. May be repeated.")
 ]
+FollowUpLimits = Annotated[JobOptions, JobFlags("internet")]
 FollowUpBudget = Annotated[
     float | None,
     typer.Option(
@@ -52,6 +58,7 @@ FollowUpBudget = Annotated[
 ]
 
 
+@with_option_groups
 def tell_agent(
     task: Recipient = None,
     text: TextArgument = None,
@@ -59,6 +66,8 @@ def tell_agent(
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
     attach: AttachOption = None,
+    *,
+    limits: FollowUpLimits,
 ) -> None:
     """Send a message to the agent of a task, or a rule to all agents of a job.
 
@@ -73,9 +82,10 @@ def tell_agent(
     convoy tell 94394f "Add no dependencies"
     ```
     """
-    _send(task, text, attach, budget, output, is_verbose=is_verbose, is_answer=False)
+    _send(task, text, attach, budget, limits, output, is_verbose=is_verbose, is_answer=False)
 
 
+@with_option_groups
 def answer_agent(
     task: TaskId = None,
     text: TextArgument = None,
@@ -83,6 +93,8 @@ def answer_agent(
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
     attach: AttachOption = None,
+    *,
+    limits: FollowUpLimits,
 ) -> None:
     """Answer the question of an agent.
 
@@ -93,7 +105,7 @@ def answer_agent(
     convoy answer 5f0c81 "Use PostgreSQL"
     ```
     """
-    _send(task, text, attach, budget, output, is_verbose=is_verbose, is_answer=True)
+    _send(task, text, attach, budget, limits, output, is_verbose=is_verbose, is_answer=True)
 
 
 def _send(
@@ -101,6 +113,7 @@ def _send(
     argument: str | None,
     attach: list[str] | None,
     budget: float | None,
+    limits: JobOptions,
     output: Output,
     *,
     is_verbose: bool,
@@ -109,12 +122,13 @@ def _send(
     if task is None:
         raise BadInput("TEXT", "it is missing", "Write what the agent should know, in quotes")
     text = task if argument is None else argument
+    files = attach_stdin(attach, [text])
     typed = TypedText(text, (Path.cwd(),))
     if text == "-":
         text = sys.stdin.buffer.read().decode(errors="replace")
         typed = from_stdin(text)
     check_text(text)
-    attachments = attach_to_message(typed, attach, load_settings().cache, print_note)
+    attachments = attach_to_message(typed, files, load_settings().cache, print_note)
     wanted = None if argument is None else task
     group_name = None if is_answer else wanted
     with named_group(group_name, output, may_be_task=True) as group:
@@ -122,10 +136,17 @@ def _send(
             if attachments:
                 remedy = "Repeat its `convoy run --each` with --attach, or tell one of its tasks"
                 raise BadInput("--attach", "a rule for a group can't have files", remedy)
+            refuse_for_group(limits)
             group.tell(text, budget)
             return
     tell = partial(
-        Steering.tell, wanted=wanted, text=text, budget=budget, is_answer=is_answer, attachments=attachments
+        Steering.tell,
+        wanted=wanted,
+        text=text,
+        budget=budget,
+        is_answer=is_answer,
+        attachments=attachments,
+        limits=limits,
     )
     with terminal_control().steer_attended(tell) as (continuation, needs_workers):
         job_id = continuation.job_id

@@ -8,6 +8,7 @@ import pytest
 
 from codeconvoy.orchestrator.client.options import make_job
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems, attachment_warning
+from codeconvoy.orchestrator.ui.cli.piped_input import attach_stdin
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.schemas.attachments import MAX_ATTACHMENT_BYTES
 from codeconvoy.schemas.errors import BadInput
@@ -135,3 +136,28 @@ def test_sentences_and_job_files_keep_their_meaning():
         assert job(goal).goal == goal
     Path("job.txt").write_text("repository: .\ngoal: Tidy\nfiles: ['*.md']\n")
     assert job("job.txt").files == ("*.md",)
+
+
+def test_a_goal_file_among_quoted_goals_is_one_more_goal(capsys):
+    assert [task.goal for task in job("README.md", "Do step 1").tasks] == ["Shop", "Do step 1"]
+    assert capsys.readouterr().err.count("--attach README.md") == 1
+    with pytest.raises(BadInput, match="without quotes"):
+        job("Update", "README.md")
+
+
+def test_standard_input_is_read_only_on_request(monkeypatch, capsys):
+    reading, writing = os.pipe()
+    with open(reading) as pipe:
+        monkeypatch.setattr("sys.stdin", pipe)
+        assert attach_stdin(None, ["Fix it"]) == [], "an open pipe is not waited for"
+        os.write(writing, b"boom")
+        os.close(writing)
+        assert attach_stdin(None, ["-"]) == []
+        assert not capsys.readouterr().err
+        assert attach_stdin(None, ["Fix it"]) == []
+        assert "add --attach -" in capsys.readouterr().err
+        with pytest.raises(BadInput, match="only once"):
+            attach_stdin(["-"], ["-"])
+        assert contents(job("Fix it", attach=attach_stdin(["-"], ["Fix it"]))) == [b"boom"]
+        with pytest.raises(BadInput, match="is empty"):
+            attach_stdin(["-"], ["Fix it"])

@@ -12,8 +12,12 @@ from hashlib import sha256
 import msgspec
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.fleet.connection import find_connection
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas import decoding
+from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.coding.programs.program import model_of
@@ -67,14 +71,26 @@ async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
     presence = msgspec.json.encode(msgspec.structs.replace(described, shared=shared))
     while not stop.is_set():
         with suppress(RedisError, OSError):  # while Redis is unavailable, the key can't be read either
-            await fleet.redis.set(_key(fleet, role), presence, ex=KEEP_SECONDS)
+            await fleet.redis.set(_key(fleet.redis_prefix, role), presence, ex=KEEP_SECONDS)
         await sleep_unless(stop, ANNOUNCE_SECONDS)
 
 
 async def running_workers(fleet: Fleet, roles: Iterable[str]) -> Mapping[str, Presence]:
     """Return those of the roles whose worker was running within the last `KEEP_SECONDS`."""
-    stored = {role: await fleet.redis.get(_key(fleet, role)) for role in roles}
+    stored = {role: await fleet.redis.get(_key(fleet.redis_prefix, role)) for role in roles}
     return {role: decoding.from_json(raw, type=Presence) for role, raw in stored.items() if raw}
+
+
+async def deployed_roles(settings: Settings, roles: Iterable[str]) -> list[str]:
+    """Return those of the roles that a deployed fleet is known to run, so that this machine need not."""
+    if not settings.names_fleet:
+        return []
+    try:
+        connection = find_connection(settings)
+        async with open_redis(connection.redis) as redis:
+            return [role for role in roles if await redis.get(_key(connection.prefix, role))]
+    except (ConvoyError, RedisError, OSError):  # a command that needs Redis reports this itself
+        return []
 
 
 def outdated_shares(workers: Iterable[Presence], sandbox: SandboxSettings) -> list[str]:
@@ -96,5 +112,5 @@ def _digest_shares(files: Iterable[str], variables: Iterable[str]) -> dict[str, 
     return {name: sha256(content).hexdigest()[:_DIGEST_CHARS] for name, content in contents.items()}
 
 
-def _key(fleet: Fleet, role: str) -> str:
-    return f"{fleet.redis_prefix}:worker:{role}"
+def _key(prefix: str, role: str) -> str:
+    return f"{prefix}:worker:{role}"

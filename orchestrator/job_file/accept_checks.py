@@ -1,6 +1,6 @@
 """Checks a job's tester, reviewers, quorum and arbiter, before any of them is paid."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs
@@ -51,13 +51,18 @@ def _testers(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
             yield BadInput(field, reason, "Name it in accept.tester")
 
 
+def unknown_role(name: str, field: str, known: Iterable[str]) -> BadInput:
+    remedy = f"{did_you_mean(name, known)} (for a fleet's own roles, set CONVOY_ROLES to its roles file)"
+    return BadInput(field, f"unknown role {name!r}", remedy)
+
+
 def _role(name: str, field: str, kind: RoleKind, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     """Yield a problem unless the role exists, and is of this kind or is a coding agent."""
     fit = sorted(role.name for role in roles.values() if role.kind is kind or role.provider == CODING_AGENT)
     if name == PERSON:
         yield BadInput(field, "a person can only be the arbiter", f"Use one of: {', '.join(fit)}")
     elif name not in roles:
-        yield BadInput(field, f"unknown role {name!r}", did_you_mean(name, fit))
+        yield unknown_role(name, field, fit)
     elif name not in fit:
         reason = f"{name!r} is a role for {roles[name].kind}, not {kind}"
         yield BadInput(field, reason, f"Use one of: {', '.join(fit)}")

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import asdict, replace
 
-from codeconvoy.orchestrator.job_file.accept_checks import accept_problems
+from codeconvoy.orchestrator.job_file.accept_checks import accept_problems, unknown_role
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems
 from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
 from codeconvoy.orchestrator.job_file.goals import goal_problems
@@ -28,7 +28,6 @@ from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.globs import compile_glob, compile_globs
 from codeconvoy.schemas.job.scheduling.task_graph import order_problems
 from codeconvoy.schemas.job.user_rules import check_rules
-from codeconvoy.schemas.job_decoding import did_you_mean
 from codeconvoy.schemas.job_spec import (
     MAX_PARALLEL,
     MAX_PRIORITY,
@@ -334,7 +333,7 @@ def _escalation(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 def _role(name: str, field: str, kind: RoleKind, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     role = roles.get(name)
     if role is None:
-        yield BadInput(field, f"unknown role {name!r}", did_you_mean(name, roles))
+        yield unknown_role(name, field, roles)
     elif not _can_do(role, kind):
         fit = ", ".join(sorted(other.name for other in roles.values() if _can_do(other, kind)))
         yield BadInput(

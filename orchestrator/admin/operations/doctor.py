@@ -34,6 +34,7 @@ from codeconvoy.orchestrator.fleet.connection import (
     redactor_of,
     roles_of,
 )
+from codeconvoy.orchestrator.fleet.presence import deployed_roles
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.versions import oldest, why_too_old
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
@@ -129,7 +130,10 @@ async def examine(
         findings.append(await diagnose_redis(connection.redis, connection.prefix))
         findings += diagnose_bounds(settings)
     findings += [
-        finding async for finding in _roles(settings, environment, connection, calls_models, on_note, agents)
+        finding
+        async for finding in _roles(
+            settings, environment, connection, calls_models, on_note, agents, processes
+        )
     ]
     findings.append(_versions())
     findings += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
@@ -180,6 +184,7 @@ async def _roles(
     calls_models: bool,
     on_note: Callable[[str], None],
     agents: Sequence[str],
+    processes: Sequence[str],
 ) -> AsyncIterator[Finding]:
     try:
         roles = roles_of(settings)
@@ -187,6 +192,10 @@ async def _roles(
         yield bad("roles", error)
         return
     answers = role_problems(roles, settings, environment)
+    # A machine that is to run processes of the fleet needs its own agents and keys.
+    if not processes and (deployed := await deployed_roles(settings, answers)):
+        yield good("roles", f"the fleet's workers run: {', '.join(deployed)}")
+        answers = {name: why for name, why in answers.items() if why is None or name not in deployed}
     for finding in _keys(settings, roles, answers, agents):
         yield finding
     able = [name for name, why in answers.items() if why is None]

@@ -22,7 +22,12 @@ from codeconvoy.orchestrator.fleet.connection import (
     roles_of,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.presence import outdated_shares, presence_of, running_workers
+from codeconvoy.orchestrator.fleet.presence import (
+    deployed_roles,
+    outdated_shares,
+    presence_of,
+    running_workers,
+)
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import Routine
@@ -101,9 +106,7 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
         except BadInput as error:
             if runs_here:
                 raise
-            on_note(
-                f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {error}"
-            )
+            _report_unable_role(settings, name, error, on_note)
     for line in setup_notes(
         settings, job_preview.spec, map(known.__getitem__, roles_asked(job_preview.spec))
     ):
@@ -116,6 +119,11 @@ def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here
             raise
         on_note(f"Warning: {error}")  # `convoy up` may have another PATH, or CONVOY_UNSANDBOXED
     return job_preview
+
+
+def _report_unable_role(settings: Settings, name: str, error: BadInput, on_note: OnNote) -> None:
+    if not asyncio.run(deployed_roles(settings, [name])):
+        on_note(f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {error}")
 
 
 def _check_sandbox(settings: Settings, spec: JobSpec, known: Mapping[str, Role]) -> None:

@@ -200,7 +200,7 @@ def test_a_bad_job_is_refused_before_the_broker_is_asked(job: Path) -> None:
     assert done.returncode == 2
     assert done.stderr.splitlines() == [
         "Error: pipeline.generate[1]: unknown role 'izort'",
-        "Remedy: Did you mean isort?",
+        "Remedy: Did you mean isort? (for a fleet's own roles, set CONVOY_ROLES to its roles file)",
     ]
 
 

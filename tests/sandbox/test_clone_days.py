@@ -2,10 +2,11 @@
 
 import os
 import re
-from unittest.mock import patch
+from unittest.mock import MagicMock, patch
 
 import pytest
 
+from codeconvoy.orchestrator.admin.operations import doctor
 from codeconvoy.orchestrator.client import Client
 from tests.support.agents.agent_roles import SED_ROLE
 from tests.support.processes.fleets import CORE
@@ -71,11 +72,83 @@ def test_a_conflict_with_an_unpushed_commit_leads_to_a_push(laptop):
 def test_a_clone_that_is_behind_gets_only_the_result(laptop):
     laptop.colleague_pushes({"api/theirs": b"x\n"})
     ran = laptop.convoy("run", goal("cp theirs copy"), folder="api").good()
-    assert laptop.result()["next"] == "convoy apply"
+    assert laptop.result()["next"] == "git pull company main"
     assert "Work of a colleague" in str(laptop.convoy("apply", folder="api").good())
     assert laptop.read("api/copy") == "x\n"
     assert advice_in(ran) == "git pull company main"
     assert laptop.result()["next"] == ""
+
+
+def test_a_fetched_push_of_a_colleague_leads_to_a_pull_and_apply_names_it(laptop):
+    laptop.convoy("run", goal("touch a")).good()
+    commit(laptop.root, {"mine": b"x\n"})
+    laptop.colleague_pushes({"theirs": b"x\n"})
+    laptop.git("fetch")
+    assert laptop.result()["next"] == "git pull --no-rebase company main"
+    assert "not checked with 1 commit (“Work of a colleague”)" in str(laptop.convoy("apply").good())
+
+
+def test_no_pull_is_advised_for_a_commit_that_a_forced_push_has_removed(laptop):
+    commit(laptop.root, {"mistake": b"x\n"})
+    laptop.git("push")
+    laptop.convoy("run", goal("touch a")).good()
+    laptop.git("reset", "--hard", "HEAD~")
+    laptop.git("push", "--force")
+    assert laptop.result()["next"] == "convoy apply"
+
+
+def update_after_a_rejected_push(laptop):
+    laptop.convoy("run", goal("echo agent $(cat c) > a"), goal("echo other > b")).good()
+    laptop.convoy("apply").good()
+    laptop.colleague_pushes({"a": b"theirs\n", "c": b"adapted\n"})
+    laptop.convoy("update").good()
+
+
+@pytest.mark.parametrize("fast_forward", ["true", "false"])
+def test_updated_goals_replace_their_unpushed_version(laptop, fast_forward):
+    laptop.git("config", "merge.ff", fast_forward)
+    update_after_a_rejected_push(laptop)
+    reset = "git fetch company && git reset --keep company/main"
+    assert reset in laptop.convoy("update").err
+    assert reset in str(laptop.convoy("apply"))
+    laptop.git("reset", "--merge")
+    (laptop.root / "api/app.txt").write_text("draft\n")
+    for step in (reset, "convoy apply"):
+        assert laptop.result()["next"] == step
+        laptop.follow(step)
+    laptop.git("push")
+    assert [*map(laptop.read, ("a", "b", "api/app.txt"))] == ["agent adapted\n", "other\n", "draft\n"]
+    assert laptop.result()["next"] == ""
+
+
+def test_no_reset_is_advised_over_the_users_own_work(laptop):
+    laptop.git("config", "merge.ff", "false")
+    update_after_a_rejected_push(laptop)
+    merge = laptop.git("rev-parse", "HEAD")
+    for start, option in ((merge, "--message=Mine"), (merge, "--amend"), (f"{merge}^2", "--amend")):
+        laptop.git("reset", "--hard", start)
+        (laptop.root / "api/app.txt").write_text("mine\n")
+        laptop.git("commit", "--all", "--no-edit", option)
+        result = laptop.result()
+        assert "resolve its conflicts in a yourself" in result["before_next"]
+        assert result["next"] == "git push company main"
+
+
+def test_a_role_that_the_fleet_runs_need_not_run_here(laptop, tmp_path):
+    laptop.convoy("run", goal("touch a")).good()
+    task = laptop.result()["goals"][0]["id"]
+    roles = tmp_path / "roles.toml"
+    roles.write_text("")
+    laptop.environment["CONVOY_ROLES"] = str(roles)
+    assert "CONVOY_ROLES" in laptop.convoy("run", goal("touch b")).err
+    roles.write_text(SED_ROLE.replace("'sh'", "'only-on-the-fleet'"))
+    login = fleet_login(tmp_path)
+    told = laptop.convoy("tell", task, goal("touch b"), folder="..", **login).good()
+    assert "can't run" not in told.err
+    with patch.object(doctor, "diagnose_broker", MagicMock()):  # this fleet's bus is in memory
+        findings = laptop.convoy("doctor").out
+    assert "the fleet's workers run: sed" in findings
+    assert "only-on-the-fleet" not in findings
 
 
 def test_a_new_branch_is_pushed_by_the_user_and_has_its_own_result(laptop):

@@ -11,29 +11,20 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
-from typing import NamedTuple
 
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.command import Route, git
+from codeconvoy.workers.git.divergence import Divergence, workspaces_of
 from codeconvoy.workers.git.forge.hosts import Address, canonical_name, ssh_destination
 from codeconvoy.workers.git.incoming import contains, walk
+from codeconvoy.workers.git.merged import conflicts_of
 from codeconvoy.workers.git.remote_access import transport_of
 from codeconvoy.workers.git.remotes import git_setting, without_login
 from codeconvoy.workers.git.source import Remote, locate
+from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.git.user_directory import USER_DIRECTORY
-
-
-class Divergence(NamedTuple):
-    """The commits by which a branch differs from its remote's, the newest first."""
-
-    ahead: Sequence[pygit2.Commit] = ()
-    behind: Sequence[pygit2.Commit] = ()
-    command: str = ""
-    """Makes the two equal; empty if they are."""
-    fork: str = ""
-    """The last commit that both have, if any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,19 +106,35 @@ class Clone:
             return None
         return str(reference.resolve().target)
 
+    def has_moved_from(self, name: str, commit: str) -> bool:
+        """Return whether the user has seen a branch of the remote leave a commit, as in a forced push."""
+        reference = self.repo.references.get(f"refs/remotes/{self.remote}/{name}")
+        return reference is not None and any(str(entry.oid_old) == commit for entry in reference.log())
+
     def compare(self, branch: str, tip: str) -> Divergence:
         """Compare a local branch with `tip`, its commit on the remote. `repo` must be able to read that."""
         head = str(self.repo.branches.local[branch].resolve().target)
         name = self.remote_branch(branch)
-        commands = []
-        if not contains(self.repo, head, tip):
-            commands.append(("git", "pull", *self._pull_options(branch, head, tip), self.remote, name))
-        if not contains(self.repo, tip, head):
-            commands.append(("git", "push", self.remote, branch if name == branch else f"{branch}:{name}"))
         ahead = list(walk(self.repo, head, [tip]))
         behind = list(walk(self.repo, tip, [head]))
         fork = self.repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=tip))
-        return Divergence(ahead, behind, " && ".join(map(shlex.join, commands)), str(fork or ""))
+        conflicts: Sequence[str] = ()
+        if ahead and behind:
+            with suppress(pygit2.GitError, KeyError):  # a partial clone may lack the files
+                conflicts = conflicts_of(merge_commits(self.repo, head, tip))
+        pull = ("git", "pull", *self._pull_options(branch, head, tip), self.remote, name)
+        push = ("git", "push", self.remote, branch if name == branch else f"{branch}:{name}")
+        reset = (("git", "fetch", self.remote), ("git", "reset", "--keep", f"{self.remote}/{name}"))
+        return Divergence(
+            ahead=ahead,
+            behind=behind,
+            fork=str(fork or ""),
+            pull=shlex.join(pull) if behind else "",
+            push=shlex.join(push) if ahead else "",
+            conflicts=conflicts,
+            reset=" && ".join(map(shlex.join, reset)),
+            workspaces=workspaces_of(self.repo, ahead) if conflicts else frozenset(),
+        )
 
     def _pull_options(self, branch: str, head: str, tip: str) -> tuple[str, ...]:
         """git refuses to pull into a diverged branch unless the user has chosen to merge or to rebase."""

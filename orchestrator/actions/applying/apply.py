@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.lookup import related_jobs
+from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import NAMED, JobChanges, diff_of, read_job_changes
 from codeconvoy.orchestrator.views.results.remote_results import RemoteResults
 from codeconvoy.orchestrator.views.results.result_commit import result_commit
@@ -47,6 +48,8 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.clones import find_clone
 from codeconvoy.workers.git.commit_text import title_of
+from codeconvoy.workers.git.divergence import Divergence
+from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.picks import pick
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.publish import branch_tip
@@ -210,8 +213,8 @@ class PendingApply:
     """The subject of the commit, if it is not the job's title."""
     later_work: tuple[str, ...] = ()
     """Sentences on follow-ups that are left out. A refusal has them too, since the user may mean those."""
-    sync_command: str = ""
-    """The git command after which the remote's branch, which an update follows, equals the user's."""
+    divergence: Divergence = field(default_factory=Divergence)
+    """How the user's branch differs from the remote's, which an update follows."""
 
     @property
     def branch(self) -> str:
@@ -283,8 +286,24 @@ class PendingApply:
         return self.changes.latest.job_id[:SHORT_ID]
 
     @property
-    def _sync_and_update(self) -> str:
-        return f"{self.sync_command} && convoy update {self._short}"
+    def _sync_advice(self) -> str:
+        advice = self.divergence.advice
+        if self.divergence.is_superseded:
+            return (
+                f"replace the goals' earlier version on {self.branch}: {advice} && convoy apply {self._short}"
+            )
+        return f"have the agents adapt it: {advice} && convoy update {self._short}"
+
+    @property
+    def _unpulled(self) -> Iterator[str]:
+        target = self.target
+        if behind := [
+            one for one in self.divergence.behind if not contains(target.repo, target.head, str(one.id))
+        ]:
+            yield (
+                f"{self.branch} is behind its remote, so the merge was not checked with "
+                f"{describe_commits(behind)}. Pull, and run your check before you push"
+            )
 
     @property
     def _ways_back(self) -> Iterator[str]:
@@ -371,9 +390,9 @@ class PendingApply:
             view = self.changes.workspace
             advice = deleted_branch_advice(view, refused.job_id) if view and not self.plan.must_pick else ""
             cause = RefusalCause.BROKEN
-            if self.sync_command and not self.plan.must_pick:
+            if self.divergence.command and not self.plan.must_pick:
                 cause = RefusalCause.OUTDATED
-                advice = f"To have the agents adapt it: {self._sync_and_update}"
+                advice = f"To {self._sync_advice}"
             remedy = ". ".join(
                 filter(None, ("Nothing was changed", refused.bypass, advice, *self.later_work))
             )
@@ -427,8 +446,8 @@ class PendingApply:
                 )
             if self.plan.can_update:
                 advice += f". After that, the agents can resolve them: convoy update {self._short}"
-            elif self.sync_command:
-                advice += f". After that, the agents can resolve them: {self._sync_and_update}"
+            elif self.divergence.command:
+                advice += f". After that, you can {self._sync_advice}"
             files = first_names(conflicts, NAMED)
             summary = f"The merge of {what} conflicts with {self.branch} in {files}"
             applied = self._result(ApplyOutcome.CONFLICTS, summary, *notes, advice)
@@ -436,7 +455,7 @@ class PendingApply:
         if not self.target.branch:
             notes = (*notes, "No branch holds the result yet: git switch -c NAME")
         summary = f"{outcome.capitalize()} {what} into {self.branch}: {counted(commits, 'commit')}"
-        return self._result(outcome, summary, *notes)
+        return self._result(outcome, summary, *notes, *self._unpulled)
 
     def _result(self, outcome: ApplyOutcome, summary: str, *notes: str) -> Applied:
         job_id = self.changes.latest.job_id
@@ -517,13 +536,17 @@ async def prepare_changes(
         lacking = () if diff.is_undone else changes.notes
         opened = _describe_opened_work(target, commit, {name[:SHORT_ID] for name in ids})
         results = RemoteResults.of(view.base.repository, fleet.cache)
-        sync = ""
+        divergence = Divergence()
         if results and results.clone.branch_for(view.base.ref) == target.branch:
-            sync = results.divergence(view.base.ref).command
+            divergence = results.divergence(view.base.ref)
         notes = (*place, *lacking, *notes, *opened)
-        return PendingApply(changes, target, plan, diff.is_undone, notes, squash, sync_command=sync)
+        return PendingApply(changes, target, plan, diff.is_undone, notes, squash, divergence=divergence)
 
-    return await asyncio.to_thread(prepare)
+    pending = await asyncio.to_thread(prepare)
+    # Only the whole result shows whether an update has superseded the unpushed commits.
+    if pending.divergence.workspaces and (inbox := await read_inbox_of(fleet, changes.latest, directory)):
+        return replace(pending, divergence=inbox.divergence)
+    return pending
 
 
 async def find_applied_work(fleet: Fleet, job: JobState, directory: Path | None) -> PendingApply | None:

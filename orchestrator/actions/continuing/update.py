@@ -64,7 +64,7 @@ async def update(fleet: Fleet, job: JobState, usd: float | None = None) -> Conti
     if inbox is not None:
         if inbox.needs_sync:
             reason = f"the result does not fit your {inbox.branch}, and the fleet sees only the remote's"
-            raise BadInput("ref", reason, f"Run this first, on that branch: {inbox.sync_command}")
+            raise BadInput("ref", reason, f"First, on that branch: {inbox.divergence.advice}")
         name = inbox.newest_workspace(name)
         is_advised = any(inbox.newest_workspace(goal.workspace) == name for goal in inbox.to_update)
     view = await read_followed(fleet.workspaces(), name) if name else None

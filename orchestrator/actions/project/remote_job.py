@@ -63,8 +63,8 @@ def on_remote(spec: JobSpec, source: Source, clone: Clone, url: str, cache: Path
         raise BadInput("ref", f"{cause}, which lacks {ref!r}", push) from error
     if spec.directory and not has_folder(pushed.repo[pushed.commit].peel(pygit2.Tree), spec.directory):
         results = RemoteResults.of(url, cache)
-        command = results.divergence(ref).command if results else ""
-        raise BadInput("directory", f"{cause}, where {ref} lacks {spec.directory!r}", f"Run: {command}")
+        advice = results.divergence(ref).advice if results else ""
+        raise BadInput("directory", f"{cause}, where {ref} lacks {spec.directory!r}", f"Push it: {advice}")
     spec = replace(spec, repository=url, ref=ref, pull_request=_pull_request(spec, clone, local, cause))
     return with_unpushed_settings(spec, cache)
 
@@ -73,15 +73,15 @@ def describe_divergence(spec: JobSpec, cache: Path) -> Iterator[str]:
     """Name the commits by which the user's branch differs from the one that a job on a URL starts from."""
     if (results := RemoteResults.of(spec.repository, cache)) is None:
         return
-    ahead, behind, command, _ = results.divergence(spec.ref)
+    divergence = results.divergence(spec.ref)
     start = f"{results.clone.remote}/{spec.ref}"
-    if ahead:
+    if ahead := divergence.ahead:
         yield (
             f"Warning: {start} lacks {counted(len(ahead), 'unpushed commit')}: {_name_commits(ahead)}\n"
-            f"Agents see only {start} and their own earlier work. To give them the rest: {command}"
+            f"Agents see only {start} and their own earlier work. To give them the rest: {divergence.advice}"
         )
-    elif behind:
-        yield f"Note: agents see {counted(len(behind), 'commit')} of {start} that you lack: {command}"
+    elif behind := divergence.behind:
+        yield f"Note: agents see {counted(len(behind), 'commit')} of {start} that you lack: {divergence.pull}"
 
 
 def _name_commits(commits: Sequence[pygit2.Commit]) -> str:

@@ -6,7 +6,7 @@
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
@@ -39,9 +39,11 @@ from codeconvoy.orchestrator.views.results.user_branch import (
 )
 from codeconvoy.orchestrator.views.titles import first_line, reason_of
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import ApplyRefused, RefusalCause
 from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.result.carrying import carried_files
 from codeconvoy.workers.result.edited_copies import describe_presumed
 from codeconvoy.workers.result.goals import authors_of_changes
@@ -78,8 +80,8 @@ class BranchInbox:
     is_branch_gone: bool = False
     head: str | None = None
     """The commit that the branch is on, if its repository is on this machine."""
-    sync_command: str = ""
-    """If the fleet follows the branch on a remote, and the user's differs, the git command that ends that."""
+    divergence: Divergence = field(default_factory=Divergence)
+    """If the fleet follows the branch on a remote, how the user's differs from that."""
 
     @property
     def is_idle(self) -> bool:
@@ -254,7 +256,7 @@ class BranchInbox:
         is_unfit = any(
             goal.has_conflict or goal.workspace == self._workspace_to_repair for goal in self.to_update
         )
-        return is_unfit and bool(self.sync_command)
+        return is_unfit and bool(self.divergence.command)
 
     @property
     def job_to_update(self) -> JobState:
@@ -410,7 +412,6 @@ def _assemble(
     is_checked_out = worktree is not None or branch == repository.current_branch()
     is_current = is_checked_out if here is None else branch == here.current_branch()
     is_elsewhere = here is not None and here.identity.name == branch.repository and not is_current
-    latest = next(reversed(workspaces.values()), None)
     return BranchInbox(
         repository=str(worktree or branch.repository),
         branch=branch.name,
@@ -423,8 +424,16 @@ def _assemble(
         other_worktree=worktree if is_elsewhere else None,
         head=repository.head_of(branch),
         is_branch_gone=repository.has_lost(branch.name),
-        sync_command=divergence_of(latest.view.base, cache).command if latest else "",
+        divergence=_read_divergence(views[-1].job, workspaces, cache),
     )
+
+
+def _read_divergence(latest: JobState, workspaces: Mapping[str, ResultLedger], cache: Path) -> Divergence:
+    bases = [ledger.view.base for ledger in workspaces.values()]
+    divergence = divergence_of(bases[-1], cache) if bases else Divergence()
+    if not latest.ended or lacking_goals(latest):
+        return divergence
+    return divergence.after_carrying({base.follows for base in bases if base.carried_by})
 
 
 def _workspace_names(job: JobState) -> list[str]:

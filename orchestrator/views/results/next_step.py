@@ -41,7 +41,7 @@ class StepKind(StrEnum):
     PUBLISH = "publish"
     """Finished work is missing from the result branch."""
     SYNC = "sync"
-    """An update would not see the user's branch, which differs from the remote's."""
+    """The user's branch is behind the remote's, or has commits that an update would not see."""
     UPDATE = "update"
     """The result no longer fits the user's branch."""
     PULL_REQUEST = "pull_request"
@@ -124,6 +124,10 @@ class ResultFacts:
     other_branch: str = ""
     sync_command: str = ""
     """The git command that an update needs first."""
+    catch_up_command: str = ""
+    """The git command that brings the commits which the user's branch lacks of the remote's."""
+    manual_merge: str = ""
+    """What the user must do instead, if those commits conflict with the branch."""
 
 
 class _Row(NamedTuple):
@@ -169,7 +173,7 @@ _FINISHED_WORK = (
     _Row(lambda it: not it.ready_job, StepKind.NOTHING),
     _Row(lambda it: it.sync_command and it.other_worktree, StepKind.SWITCH, "cd {other_worktree}"),
     _Row(lambda it: it.sync_command and it.other_branch, StepKind.SWITCH, "git switch {other_branch}"),
-    _Row(lambda it: it.sync_command, StepKind.SYNC, "{sync_command}"),
+    _Row(lambda it: it.sync_command, StepKind.SYNC, "{sync_command}", before="{manual_merge}"),
     _Row(lambda it: it.outdated_job, StepKind.UPDATE, "convoy update {outdated_job}?"),
     _Row(lambda it: it.awaits_ci, StepKind.WAIT, "convoy watch {ready_job}"),
     _Row(lambda it: it.has_pull_request, StepKind.PULL_REQUEST),
@@ -181,6 +185,8 @@ _FINISHED_WORK = (
     ),
     _Row(lambda it: it.other_worktree, StepKind.SWITCH, "cd {other_worktree}"),
     _Row(lambda it: it.other_branch, StepKind.SWITCH, "git switch {other_branch}"),
+    _Row(lambda it: it.catch_up_command, StepKind.SYNC, "{catch_up_command}"),
+    _Row(lambda it: it.manual_merge, StepKind.APPLY, "convoy apply {ready_job}?", before="{manual_merge}"),
     _Row(lambda it: it.has_conflict, StepKind.APPLY, "convoy apply {ready_job}? --no-check"),
     _Row(
         lambda it: it.refused_for is RefusalCause.SEPARATE, StepKind.APPLY, "convoy apply {first_ready_job}"

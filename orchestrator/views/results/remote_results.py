@@ -14,7 +14,8 @@ import pygit2
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.git.clones import Clone, Divergence, find_clone
+from codeconvoy.workers.git.clones import Clone, find_clone
+from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.source import Local, borrow_objects, mirror_of, open_source, read_tip
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
@@ -62,7 +63,11 @@ class RemoteResults:
         if tip is None:
             return Divergence()
         with suppress(pygit2.GitError, KeyError):  # a partial clone may lack the history
-            if mirrored and contains(self.clone.repo, mirrored, tip):
+            if (
+                mirrored
+                and contains(self.clone.repo, mirrored, tip)
+                and not self.clone.has_moved_from(name, mirrored)
+            ):
                 tip = mirrored
             return self.clone.compare(branch, tip)
         return Divergence()

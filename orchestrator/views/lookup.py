@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.groups.row_names import resolve_row
 from codeconvoy.orchestrator.views.owners import own_jobs
@@ -16,6 +17,7 @@ from codeconvoy.schemas.job.reviews.voting import awaits_vote
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import Retry
+from codeconvoy.workers.git.user_directory import USER_DIRECTORY
 from codeconvoy.workers.result.goals import goal_records, latest_tasks
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY
 from codeconvoy.workers.runtime.projection.job_search import jobs_matching
@@ -29,6 +31,8 @@ SETTLE_SECONDS = 5.0
 ID_LENGTH = 36
 """The length of a whole job id."""
 JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
+NO_JOB_IN_CLONE = "you have no recent job in this repository"
+NAME_OTHER_JOB = "`convoy jobs` lists the fleet's jobs. Name one by its id, as in `convoy watch JOB`"
 _START_OF_ID = re.compile(r"[0-9a-f]{4}[0-9a-f-]*")
 """Matches the prefix of an id, from four characters on. A shorter text, such as `2`, is likely an answer."""
 _SEE_JOBS = "`convoy jobs` lists them, and `convoy run` starts one"
@@ -281,7 +285,8 @@ async def find_job_or_task(
 async def default_jobs(projection: Jobs) -> Sequence[JobState]:
     """Return the jobs that a command without an id may mean, the latest first.
 
-    Those are the user's jobs for the branch of the working directory, or else their latest.
+    Those are the user's jobs for the branch of the working directory, or else their latest. In a
+    `meant_clone`, it is never one of another repository.
 
     Raises:
         BadInput: the user has no job yet, or all jobs for the branch are somebody else's.
@@ -289,21 +294,31 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
     if not (job_ids := await projection.find([SUMMARY], 2)):
         raise BadInput("job", "there is no job yet", _SEE_JOBS)
     owner = current_owner()
-    if len(job_ids) == 1 and (own := own_jobs(await projection.load(job_ids), owner)):
+    is_only_choice = len(job_ids) == 1 and not load_settings().names_fleet
+    if is_only_choice and (own := own_jobs(await projection.load(job_ids), owner)):
         return own
     # libgit2 is slow to load.
-    from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, jobs_of_current_branch
+    from codeconvoy.orchestrator.views.results.user_branch import (
+        jobs_in_view,
+        jobs_of_current_branch,
+        meant_clone,
+    )
 
-    jobs = await jobs_in_view(projection, Path.cwd())
-    on_branch = await asyncio.to_thread(jobs_of_current_branch, jobs, Path.cwd())
+    here = USER_DIRECTORY.get() or Path.cwd()
+    jobs = await jobs_in_view(projection, here)
+    on_branch = await asyncio.to_thread(jobs_of_current_branch, jobs, here)
     if own := own_jobs(on_branch, owner):
         return [job for job in own if job.setup is None] or own  # found settings hide no result
     if on_branch:  # the user may have run it with `--owner` or another login, and does not mean an older job
         latest = on_branch[0]
         reason = f"the latest job for this branch belongs to {latest.owner!r}, not to {owner!r}"
         raise BadInput("job", reason, f"Give its id, {latest.job_id[:SHORT_ID]}, or set CONVOY_OWNER")
+    if (clone := meant_clone(here)) is not None:
+        jobs = await asyncio.to_thread(clone.select_jobs, jobs)
     if own := own_jobs(jobs, owner):
         return own[:1]
+    if clone is not None:
+        raise BadInput("job", NO_JOB_IN_CLONE, NAME_OTHER_JOB)
     for job_id, summary in (await projection.summaries()).items():
         if summary.owner in (owner, "") and (older := await projection.load([job_id])):
             return older

@@ -42,7 +42,7 @@ class Clone:
     def urls(self) -> list[str]:
         """The remote's URL without credentials, before and after `insteadOf`. A folder has none."""
         spellings = (self._configured_url, self.repo.remotes[self.remote].url or "")
-        return [url for url in dict.fromkeys(map(without_login, spellings)) if _is_url(url)]
+        return [url for url in dict.fromkeys(map(without_login, spellings)) if is_url(url)]
 
     @property
     def route(self) -> Route:
@@ -75,7 +75,7 @@ class Clone:
                 spellings += (f"https://{host}/{address.path}", f"git@{host}:{address.path}")
             elif address.scheme == "https":
                 spellings.append(f"git@{address.host}:{address.path}")
-        return [url for url in dict.fromkeys(spellings) if _is_url(url) and self.is_of(url)]
+        return [url for url in dict.fromkeys(spellings) if is_url(url) and self.is_of(url)]
 
     def remote_branch(self, branch: str) -> str:
         """Return the name that a local branch has on the remote, or would get there.
@@ -163,7 +163,7 @@ def remotes_of(repo: pygit2.Repository) -> Iterator[Clone]:
 def find_clone(repository: str) -> Clone | None:
     """Return the clone in which the user works, if `repository` is the URL of one of its remotes."""
     directory = USER_DIRECTORY.get()
-    if directory is None or not _is_url(repository):
+    if directory is None or not is_url(repository):
         return None
     with suppress(BadInput, pygit2.GitError, KeyError, ValueError, OSError):  # such as outside any repository
         clones = remotes_of(pygit2.Repository(str(directory)))
@@ -183,7 +183,7 @@ def _may_be_equal(first: Address, second: Address) -> bool:
     return len(names) == 1
 
 
-def _is_url(repository: str) -> bool:
+def is_url(repository: str) -> bool:
     try:
         return isinstance(locate(repository), Remote) and bool(Address.of(repository).host)
     except (BadInput, ValueError):

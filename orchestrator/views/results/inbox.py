@@ -352,9 +352,11 @@ def goals_now(view: JobView, inbox: BranchInbox | None) -> list[GoalView]:
     return known or goals_of(view)
 
 
-def main_inbox(inboxes: Sequence[BranchInbox]) -> BranchInbox | None:
+def main_inbox(inboxes: Sequence[BranchInbox], clone: UserRepository | None = None) -> BranchInbox | None:
     """Return the result that a command without an id means: the current branch's, or else the latest."""
     own = [inbox for inbox in inboxes if inbox.is_own]
+    if clone is not None:
+        own = [inbox for inbox in own if inbox.is_current or clone.select_jobs([inbox.job])]
     return next((inbox for inbox in own if inbox.is_current), next(iter(own), None))
 
 

@@ -16,12 +16,12 @@ import pygit2
 from cachetools import LRUCache, cached
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
-from codeconvoy.orchestrator.fleet.settings import find_root
+from codeconvoy.orchestrator.fleet.settings import find_root, load_settings
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.results.remote_results import read_result_tips
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.workers.git.clones import find_clone
+from codeconvoy.workers.git.clones import Clone, find_clone, is_url, remotes_of
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.source import Local, locate
@@ -62,6 +62,22 @@ class UserRepository:
     @property
     def is_local(self) -> bool:
         return self._repo is not None
+
+    @property
+    def remotes(self) -> list[Clone]:
+        """The remotes that are on a server."""
+        if self._repo is None:
+            return []
+        return list(remotes_of(self._repo))
+
+    def select_jobs(self, jobs: Sequence[JobState]) -> list[JobState]:
+        """Return the jobs that name this repository, by a worktree's path or by a remote's URL."""
+        finder = BranchFinder()
+        names = {job.job_id: finder.repository_of(job) for job in jobs}
+        remotes = self.remotes
+        urls = filter(is_url, set(names.values()))
+        own = {self.identity.name, *(url for url in urls if any(remote.is_of(url) for remote in remotes))}
+        return [job for job in jobs if names[job.job_id] in own]
 
     def current_branch(self) -> UserBranch:
         if self._repo is None or self._repo.head_is_unborn or self._repo.head_is_detached:
@@ -166,6 +182,16 @@ def _observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObs
 def repository_around(directory: Path) -> UserRepository:
     """Return the repository whose working tree a directory is in."""
     return UserRepository(os.path.realpath(find_root(directory.absolute())))
+
+
+def meant_clone(directory: Path) -> UserRepository | None:
+    """Return the clone to which commands without an id are confined; None if they may mean any repository.
+
+    A deployed fleet works for unrelated repositories, whereas a local one has only jobs that began here.
+    """
+    if load_settings().names_fleet and (repository := repository_around(directory)).remotes:
+        return repository
+    return None
 
 
 async def jobs_in_view(projection: Jobs, directory: Path) -> list[JobState]:

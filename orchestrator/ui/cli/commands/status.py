@@ -35,9 +35,10 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import named_row, printable
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines, other_lines
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
+from codeconvoy.orchestrator.views.lookup import NAME_OTHER_JOB, NO_JOB_IN_CLONE
 from codeconvoy.orchestrator.views.owners import own_jobs
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, inbox_json, main_inbox, read_inboxes
-from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view
+from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 
 ENDED_SHOWN = 5
@@ -139,11 +140,15 @@ def _review(output: Output, *, has_jobs: bool) -> None:
 def _print_results(views: Sequence[JobView], inboxes: Sequence[BranchInbox]) -> None:
     console = stdout()
     jobs = own_jobs([view.job for view in views if not view.job.ended], current_owner())
+    if (clone := meant_clone(Path.cwd())) is not None:
+        jobs = clone.select_jobs(jobs)
     setups = [job for job in jobs if job.spec and job.spec.setup and not job.waits_for_group]
     for job in setups:
         _print_row("setup", f"a job looks for settings: convoy watch {job.job_id[:SHORT_ID]}")
-    if (main := main_inbox(inboxes)) is None:
+    if (main := main_inbox(inboxes, clone)) is None:
         no_jobs = "none of yours is recent; `convoy jobs` lists others" if inboxes else "none"
+        if inboxes and clone is not None:
+            no_jobs = f"{NO_JOB_IN_CLONE}. {NAME_OTHER_JOB}"
         if not setups:
             _print_row("jobs", no_jobs)
         return

@@ -4,14 +4,16 @@ import asyncio
 
 import pytest
 
+from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.results import Imported
 from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
 from tests.support.fakes.jobs import projection_of
-from tests.support.samples.git_repos import repository
+from tests.support.samples.git_repos import git, repository
 
 IMPORTED = Imported(commit="c" * 40, files=())
 
@@ -57,3 +59,24 @@ def test_a_recent_job_brings_its_whole_result_however_it_spells_the_repository(r
     link = tmp_path / "link"
     link.symlink_to(repo)
     assert seen(repo, job(0, link, workspace="w"), job(2_000, link, workspace="w")) == [2_000, 0]
+
+
+@pytest.mark.parametrize("owner", ["ann", ""])
+def test_a_clone_means_only_its_own_repository_on_a_deployed_fleet(repo, monkeypatch, owner):
+    def meant(*jobs):
+        return asyncio.run(find_job(asyncio.run(projection_of(*jobs)), None)).submitted_at
+
+    git(repo, "remote", "add", "origin", "https://forge.test/acme/shop.git")
+    monkeypatch.chdir(repo)
+    foreign = job(2, "https://forge.test/acme/blog", owner=owner)
+    assert meant(foreign) == 2, "the fleet is local"
+
+    monkeypatch.setenv("CONVOY_KAFKA", "127.0.0.1:1")
+    monkeypatch.setenv("CONVOY_REDIS", "redis://127.0.0.1:1")
+    with pytest.raises(BadInput, match=r"no recent job in this repository.*convoy jobs"):
+        meant(foreign)
+    for place in (repo, "https://forge.test/acme/shop"):
+        assert meant(job(1, place, ref="other", owner=owner), foreign) == 1
+
+    monkeypatch.chdir(repo.parent)
+    assert meant(foreign) == 2

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.project.job_of_goals import check_campaign
+from codeconvoy.orchestrator.actions.project.job_of_goals import PATHS_SHOWN, check_campaign
 from codeconvoy.orchestrator.client.options import make_job, read_job, refuse_issue
 from codeconvoy.orchestrator.ui.cli.arguments import (
     VerboseOption,
@@ -18,8 +18,9 @@ from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, is_inter
 from codeconvoy.orchestrator.ui.cli.goal_checks import check_goals, check_quotes
 from codeconvoy.orchestrator.ui.cli.goal_files import is_goal_file, read_goals
 from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
-from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults
+from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults, project_folders
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, JobSpec
 from codeconvoy.schemas.options.option import Panel
 from codeconvoy.schemas.options.table import JobOptions
@@ -123,8 +124,13 @@ def are_goals(arguments: Sequence[str], options: RunOptions) -> bool:
 
 def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
     project = project_defaults()
-    _, defaults = project
+    path, defaults = project
     if not (options.job.get("agent") or defaults.agents):
+        if path is None and (folders := project_folders(cache)):
+            reason = (
+                f"no agent is named, and there is a convoy.toml only in {first_names(folders, PATHS_SHOWN)}"
+            )
+            raise BadInput("--agent", reason, "Run the goal in such a folder, or use --agent NAME")
         if options.job.get("plan"):
             raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")
         raise BadInput("--agent", "no agent is named", "Run `convoy init` first, or use --agent NAME")

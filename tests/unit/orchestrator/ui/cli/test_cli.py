@@ -194,6 +194,13 @@ def test_a_dry_run_shows_the_plan_and_needs_no_fleet(job: Path) -> None:
     assert "Nothing was submitted" in shown.stdout
 
 
+def test_a_goal_above_the_projects_names_their_folders(tmp_path, monkeypatch):
+    monkeypatch.chdir(repository(tmp_path / "shop", {"api/convoy.toml": b"", "web/page": b""}))
+    Path("web/convoy.toml").write_text('agent = "codex"')
+    with pytest.raises(BadInput, match=r"only in api, web\. Run the goal in such a folder"):
+        run(["Do a thing"])
+
+
 def test_a_bad_job_is_refused_before_the_broker_is_asked(job: Path) -> None:
     job.write_text(JOB.replace("isort", "izort"))
     done = convoy(job.parent, "run", "job.yaml")

@@ -60,6 +60,15 @@ class Ceilings(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def has_any(self) -> bool:
         return self.job_usd > 0 or self.has_daily
 
+    def warnings_for(self, budget: Budget) -> tuple[str, ...]:
+        """Return a warning if a job will stop before it has spent its budget."""
+        if not 0 < self.job_usd < budget.usd:
+            return ()
+        return (
+            f"the budget is {dollars(budget.usd)}, but the fleet stops each job at {dollars(self.job_usd)}. "
+            "The operator can raise CONVOY_CEILING_JOB_USD",
+        )
+
 
 class Assumed(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Money that is booked without knowing what the vendor bills."""

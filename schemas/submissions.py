@@ -22,16 +22,23 @@ class SubmissionAnswer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     roles: tuple[str, ...] = ()
     """The roles that an accepted job will call, including those of its default `pipeline`."""
     warnings: tuple[str, ...] = ()
-    """A warning for each role in `roles` that has no running worker."""
+    """A warning for each role in `roles` that has no running worker, and for a budget above the ceiling."""
 
 
-def answer_to(submission: Submission, outcome: str | Refusal, roles: tuple[str, ...] = ()) -> bytes:
+def answer_to(
+    submission: Submission,
+    outcome: str | Refusal,
+    roles: tuple[str, ...] = (),
+    warnings: tuple[str, ...] = (),
+) -> bytes:
     """Encode the answer as JSON. `outcome` is the id of the job, or why there is none."""
     partition = submission.partition
     offset = submission.offset
     if isinstance(outcome, str):
         return msgspec.json.encode(
-            SubmissionAnswer(partition=partition, offset=offset, job_id=outcome, roles=roles)
+            SubmissionAnswer(
+                partition=partition, offset=offset, job_id=outcome, roles=roles, warnings=warnings
+            )
         )
     return msgspec.json.encode(
         SubmissionAnswer(

@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.orchestrator.service.updates import updates_between
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
@@ -48,10 +49,15 @@ class Orchestrator(JobConsumer):
     name = NAME
 
     def __init__(
-        self, codec: Codec, topics: Topics, *, has_ceilings: bool = False, max_priority: int = MAX_PRIORITY
+        self,
+        codec: Codec,
+        topics: Topics,
+        *,
+        ceilings: Ceilings | None = None,
+        max_priority: int = MAX_PRIORITY,
     ) -> None:
         super().__init__(codec, topics)
-        self._has_ceilings = has_ceilings
+        self._ceilings = ceilings or Ceilings()
         self._max_priority = max_priority
 
     @override
@@ -95,16 +101,18 @@ class Orchestrator(JobConsumer):
                     outputs += self._facts(job, [payload], now)
                 case AnswerSubmission(submission=submission, refusal=refusal):
                     is_command = isinstance(fact.payload, CommandSubmitted)
-                    roles = () if is_command or job.spec is None else _roles_called(job.spec)
-                    outputs.append(self._answer(submission, refusal or job.job_id, roles))
+                    spec = None if is_command else job.spec
+                    outputs.append(self._answer(submission, refusal or job.job_id, spec))
                 case StartFollowUp():
                     outputs.append(self._follow_up(command, now))
         return outputs
 
     def _answer(
-        self, submission: Submission, outcome: str | Refusal, roles: tuple[str, ...] = ()
+        self, submission: Submission, outcome: str | Refusal, spec: JobSpec | None = None
     ) -> Outgoing:
-        answer = answer_to(submission, outcome, roles)
+        roles = _roles_called(spec) if spec else ()
+        warnings = self._ceilings.warnings_for(spec.budget) if spec else ()
+        answer = answer_to(submission, outcome, roles, warnings)
         return Outgoing(self._topics.submission_answers, key_text(submission.key), answer)
 
     def _follow_up(self, command: StartFollowUp, now: int) -> Outgoing:
@@ -118,7 +126,7 @@ class Orchestrator(JobConsumer):
 
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:
         """Return the record that queues a task, or that gives it up if it is too large for a record."""
-        terms = msgspec.structs.replace(command.task.terms, has_ceilings=self._has_ceilings)
+        terms = msgspec.structs.replace(command.task.terms, has_ceilings=self._ceilings.has_any)
         priority = min(command.task.priority, self._max_priority)
         task = msgspec.structs.replace(command.task, terms=terms, priority=priority)
         partition = partition_for(job, task, self._topics.partitions)

@@ -47,7 +47,9 @@ class OutputWriter:
             for role in answer.roles
             if role not in running
         )
-        return replace(output, value=msgspec.json.encode(replace(answer, warnings=warnings)))
+        return replace(
+            output, value=msgspec.json.encode(replace(answer, warnings=answer.warnings + warnings))
+        )
 
     async def _write_updates(self, producer: Producer, updates: Sequence[Outgoing]) -> None:
         """Write updates, unless the broker forbids it: the ACLs of an upgraded fleet may lack their topic."""

@@ -14,6 +14,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.applying.record_applied import record_pushed
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
+from codeconvoy.orchestrator.fleet.ceilings import FleetCeilings
 from codeconvoy.orchestrator.fleet.connection import (
     check_partitions,
     connect,
@@ -210,6 +211,9 @@ async def submit_job(
     await record_pushed(fleet, job_preview.spec)
     async for line in server_lines(fleet, job_preview.spec, is_own_fleet=is_starting):
         on_note(line)
+    ceilings = await FleetCeilings(fleet).ceilings(are_needed=False)
+    for warning in ceilings.warnings_for(job_preview.spec.budget):
+        on_note(f"Warning: {warning}")
     if not is_starting:  # a fleet on demand has compared its fingerprint
         await report_outdated_shares(fleet, job_preview.spec, on_note)
     return await submit(fleet, job_preview.submitted, is_starting=is_starting, key=key)

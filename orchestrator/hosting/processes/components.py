@@ -328,7 +328,7 @@ def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
             codec, topics, fleet.roles, allows_ci=fleet.settings.allow_ci, bounds=bounds, open_jobs=open_jobs
         )
         orchestrator = Orchestrator(
-            codec, topics, has_ceilings=fleet.settings.ceilings.has_any, max_priority=bounds.priority
+            codec, topics, ceilings=fleet.settings.ceilings, max_priority=bounds.priority
         )
         return {kind: orchestrator, f"{kind}.{submissions.name}": submissions}
     if kind == "detector":

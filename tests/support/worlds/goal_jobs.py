@@ -108,12 +108,12 @@ class _GoalFleet(MemoryFleet):
 class GoalJobs:
     """Does what a user's commands do, and waits for the end of their jobs."""
 
-    def __init__(self, repo: Path, script: Script, check: str, runner: asyncio.Runner) -> None:
+    def __init__(self, repo: Path, script: Script, check: str, runner: asyncio.Runner, **limits: Any) -> None:
         self.repo = repo
         self.check = check
         # On Python 3.11, `runner.run` formats each result twice while it restores its signal handler.
         self.wait = runner.get_loop().run_until_complete
-        self.memory = _GoalFleet({ROLE: script, REVIEWER: approving}, repo.parent / "cache")
+        self.memory = _GoalFleet({ROLE: script, REVIEWER: approving}, repo.parent / "cache", **limits)
         self.fleet = self.memory.connect()
         self.rounds = self.memory.rounds
         """The tasks for which the agent has run."""
@@ -173,9 +173,9 @@ def goal_ids(job: JobState) -> dict[str, str]:
 
 
 @contextmanager
-def goal_jobs(repo: Path, script: Script, check: str) -> Iterator[GoalJobs]:
+def goal_jobs(repo: Path, script: Script, check: str, **limits: Any) -> Iterator[GoalJobs]:
     with asyncio.Runner() as runner:
-        jobs = GoalJobs(repo, script, check, runner)
+        jobs = GoalJobs(repo, script, check, runner, **limits)
         stack = AsyncExitStack()
         runner.run(stack.enter_async_context(jobs.memory.running(services=(RUNNER_ROLE,))))
         try:

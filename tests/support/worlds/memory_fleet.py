@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.hosting.processes.components import folds_of
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState
 from codeconvoy.schemas.job_facts import FactPayload, JobFact
@@ -116,6 +117,7 @@ class MemoryFleet:
     registry: CollectorRegistry = field(default_factory=CollectorRegistry)
     """Of what is counted about calls whose files have changed."""
     bounds: JobBounds = UNBOUNDED
+    ceilings: Ceilings = field(default_factory=Ceilings)
     moved: MovedCalls = field(init=False)
 
     def __post_init__(self) -> None:
@@ -202,7 +204,7 @@ class MemoryFleet:
             bus=self.bus.another(),
             codec=CODEC,
             topics=self.topics,
-            settings=WorkerSettings(cache=self.cache, bounds=self.bounds),
+            settings=WorkerSettings(cache=self.cache, bounds=self.bounds, ceilings=self.ceilings),
             tracing=self.tracing,
             store_of=self.store,
             workspaces_on=lambda reader: self.workspaces(),

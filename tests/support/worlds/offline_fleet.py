@@ -9,6 +9,9 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 class NoActivities:
     """Stands in for Redis when the gate asks what agents are doing, which it does if a check is slow."""
 
+    async def get(self, key):
+        return None
+
     async def mget(self, keys):
         return [None] * len(keys)
 

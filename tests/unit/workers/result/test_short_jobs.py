@@ -1,6 +1,7 @@
 """A record or a job file with only `goals` takes its other settings from the repository's convoy.toml."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -9,11 +10,16 @@ from codeconvoy.orchestrator.actions.send_request import request
 from codeconvoy.orchestrator.actions.submit import preview
 from codeconvoy.orchestrator.client.options import read_job
 from codeconvoy.orchestrator.fleet.client_records import write
+from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_settings import OVERRIDABLE, CheckSettings
 from codeconvoy.schemas.job_spec import Budget, JobSpec
 from codeconvoy.schemas.options.table import CHECK_SETTINGS, FILE_KEYS, OPTIONS
+from codeconvoy.workers.git.allowed import AllowedPlaces
+from codeconvoy.workers.llm.provider import Origin
+from codeconvoy.workers.llm.safeguards.budget_scopes import scopes_of
+from codeconvoy.workers.roles.bounds import JobBounds
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.fakes.host_sandbox import run_checks_on_host
@@ -78,6 +84,28 @@ def test_fields_override_the_file_even_with_their_default_values(jobs):
     spec = job.spec
     assert texts_of(jobs.repo, job.published.branch)["page"] == "bad"
     assert (spec.prepare, spec.budget.usd, spec.max_rounds, spec.models) == ("true", 0, 3, {})
+
+
+def test_the_operators_limits_hold_whatever_the_file_says(tmp_path, monkeypatch):
+    run_checks_on_host(monkeypatch)
+    repo = repository(tmp_path / "shop", {"page": b"good", "convoy.toml": toml(budget=200)})
+    other = repository(tmp_path / "blog", {"convoy.toml": toml()})
+    ceilings = Ceilings(job_usd=10)
+    bounds = JobBounds(places=AllowedPlaces(repositories=(str(repo),)), priority=5)
+    with goal_jobs(repo, agent, CHECK, ceilings=ceilings, bounds=bounds) as jobs:
+        produce(jobs, goals=["page new"])
+        topic = jobs.fleet.topics.submission_answers
+        logs = (log for at, log in jobs.memory.bus.broker.logs.items() if at.topic == topic)
+        [answer] = (entry.record for log in logs for entry in log.entries)
+        for field, value in {"repository": str(other), "priority": 6}.items():
+            with pytest.raises(BadInput, match=f"^{field}"):
+                produce(jobs, field, **{field: value})
+    [warning] = json.loads(answer.value)["warnings"]
+    assert "$200.00, but the fleet stops each job at $10.00" in warning
+    assert not ceilings.warnings_for(Budget(usd=10))
+    [origin] = map(Origin.of, jobs.rounds)
+    assert origin.needs_ceilings
+    assert [scope.budget.usd for scope in scopes_of(replace(origin, ceilings=ceilings), 0)] == [10, 200]
 
 
 def test_another_cap_keeps_the_dollars_of_the_file(jobs):

@@ -8,6 +8,8 @@ import pytest
 
 from codeconvoy.orchestrator.admin.operations import doctor
 from codeconvoy.orchestrator.client import Client
+from codeconvoy.orchestrator.views.lookup import NO_JOB_IN_CLONE
+from codeconvoy.orchestrator.views.tasks.waiting import awaited_roles
 from tests.support.agents.agent_roles import SED_ROLE
 from tests.support.processes.fleets import CORE
 from tests.support.samples.git_repos import commit, git
@@ -21,6 +23,7 @@ def fleet(redis_server, tmp_path_factory):
     directory = tmp_path_factory.mktemp("fleet")
     with serve_privately(directory / "server") as address:
         environment = fleet_login(directory) | {"CONVOY_ALLOW_REPOSITORIES": f"http://{address}/*"}
+        environment["CONVOY_CEILING_JOB_USD"] = "10"
         with HostedFleet(redis_server, directory, roles=SED_ROLE, environment=environment) as hosted:
             hosted.share(*CORE, "sed")
             yield hosted
@@ -209,3 +212,21 @@ def test_the_clones_settings_count_before_they_are_pushed(laptop, is_committed):
     assert laptop.fleet.ask(lambda fleet: fleet.jobs().job(follow_up)).spec.check == "test -e api"
     laptop.convoy("apply").good()
     assert (laptop.root / "more").exists()
+
+
+def test_a_job_that_the_fleet_can_not_do_is_explained_only_in_its_own_clone(laptop, fleet, tmp_path):
+    (laptop.root / "convoy.toml").write_text('agent = "codex"\nbudget = 200\n')
+    ran = laptop.convoy("run", "Add paging", "--detach", CONVOY_CEILING_JOB_USD="").good()
+    assert ran.err.count("the fleet stops each job at $10") == 1
+    fleet.wait_job(ran.out.strip(), lambda job: "codex" in awaited_roles(job), "the goal is dispatched")
+    status = " ".join(laptop.convoy("status").good().out.split())
+    for words in ("no worker of role codex", "convoy worker codex", "convoy cancel", "another --agent"):
+        assert words in status
+
+    (tmp_path / "other").mkdir()
+    other = Laptop(fleet, tmp_path / "other", fleet.directory / "server/blog")
+    other.use_ssh()
+    assert NO_JOB_IN_CLONE in other.convoy("status").good().out
+    for command in (["tell", "Also sort"], ["cancel"], ["diff"], ["apply"]):
+        assert NO_JOB_IN_CLONE in other.convoy(*command).err
+    laptop.convoy("cancel").good()

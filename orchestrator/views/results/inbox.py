@@ -22,7 +22,7 @@ from codeconvoy.orchestrator.views.jobs.goals import (
     progress,
     uncarried_goals,
 )
-from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.owners import result_owners
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, read_job_pulls
 from codeconvoy.orchestrator.views.results.left_work import has_work_left
@@ -361,7 +361,7 @@ def main_inbox(inboxes: Sequence[BranchInbox], clone: UserRepository | None = No
 
 
 async def read_inboxes(
-    fleet: Fleet, jobs: Sequence[JobState], directory: Path | None = None
+    fleet: Fleet, jobs: Sequence[JobState], directory: Path | None = None, *, checks_workers: bool = False
 ) -> list[BranchInbox]:
     """Return the results of the branches that some jobs work for. That of the first job comes first.
 
@@ -369,6 +369,7 @@ async def read_inboxes(
         fleet: the connected fleet.
         jobs: the jobs, the latest first.
         directory: where the user is. Default: in the repository of each job.
+        checks_workers: whether to find the roles that open jobs wait for, and that have no worker.
     """
     specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.changes_nothing]
     workspaces = await _read_workspaces(fleet, [name for job, _ in specs for name in _workspace_names(job)])
@@ -382,6 +383,8 @@ async def read_inboxes(
         workspace = workspaces.get(spec.workspace) if job.imported else None
         worktree, ref = finder.place_of(job, workspace.view.base if workspace else None)
         view = replace(await _read_view(fleet, job, workspace), pull=pulls.get(job.job_id))
+        if checks_workers and not job.ended:
+            view = await with_absent_roles(fleet, view)
         by_branch.setdefault(branch_of(open_repository(worktree), ref), []).append(view)
 
     bases = {name: workspace.view.base for name, workspace in workspaces.items()}

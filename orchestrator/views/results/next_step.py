@@ -90,6 +90,9 @@ class ResultFacts:
     """The group in which the open job waits for its turn."""
     is_idle: bool = False
     """No fleet works on the open job."""
+    absent_agent: str = ""
+    """A coding agent that `stalled_job` waits for, and that has no running worker."""
+    stalled_job: str = ""
 
     # Stopped work
     stopped_job: str = ""
@@ -148,6 +151,13 @@ _OPEN_WORK = (
     _UNBLOCK,
     _Row(lambda it: it.holding_group, StepKind.WAIT, "convoy status {holding_group}"),
     _Row(lambda it: it.is_idle, StepKind.RETRY, "convoy retry {open_job}"),
+    _Row(
+        lambda it: it.absent_agent,
+        StepKind.WAIT,
+        "convoy watch {stalled_job}",
+        before="start `convoy worker {absent_agent}`, or `convoy cancel {stalled_job}` "
+        "and run the goal with another --agent",
+    ),
     _Row(lambda it: it.open_job, StepKind.WAIT, "convoy watch {open_job}"),
 )
 _STOPPED_WORK = (

@@ -43,6 +43,9 @@ def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
     authors = [task.state for goal in goals for task in goal.view.authors]
     jobs = [view.job for view in inbox.open_views]
     group = jobs[-1].membership.group if jobs and jobs[-1].waits_for_group else None
+    for view in inbox.open_views:
+        if absent := set(view.observed.absent_roles).intersection(view.observed.coding_roles):
+            facts = replace(facts, absent_agent=min(absent), stalled_job=view.job.job_id[:SHORT_ID])
     return replace(
         with_questions(facts, authors),
         conflicting_goal=_first(state.task.goal_id for state in authors if awaits_resolution(state)),

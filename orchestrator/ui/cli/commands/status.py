@@ -84,7 +84,10 @@ def status(
     kind = _kind_of(settings)
     process = fleet_process(settings.data) if kind in ("on_demand", "standing") else None
     link = announced_link(settings.data)
-    read = partial(_read_results, has_workers=kind != "stopped" and left is None)
+    checks_workers = kind in ("standing", "external")  # a fleet on demand starts its own
+    read = partial(
+        _read_results, has_workers=kind != "stopped" and left is None, checks_workers=checks_workers
+    )
     if output is Output.JSON:
         views, inboxes = read_fleet(read, may_linger=False) if has_jobs else ((), ())
         current = next((inbox for inbox in inboxes if inbox.is_current), None)
@@ -162,13 +165,14 @@ def _print_results(views: Sequence[JobView], inboxes: Sequence[BranchInbox]) -> 
 
 
 async def _read_results(
-    fleet: Fleet, *, has_workers: bool
+    fleet: Fleet, *, has_workers: bool, checks_workers: bool
 ) -> tuple[Sequence[JobView], Sequence[BranchInbox]]:
     """Return views of the open and the latest jobs, and the results of recent jobs and of this branch."""
     jobs = await jobs_in_view(fleet.jobs(), Path.cwd())
     shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
     inboxes = [
-        replace(inbox, has_workers=has_workers) for inbox in await read_inboxes(fleet, jobs, Path.cwd())
+        replace(inbox, has_workers=has_workers)
+        for inbox in await read_inboxes(fleet, jobs, Path.cwd(), checks_workers=checks_workers)
     ]
     return await read_job_views(fleet, shown), inboxes
 

@@ -4,6 +4,7 @@ import os
 import re
 import shlex
 from collections.abc import Sequence
+from itertools import dropwhile
 
 from codeconvoy.orchestrator.actions.project.job_of_goals import check_goal_texts
 from codeconvoy.orchestrator.fleet.wording import counted
@@ -45,6 +46,17 @@ def check_quotes(arguments: Sequence[str]) -> None:
             f"Put each goal in quotes{example}. End a goal of one word with a full stop",
         )
     _check_strays(bare, has_sentences=len(bare) < len(arguments))
+    _check_files_come_first(arguments)
+
+
+def _check_files_come_first(arguments: Sequence[str]) -> None:
+    """Refuse `"Fix typos in" *.md`, which would pay an agent for each file."""
+    if stray := next(filter(is_goal_file, dropwhile(is_goal_file, arguments)), None):
+        raise BadInput(
+            "GOAL",
+            f"{stray!r} would be a goal, with an agent of its own",
+            "If so, put it before the other goals. Otherwise name it inside the quotes, or use --attach",
+        )
 
 
 def _check_options(arguments: Sequence[str]) -> None:

@@ -143,6 +143,8 @@ def test_a_goal_file_among_quoted_goals_is_one_more_goal(capsys):
     assert capsys.readouterr().err.count("--attach README.md") == 1
     with pytest.raises(BadInput, match="without quotes"):
         job("Update", "README.md")
+    with pytest.raises(BadInput, match="put it before"):
+        job("Fix typos in", "README.md")
 
 
 def test_standard_input_is_read_only_on_request(monkeypatch, capsys):

@@ -2071,7 +2071,8 @@ components:
             type: string
           default: []
         warnings:
-          description: A warning for each role in `roles` that has no running worker.
+          description: A warning for each role in `roles` that has no running worker, and for a budget above the
+            ceiling.
           type: array
           items:
             type: string

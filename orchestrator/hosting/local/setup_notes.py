@@ -62,7 +62,7 @@ def _could_ask_for_web(spec: JobSpec, role: Role) -> bool:
         return False
     if spec.changes_nothing:  # `plan` and `init` have no such option
         return False
-    if spec.group and (purpose.is_retry or purpose.is_follow_up):
+    if spec.group and purpose.is_continuation:
         return False
     return may_grant_internet(role, is_own_machine=True)
 

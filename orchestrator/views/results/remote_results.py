@@ -63,11 +63,9 @@ class RemoteResults:
         if tip is None:
             return Divergence()
         with suppress(pygit2.GitError, KeyError):  # a partial clone may lack the history
-            if (
-                mirrored
-                and contains(self.clone.repo, mirrored, tip)
-                and not self.clone.has_moved_from(name, mirrored)
-            ):
+            if mirrored and self.clone.has_moved_from(name, mirrored):
+                mirrored = None
+            if mirrored and contains(self.clone.repo, mirrored, tip):
                 tip = mirrored
             return self.clone.compare(branch, tip)
         return Divergence()

@@ -1,9 +1,7 @@
 """Attaches standard input on request. It is never read unasked: it may be the list of a shell's loop."""
 
 import array
-import fcntl
 import sys
-import termios
 from collections.abc import Sequence
 
 from codeconvoy.orchestrator.ui.cli.common import print_note
@@ -36,8 +34,12 @@ def _read_input() -> bytes:
 
 
 def _has_unread_input() -> bool:
-    if sys.stdin is None or sys.stdin.isatty():
+    if sys.platform == "win32" or sys.stdin is None or sys.stdin.isatty():
         return False
+    # Windows lacks these modules.
+    import fcntl
+    import termios
+
     waiting = array.array("i", [0])
     try:
         fcntl.ioctl(sys.stdin, termios.FIONREAD, waiting)

@@ -58,3 +58,6 @@ END
     exit 1
     ;;
 esac
+
+# Without this heading, the last lines of output would be shown as a report that may hold caveats.
+echo "## Caveats: none"

@@ -154,7 +154,8 @@ class GateJob(GateWorld):
         preflight = SimpleNamespace(status=TaskStatus.DONE, result=self._preflight)
         tasks = dict.fromkeys(self._working, working)
         tasks[ids.task_id(job_id, "preflight", RUNNER_ROLE, "")] = preflight
-        return SimpleNamespace(job_id=job_id, spec=JobSpec(repository=""), tasks=tasks)
+        spec = JobSpec(repository="")
+        return SimpleNamespace(job_id=job_id, spec=spec, purpose=spec.purpose, tasks=tasks)
 
     async def run(self, request: CheckRequest) -> CheckRun:
         """See `Checker`."""

@@ -125,8 +125,10 @@ def test_roles_can_run(block: Block, tmp_path: Path, monkeypatch: pytest.MonkeyP
 
 @pytest.mark.parametrize("block", blocks("json"), ids=str)
 def test_json_has_the_fields_of_its_kind(block: Block) -> None:
+    mcp_file = dict[str, dict[str, dict]]  # Claude Code's format, so only its outline is known here
+    kinds = {'{"command"': TaskCommand, '{"event"': JobUpdate, '{"mcpServers"': mcp_file}
     for line in block.text.splitlines():
-        tagged = {'{"command"': TaskCommand, '{"event"': JobUpdate}.get(line.partition(":")[0])
+        tagged = kinds.get(line.partition(":")[0])
         msgspec.json.decode(line, type=tagged or ANSWERS[block.page])
 
 

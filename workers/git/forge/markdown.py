@@ -3,6 +3,8 @@
 import re
 from collections.abc import Mapping
 
+from markdown_it import MarkdownIt
+
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.workers.git.references import defuse, defuse_quick_actions
 from codeconvoy.workers.git.trailers import one_line
@@ -10,6 +12,18 @@ from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 _MARKUP = re.compile(r"[\\`*_\[\]<>&|~$]")
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
+_COMMENT = re.compile(r"(?<!`)<!--(?:(?!\n\n#|<!--).)*?-->", re.DOTALL)
+_ACTIVE = re.compile(
+    r"<(?=[A-Za-z/!?])"  # HTML
+    r"|[!\[](?=\[)"  # a picture, also as Gitea's [[URL]]
+    r"|&(?=#|\w+;)|(?<!\\)(?=\\[-/_:])"  # an entity or an escape, which could spell a mention
+    r"|`(?=``)|~(?=~~)|>(?=>>)|\$(?=\$)"  # a block that would take in the text after it
+)
+_LANGUAGE = re.compile(
+    r"(?:ba)?sh|c|console|cpp|cs(?:harp|s)?|diff|go|html|java(?:script)?|[jt]sx?|json|kotlin|php|py(?:thon)?"
+    r"|ruby|rust|shell|sql|swift|toml|typescript|xml|ya?ml"
+)
+"""Languages that forges only highlight. Others may be drawn, or offered as a commit."""
 
 
 def inline(text: str, limit: int) -> str:
@@ -17,13 +31,31 @@ def inline(text: str, limit: int) -> str:
     return _MARKUP.sub(r"\\\g<0>", defuse(one_line(PATTERN_REDACTOR(text), limit)))
 
 
-def block(text: str, limit: int) -> str:
+def block(text: str, limit: int, language: str = "text") -> str:
     """Return a text as a code block that it can't end, without mentions, references, markers or secrets."""
-    text = _CONTROL.sub("", PATTERN_REDACTOR(text)).strip("\n")
-    shortened = text[:limit] + "…" if len(text) > limit else text
-    text = defuse(shortened).replace("<!--", "<!\N{ZERO WIDTH SPACE}--")
+    text = defuse(_cleaned(text, limit)).replace("<!--", "<!\N{ZERO WIDTH SPACE}--")
     fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
-    return f"{fence}text\n{text}\n{fence}"
+    return f"{fence}{language}\n{text}\n{fence}"
+
+
+def prose(text: str, limit: int) -> str:
+    """Return an agent's Markdown without HTML, pictures, mentions, references, commands or secrets.
+
+    The result must begin a paragraph. Code blocks are moved out of lists and quotes, since forges disagree
+    on where a nested one ends.
+    """
+    text = _cleaned(text, limit)
+    lines = text.split("\n")
+    parts = []
+    position = 0
+    for token in MarkdownIt("commonmark", {"html": False}).disable("inline").parse(text):
+        if token.type == "fence" and token.map:
+            language = token.info if _LANGUAGE.fullmatch(token.info) else "text"
+            parts.append(_inert("\n".join(lines[position : token.map[0]])))
+            parts.append(block(token.content, limit, language))
+            position = token.map[1]
+    parts.append(_inert("\n".join(lines[position:])))
+    return "\n\n".join(filter(None, parts))
 
 
 def user_text(text: str) -> str:
@@ -60,6 +92,17 @@ def updated_body(body: str, sections: Mapping[str, str]) -> tuple[str, list[str]
 
 def has_sections(body: str, name: str = "") -> bool:
     return f"<!-- convoy:begin {name}" in body
+
+
+def _cleaned(text: str, limit: int) -> str:
+    text = PATTERN_REDACTOR(_CONTROL.sub("", text)).strip("\n")
+    return text[:limit] + "…" if len(text) > limit else text
+
+
+def _inert(text: str) -> str:
+    # A zero-width space, unlike a backslash, looks the same inside and outside of a code span.
+    visible = _COMMENT.sub(" ", text).strip()
+    return _ACTIVE.sub("\\g<0>\N{ZERO WIDTH SPACE}", defuse(visible))
 
 
 def _marked(name: str, text: str) -> str:

@@ -7,11 +7,12 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 
-from codeconvoy.workers.git.forge.markdown import block, inline, new_body, updated_body
+from codeconvoy.workers.git.forge.markdown import block, inline, new_body, prose, updated_body
 from codeconvoy.workers.git.references import defuse
 
 PARTS = ["@", "ann", "#", "12", "!", "GH-", "/issues/", "&#64;", "&num;", "\\", "`", "```", "\n", " ", "\x01"]
 PARTS += ["<b></b>", "<!--", "-->", "<!-- convoy:end goals -->", "*", "_", "[x](y)", "Closes ", "é"]
+PARTS += ["![x](y)", "~~~", "\n- ", "\n> ", "&commat;", "GH\\-", "<img src=y>"]
 TEXTS = st.lists(st.sampled_from(PARTS), max_size=12).map("".join)
 LIVE = re.compile(r"(?<![a-z0-9])@ann|(?:#|!|GH-|/issues/)12")
 
@@ -31,6 +32,27 @@ def test_a_block_cannot_be_left(text):
     assert fence.type == "fence"
     assert not LIVE.search(fence.content)
     assert "<!--" not in fence.content
+
+
+@given(TEXTS)
+@example("- ```\n<img src=y> ![x](y) &commat;ann GH\\-12 @<!-- -->ann\n~~~\n<!-- convoy:end goals -->")
+def test_prose_acts_on_nothing_and_leaves_nothing_open(text):
+    written = prose(text, 500)
+    html = MarkdownIt().render(f"{written}\n\nEnd")
+    assert html.endswith("<p>End</p>\n")
+    assert not re.search("<img|<b>", html)
+    assert not LIVE.search(html)
+    assert "<!--" not in written
+
+
+def test_prose_keeps_ordinary_markdown():
+    text = "## Why\n\n- [x] **Pages** of `a < b`, [docs](https://x.org/?a&b)\n\n```html\n<b>x</b>\n```\n\nEnd"
+    assert prose(f"<!-- A template's hint -->\n{text}", 500) == text
+
+
+@pytest.mark.parametrize("live", ["/merge", "[skip ci]", "[[http://x/a.png]]", "```suggestion", ">>>"])
+def test_prose_has_no_syntax_of_a_forge(live):
+    assert live not in prose(f"Done\n\n{live}\n", 500)
 
 
 def test_a_secret_in_a_check_is_not_published():

@@ -69,6 +69,10 @@ class ReviewState(StrEnum):
     APPROVED = "approved"
     NOT_NEEDED = "not_needed"
 
+    @property
+    def allows_merge(self) -> bool:
+        return self in (ReviewState.APPROVED, ReviewState.NOT_NEEDED)
+
 
 class OpenRequest(_PullRecord, frozen=True, kw_only=True):
     """A trusted comment or a failed check that asks for work."""
@@ -104,6 +108,10 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     """A line for each comment whose author is not trusted."""
     skipped: tuple[str, ...] = ()
     """A line for each source of comments that could not be read."""
+    is_only_behind: bool = False
+    """It needs its base because of the forge's rule, and has no conflict."""
+    may_stay_behind: bool = False
+    """The forge has answered that it would merge this head without the new commits of its base."""
 
 
 class PullStage(StrEnum):

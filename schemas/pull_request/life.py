@@ -31,6 +31,8 @@ from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 RESTART_MS = 600_000
 """The wait before a job that could not begin is started again."""
 MAX_FALSE_STARTS = 6
+MAX_PLAIN_MERGES = 30
+"""They cost no round, but a base that moves faster than CI would cause them without end."""
 _NAMED = 5
 
 
@@ -140,6 +142,8 @@ def next_step(situation: PullSituation) -> PullStep:
     if job := situation.record.running:
         return PullStep(job.stage, job.detail)
     steps = [step for transition in TRANSITIONS if (step := transition(situation))]
+    if steps[0].stage is PullStage.MERGE and situation.seen.is_only_behind:
+        return _merge_base(situation)  # only now, since a push costs a run of CI, and often an approval
     stopped = next((step.stopped for step in steps if step.stopped), "")
     return next((step for step in steps if step.action), replace(steps[0], stopped=stopped))
 
@@ -197,11 +201,16 @@ def _reply_is_due(situation: PullSituation) -> PullStep | None:
 
 def _needs_its_base(situation: PullSituation) -> PullStep | None:
     seen = situation.seen
+    has_conflict = seen.needs_base and not seen.is_only_behind
+    is_repaired = any(check.name in situation.memory.red_on_base for check in situation.to_fix)
+    lacks_repair = situation.lasting_upkeep and is_repaired and seen.unmerged_base
+    return _merge_base(situation) if has_conflict or lacks_repair else None
+
+
+def _merge_base(situation: PullSituation) -> PullStep:
+    seen = situation.seen
     upkeep = situation.lasting_upkeep
     base = situation.record.link.settings.base
-    is_repaired = any(check.name in situation.memory.red_on_base for check in situation.to_fix)
-    if not (seen.needs_base or (upkeep and is_repaired and seen.unmerged_base)):
-        return None
     if upkeep is None or situation.record.link.problem:
         advice = f"convoy update {_short(situation.record.jobs[0])}"
         return PullStep(PullStage.CONFLICT, f"it needs the new commits of {base}: {advice}")
@@ -212,6 +221,9 @@ def _needs_its_base(situation: PullSituation) -> PullStep | None:
     for job in earlier:
         if job.status is not JobStatus.SUCCEEDED or job.cause == cause:
             return _stop(f"{work} ended {job.status}: {job.reason}")
+    merges = [job for job in situation.record.jobs_of(upkeep) if job.is_plain_merge]
+    if len(merges) >= MAX_PLAIN_MERGES:
+        return _stop(f"{base} has moved again after {len(merges)} merges", _renewal(situation.record))
     return _round(situation, upkeep, PullStage.CONFLICT, work, lambda usd: StartUpdate(cause, usd))
 
 
@@ -351,14 +363,14 @@ def _round(
     record = situation.record
     jobs = record.jobs_of(upkeep)
     left_usd = upkeep.usd - record.spent_on(upkeep) if upkeep.usd else 0.0
-    renewal = f"Allow more: convoy pr fix {record.link.url} --watch"
+    renewal = _renewal(record)
     if record.rounds_of(upkeep) >= upkeep.rounds:
         return _stop(f"--rounds is used up. Left: {work}", renewal)
     if record.has_run_out(upkeep):
         return _stop(f"--budget is used up. Left: {work}", renewal)
     # A push since then may have removed the cause, so it earns one more try.
     if jobs and not jobs[-1].has_begun and jobs[-1].ended_at >= situation.memory.head_at:
-        is_hopeless = len(jobs) - record.rounds_of(upkeep) >= MAX_FALSE_STARTS
+        is_hopeless = len([job for job in jobs if not job.has_begun]) >= MAX_FALSE_STARTS
         if is_hopeless or situation.now < jobs[-1].ended_at + RESTART_MS:
             return _stop(f"no agent could start: {jobs[-1].reason}")
     return PullStep(stage, work, start(left_usd))
@@ -366,6 +378,10 @@ def _round(
 
 def _updates_of(situation: PullSituation, upkeep: Upkeep, head: str) -> list[PullJob]:
     return [job for job in situation.record.jobs_of(upkeep) if job.has_begun and job.cause[:1] == (head,)]
+
+
+def _renewal(record: PullRecord) -> str:
+    return f"Allow more: convoy pr fix {record.link.url} --watch"
 
 
 def _stop(reason: str, advice: str = "") -> PullStep:

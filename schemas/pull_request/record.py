@@ -14,6 +14,7 @@ from codeconvoy.schemas.job.branch.publication import has_failed_to_publish
 from codeconvoy.schemas.job.life_cycle.ending import is_all_work_stopped
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.features import PullNotes
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import Budget, CiSpec, JobSpec, SentFeedback
 from codeconvoy.schemas.pull_records import DEFAULT_UPKEEP_USD, PullReport, PullStage, Upkeep
@@ -53,6 +54,8 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     used: Amounts = Amounts()
     keeps_upkeep: bool = False
     """A user has stopped only its goals, for example to take them over, and has not cancelled the job."""
+    is_plain_merge: bool = False
+    """It is an update that has ended without calling an agent, so it costs no round."""
 
     @property
     def is_stopped(self) -> bool:
@@ -116,7 +119,13 @@ def pull_job_of(job: JobState) -> PullJob | None:
         link=link,
         weakens_tests=any(state.weakened_tests for state in job.tasks.values()),
         is_unpublished=has_failed_to_publish(job),
+        is_plain_merge=spec.purpose.is_update and not _has_called_agent(job),
     )
+
+
+def _has_called_agent(job: JobState) -> bool:
+    has_author = any(kind_of(state.task.work).is_authored for state in job.tasks.values())
+    return has_author or job.ledger.total.tokens > 0
 
 
 def _upkeep_of(job: JobState, spec: JobSpec) -> Upkeep | None:
@@ -287,7 +296,7 @@ class PullRecord:
         return [job for job in self.jobs if job.serves == upkeep.id]
 
     def rounds_of(self, upkeep: Upkeep) -> int:
-        return len([job for job in self.jobs_of(upkeep) if job.has_begun])
+        return len([job for job in self.jobs_of(upkeep) if job.has_begun and not job.is_plain_merge])
 
     def spent_on(self, upkeep: Upkeep) -> float:
         return sum(job.usd for job in self.jobs if upkeep.id in (job.serves, job.job_id))

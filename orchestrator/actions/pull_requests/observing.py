@@ -101,7 +101,11 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
     feedback = _NO_FEEDBACK
     if record.upkeep is not None:
         feedback = await read_feedback(forge, pull, record.upkeep.trust, record.handled)
-    needs_base = tips.conflicts or (tips.lacks_base and pull.must_be_current)
+    review = await forge.review_state(pull)
+    is_base_demanded = None
+    if tips.lacks_base and not tips.conflicts and review.allows_merge:
+        is_base_demanded = await _demands_base(forge, pull, record.last_report.seen)
+    needs_base = tips.conflicts or is_base_demanded is True
     # Otherwise each commit of a busy base would be a new observation.
     is_base_relevant = tips.lacks_base and (needs_base or bool(failed))
     seen = PullObservation(
@@ -110,7 +114,9 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         is_draft=pull.is_draft,
         unmerged_base=tips.base if is_base_relevant else "",
         needs_base=needs_base,
-        review=await forge.review_state(pull),
+        is_only_behind=is_base_demanded is True,
+        may_stay_behind=is_base_demanded is False,
+        review=review,
         checks=_in_order(checks),
         required=tuple(sorted(required)),
         unreadable=tuple(unreadable),
@@ -123,6 +129,12 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         skipped=tuple(feedback.skipped),
     )
     return ObservedPull(seen, pull, checks, feedback, inherited)
+
+
+async def _demands_base(forge: Forge, pull: PullRequest, last: PullObservation | None) -> bool | None:
+    if last is not None and last.head == pull.commit and last.may_stay_behind:
+        return False  # this answer costs Gitea a temporary clone
+    return await forge.demands_base(pull)
 
 
 def as_seen(check: ForgeCheck) -> SeenCheck:

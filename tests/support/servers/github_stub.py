@@ -214,7 +214,8 @@ class GitHubStub(ForgeStub):
             return {mutation[0]: {"pullRequest": {"isDraft": pull["draft"]}}}
         if "mergeStateStatus" in query:
             state = {"mergeStateStatus": self.merge_state, "isMergeQueueEnabled": self.has_merge_queue}
-            return {"node": {**state, "repository": {"viewerDefaultMergeMethod": "SQUASH"}}}
+            methods = {"mergeCommitAllowed": True, "squashMergeAllowed": True, "rebaseMergeAllowed": True}
+            return {"node": {**state, "repository": {"viewerDefaultMergeMethod": "SQUASH", **methods}}}
         if "reviewDecision" in query:
             opinions = [one for one in self.reviews if one["state"] in ("APPROVED", "CHANGES_REQUESTED")]
             latest = {one["user"]["login"]: {"state": one["state"]} for one in opinions}

@@ -41,6 +41,7 @@ class ModelPull:
     fork_point: str = ""
     lacks_base: bool = False
     conflicts: bool = False
+    must_be_current: bool = False
     state: PullRequestState = PullRequestState.OPEN
     is_draft: bool = True
     review: ReviewState = ReviewState.AWAITED
@@ -168,6 +169,9 @@ class ModelPull:
     async def reply(self, pull, to, body):
         self.comment("bot", body)
         self.world.after_effect()
+
+    async def demands_base(self, pull):
+        return self.must_be_current
 
     async def merge_obstacle(self, pull):
         return ""

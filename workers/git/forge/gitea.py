@@ -47,6 +47,8 @@ from codeconvoy.workers.git.forge.uploads import (
 _LIMIT = "limit=50"
 _DRAFT = "WIP: "
 _DRAFT_PREFIX = re.compile(r"\A(?:WIP:|\[WIP\])\s*", re.IGNORECASE)
+_IMPOSSIBLE_MERGE = {"Do": "fast-forward-only", "head_commit_id": "0" * 40}
+"""It fails for two separate reasons: no head has this id, and one that is behind can't be fast-forwarded."""
 _FIRST_PUSH_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
 """The seconds between looks at a repository whose first push Gitea has not processed yet."""
 
@@ -90,12 +92,7 @@ class _Branch(msgspec.Struct):
     required_approvals: int = 0
     enable_status_check: bool = False
     status_check_contexts: list[str] | None = None
-    effective_branch_protection_name: str = ""
-    """Only administrators get it, and only they may read that rule."""
-
-
-class _Protection(msgspec.Struct):
-    block_on_outdated_branch: bool = False
+    protected: bool = False
 
 
 class _Permissions(msgspec.Struct):
@@ -179,8 +176,8 @@ class GiteaForge(RestForge):
         shown = await self._api.read(f"{self._path}/pulls/{number}", PullJson)
         pull = shown.convert()
         lacks_base = shown.state == "open" and shown.base is not None and shown.base.sha != shown.merge_base
-        if lacks_base and await self._blocks_outdated(pull.base):
-            return replace(pull, needs_update=True, must_be_current=True)
+        if lacks_base and await self._is_protected(pull.base):
+            return replace(pull, needs_update=True)
         return pull
 
     @override
@@ -222,6 +219,22 @@ class GiteaForge(RestForge):
     async def add_reviewer(self, pull: PullRequest, name: str) -> bool:
         await self._write_reviewer("POST", pull, name, object)
         return True  # Gitea refuses a reviewer that it does not take
+
+    @override
+    async def demands_base(self, pull: PullRequest) -> bool | None:
+        # Only administrators may read the rule, but a refused merge names it once all others are met.
+        if pull.is_draft or not await self._is_protected(pull.base):
+            return None
+        try:
+            await self._api.write(
+                "POST", f"{self._path}/pulls/{pull.number}/merge", _IMPOSSIBLE_MERGE, object
+            )
+        except ForgeRefusal as refusal:
+            if "behind the base branch" in refusal.reason:
+                return True
+            if "head out of date" in refusal.reason or "merge style" in refusal.reason:
+                return False  # Gitea checks these after its rules
+        return None
 
     @override
     async def merge_obstacle(self, pull: PullRequest) -> str:
@@ -349,11 +362,9 @@ class GiteaForge(RestForge):
     async def _branch(self, name: str) -> _Branch:
         return await self._api.read(f"{self._path}/branches/{quote(name)}", _Branch)
 
-    async def _blocks_outdated(self, base: str) -> bool:
+    async def _is_protected(self, base: str) -> bool:
         with skipping("branch protection", []):
-            if rule := (await self._branch(base)).effective_branch_protection_name:
-                path = f"{self._path}/branch_protections/{quote(rule, safe='')}"
-                return (await self._api.read(path, _Protection)).block_on_outdated_branch
+            return (await self._branch(base)).protected
         return False
 
     async def _reviews(self, pull: PullRequest) -> list[ForgeComment]:

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import Outage, RateLimited
+from codeconvoy.schemas.errors import BadInput, Outage, RateLimited
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.pull_records import ReviewState
 from codeconvoy.workers.git.forge.api import (
@@ -61,8 +61,9 @@ _REVIEWS = """query($id: ID!) { node(id: $id) { ... on PullRequest {
 _MERGE = """query($id: ID!) { node(id: $id) { ... on PullRequest {
   mergeStateStatus
   isMergeQueueEnabled
-  repository { viewerDefaultMergeMethod }
+  repository { viewerDefaultMergeMethod mergeCommitAllowed squashMergeAllowed rebaseMergeAllowed }
 } } }"""
+_METHODS = {"merge": "mergeCommitAllowed", "squash": "squashMergeAllowed", "rebase": "rebaseMergeAllowed"}
 _MERGEABLE = ("CLEAN", "HAS_HOOKS", "UNSTABLE")
 """In any other state, the request of an administrator would bypass the rules without a warning."""
 _DECISIONS = {"APPROVED": ReviewState.APPROVED, "CHANGES_REQUESTED": ReviewState.CHANGES_REQUESTED}
@@ -177,6 +178,10 @@ class GitHubForge(RestForge):
         return name.lower() in map(str.lower, names)
 
     @override
+    async def demands_base(self, pull: PullRequest) -> bool | None:
+        return pull.must_be_current or None  # another obstacle can hide this one
+
+    @override
     async def merge_obstacle(self, pull: PullRequest) -> str:
         node = await self._merge_state(pull)
         for seconds in MERGE_PAUSES:
@@ -191,8 +196,14 @@ class GitHubForge(RestForge):
 
     @override
     async def merge(self, pull: PullRequest) -> None:
-        method = (await self._merge_state(pull))["repository"]["viewerDefaultMergeMethod"]
-        data = {"sha": pull.commit, "merge_method": method.lower()}
+        repository = (await self._merge_state(pull))["repository"]
+        enabled = [method for method, setting in _METHODS.items() if repository.get(setting)]
+        default = repository["viewerDefaultMergeMethod"].lower()
+        methods = await self._rules.allowed_methods(pull.base, [default, *enabled])
+        if not methods:
+            reason = f"the rulesets of {pull.base} allow none of the repository's merge methods"
+            raise BadInput("pull_request", reason, "Ask an administrator to enable one")
+        data = {"sha": pull.commit, "merge_method": methods[0]}
         await self._api.write("PUT", f"{self._path}/pulls/{pull.number}/merge", data, object)
 
     @override

@@ -29,10 +29,18 @@ class _RequiredCheck(msgspec.Struct):
 class _Parameters(msgspec.Struct, frozen=True):
     required_status_checks: tuple[_RequiredCheck, ...] = ()
     required_approving_review_count: int = 0
+    allowed_merge_methods: tuple[str, ...] = ()
 
 
 class _Rule(msgspec.Struct):
+    type: str = ""
     parameters: _Parameters | None = None
+
+    @property
+    def demands(self) -> _Parameters:
+        if self.type == "required_linear_history":
+            return _Parameters(allowed_merge_methods=("squash", "rebase"))
+        return self.parameters or _Parameters()
 
 
 class GitHubRules:
@@ -63,6 +71,14 @@ class GitHubRules:
             rules = await self._rules(base)
         return max((rule.required_approving_review_count for rule in rules), default=0)
 
+    async def allowed_methods(self, base: str, methods: Sequence[str]) -> Sequence[str]:
+        """Return those of some merge methods that every ruleset allows."""
+        with skipping(f"the rulesets of {base}", []):
+            for rule in await self._rules(base):
+                if rule.allowed_merge_methods:
+                    methods = [method for method in methods if method in rule.allowed_merge_methods]
+        return methods
+
     async def _rules(self, base: str) -> Sequence[_Parameters]:
         try:
             rules = await self._api.read_pages(f"{self._path}/rules/branches/{quote(base, safe='')}", _Rule)
@@ -71,4 +87,4 @@ class GitHubRules:
             if refusal.status == HTTPStatus.NOT_FOUND or "Upgrade to GitHub" in refusal.reason:
                 return []
             raise
-        return [rule.parameters for rule in rules if rule.parameters]
+        return [rule.demands for rule in rules]

@@ -360,6 +360,10 @@ class GitLabForge(Forge):
         )
 
     @override
+    async def demands_base(self, pull: PullRequest) -> bool | None:
+        return pull.must_be_current or None  # another obstacle can hide this one
+
+    @override
     async def merge_obstacle(self, pull: PullRequest) -> str:
         status = (await self._read(pull)).detailed_merge_status
         for seconds in MERGE_PAUSES:

@@ -192,12 +192,16 @@ class Forge(Protocol):
 
     async def remove_reviewer(self, pull: PullRequest, name: str) -> None: ...
 
+    async def demands_base(self, pull: PullRequest) -> bool | None:
+        """Return whether a head that lacks commits of its base must get them; None if that is unknown now."""
+        ...
+
     async def merge_obstacle(self, pull: PullRequest) -> str:
         """Return why the forge's rules forbid the merge, even if the user could bypass them; else empty."""
         ...
 
     async def merge(self, pull: PullRequest) -> None:
-        """Merge exactly `pull.commit`, by the default method. Ask `merge_obstacle` first."""
+        """Merge exactly `pull.commit`, by the default method if allowed. Ask `merge_obstacle` first."""
         ...
 
     async def close(self, pull: PullRequest) -> None: ...

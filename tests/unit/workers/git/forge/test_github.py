@@ -472,6 +472,19 @@ def test_a_quoted_comment_keeps_the_html_comments_that_it_shows_as_code(stub):
     assert item.text.endswith(shown.replace("\n", "\n> "))
 
 
+def test_a_merge_takes_a_method_that_all_rulesets_allow(stub):
+    pull = opened(stub)
+    stub.rules = [
+        {"type": "required_linear_history"},
+        {"type": "pull_request", "parameters": {"allowed_merge_methods": ["merge"]}},
+    ]
+    with pytest.raises(BadInput, match="allow none"):
+        ask(stub, lambda forge: forge.merge(pull))
+    stub.rules[1]["parameters"]["allowed_merge_methods"].append("rebase")
+    ask(stub, lambda forge: forge.merge(pull))
+    assert stub.merged_by == "rebase"
+
+
 @pytest.mark.parametrize(
     ("mergeable", "state", "needs_update"),
     [(False, "dirty", True), (True, "behind", True), (None, "unknown", False), (True, "blocked", False)],

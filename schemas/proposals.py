@@ -440,6 +440,10 @@ class CommandRun(_Record, frozen=True, kw_only=True):
     """The position of the run's heading in the output. The run's output ends at the next run."""
 
 
+SCRIPT_AUTHOR = "job-script"
+"""The role of a proposal that a job's script has made without an agent."""
+
+
 class ScriptRun(_Record, frozen=True, kw_only=True):
     """The run of a job's script with which a draft began."""
 

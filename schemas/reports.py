@@ -11,6 +11,8 @@ from codeconvoy.schemas.excerpts import both_ends
 
 MAX_TEXT_CHARS = 4_000
 """The length of `did`, of `tested`, and of each note."""
+MAX_TITLE_CHARS = 200
+MAX_DESCRIPTION_CHARS = 8_000
 MAX_CAVEAT_CHARS = 1_000
 MAX_CAVEATS = 20
 MAX_NOTES = 5
@@ -30,6 +32,8 @@ class Section(StrEnum):
     CAVEATS = "## Caveats"
     RESOLVED = "## Resolved"
     COMMIT = "## Commit"
+    PR_TITLE = "## Pull request title"
+    PR_DESCRIPTION = "## Pull request description"
     JUSTIFICATION = "## Justification"
     ANSWER = "## Answer"
     QUESTION = "## Question"
@@ -47,12 +51,18 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """What the agent guessed or left undone, and has not resolved since."""
     notes: tuple[str, ...] = ()
     """The last messages that have no section for caveats, the oldest first. Any sentence may be one."""
+    pr_title: str = ""
+    """The latest title that the agent has written for the pull request."""
+    pr_description: str = ""
+    """The latest description that the agent has written for the pull request, in Markdown."""
 
     def followed_by(self, later: "AgentReport") -> "AgentReport":
         """Add a later report. It removes nothing, since it may be about a small repair alone."""
         return AgentReport(
             did=_continued(self.did, later.did),
             tested=_continued(self.tested, later.tested),
+            pr_title=later.pr_title or self.pr_title,
+            pr_description=later.pr_description or self.pr_description,
             caveats=tuple(dict.fromkeys((*self.caveats, *later.caveats))),
             notes=tuple(dict.fromkeys((*self.notes, *later.notes))),
         )
@@ -68,6 +78,8 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         return AgentReport(
             did=both_ends(clean(self.did), MAX_TEXT_CHARS),
             tested=both_ends(clean(self.tested), MAX_TEXT_CHARS),
+            pr_title=clean(self.pr_title)[:MAX_TITLE_CHARS],
+            pr_description=both_ends(clean(self.pr_description), MAX_DESCRIPTION_CHARS),
             caveats=_bounded(map(clean, self.caveats), MAX_CAVEATS, MAX_CAVEAT_CHARS),
             notes=_bounded(map(clean, self.notes), MAX_NOTES, MAX_TEXT_CHARS),
         )

@@ -248,6 +248,8 @@ class Report(Shape):
 
     did: str = "What the agent did."
     tested: str = "How it tested that."
+    pr_title: str = "The title that it has written for the pull request, if any."
+    pr_description: str = "The description that it has written for the pull request, if any."
     caveats: list[str] = "What it guessed or left undone, and has not resolved since."
     notes: list[str] = "Its last messages that have no section for caveats. Any sentence may be one."
 

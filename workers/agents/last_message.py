@@ -15,6 +15,8 @@ from codeconvoy.workers.agents.prompt_parts import INTENDED
 
 NOTHING_TO_DO = "NOTHING TO DO"
 _REPORT_SECTIONS = (Section.SUMMARY, Section.TESTED, Section.CAVEATS, Section.RESOLVED)
+_TEMPLATE_SECTIONS = (Section.SUMMARY, Section.TESTED, Section.PR_DESCRIPTION)
+"""The headings that templates for pull requests have, too."""
 
 _SECTIONS = {
     **{section.lstrip("# ").lower(): section for section in Section},
@@ -24,11 +26,13 @@ _SECTIONS = {
     "new caveats": Section.CAVEATS,
     "resolved caveats": Section.RESOLVED,
     "commit message": Section.COMMIT,
+    "pr title": Section.PR_TITLE,
+    "pr description": Section.PR_DESCRIPTION,
     "REASON": Section.JUSTIFICATION,  # in small letters, it is a common label in any text
 }
 _LABEL = re.compile(
     r" {0,3}(?:(?P<hashes>#{1,6}) ?|(?P<bullet>[-*+]|\d\.) )?(?P<markup>[*_`]{0,3})(?:[^\w\0-\x7f]{1,2} )?"
-    r"(?P<name>[A-Za-z][A-Za-z ]{0,20}?)(?P<closed>[*_`]{0,3})(?:(?::| [-\u2013\u2014] )(?P<rest>.*))?"
+    r"(?P<name>[A-Za-z][A-Za-z ]{0,24}?)(?P<closed>[*_`]{0,3})(?:(?::| [-\u2013\u2014] )(?P<rest>.*))?"
 )
 # The levels of labels, below the six of Markdown's headings.
 _EMPHASIZED = 7
@@ -165,9 +169,9 @@ def _split(lines: Sequence[str], is_output: bool) -> list[_Passage]:
         current = passages[-1]
         code = block[1:-1]
         heading = heading_in(block[0], is_output=is_output)
-        if heading and _ends(current.heading, heading):
+        if heading and _ends(current.heading, heading) and not _is_of_template(heading, passages):
             passages.append(_Passage(heading))
-        elif _is_form(code) and current.section is not Section.ANSWER:
+        elif _is_form(code) and current.section not in (Section.ANSWER, Section.PR_DESCRIPTION):
             passages += (*_split(code, is_output), _Passage())
         elif current.section is not Section.COMMIT:
             current.lines.extend(block)
@@ -198,6 +202,14 @@ def _is_form(code: Sequence[str]) -> bool:
     return heading is not None and not heading.line.strip().isalpha()
 
 
+def _is_of_template(heading: Heading, earlier: Sequence[_Passage]) -> bool:
+    """Return whether a heading is a part of the description of a pull request."""
+    if earlier[-1].section is not Section.PR_DESCRIPTION:
+        return False
+    is_repeated = any(passage.section is heading.section for passage in earlier)
+    return is_repeated or heading.section in _TEMPLATE_SECTIONS
+
+
 def _ends(current: Heading | None, heading: Heading) -> bool:
     """Return whether a heading ends the current section. Otherwise it is a part of its text."""
     if current is None:
@@ -208,6 +220,6 @@ def _ends(current: Heading | None, heading: Heading) -> bool:
         return True
     if heading.level == _LISTED:
         return False
-    if heading.is_marker or heading.section is Section.COMMIT:
+    if heading.is_marker or heading.section in (Section.COMMIT, Section.PR_TITLE, Section.PR_DESCRIPTION):
         return True
     return current.section in (Section.SUMMARY, Section.TESTED)

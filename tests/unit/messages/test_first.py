@@ -68,7 +68,8 @@ def briefed(work=None, preflight=None, network=Network.REGISTRIES, goals=GOALS, 
     task = world.one(EditWork)[0]
     if work is not None:
         task = msgspec.structs.replace(task, work=msgspec.structs.replace(work, prepare=job.prepare))
-    files = ProjectFiles({"package.json"}, lambda path: b'{"scripts": {"test": "vitest run"}}')
+    paths = {"package.json", "web/package.json", ".github/PULL_REQUEST_TEMPLATE.md"}
+    files = ProjectFiles(paths, lambda path: b'{"scripts": {"test": "vitest run"}}')
     return task, briefing_of(task, job, [world.state], files, network)
 
 
@@ -90,6 +91,11 @@ def test_author_in_a_folder_with_named_checks(message):
         protect=("web/migrations/",),
     )
     message("first/author_in_folder", first_message(task, task.work, briefing))
+
+
+def test_author_of_a_pull_request(message):
+    task, briefing = briefed(pull_request=PullRequestSpec(), directory="web")
+    message("first/author_of_pull_request", first_message(task, task.work, briefing))
 
 
 def test_an_author_hears_that_ci_will_judge():

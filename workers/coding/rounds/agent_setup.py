@@ -233,11 +233,10 @@ class AgentRuns:
         network = Network.REGISTRIES if sandbox.policy.agent_downloads else Network.NONE
         if self._program().has_internet or not sandbox.is_isolated:
             network = Network.INTERNET
-        files = tree.project_files.inside(task.directory)
         view = await tools.workspaces.view(task.workspace)
         jobs = await read_jobs(tools.jobs, tools.activities, task) if tools.jobs else []
         base = view.base if view else None
-        briefing = briefing_of(task, base, jobs, files, network)
+        briefing = briefing_of(task, base, jobs, tree.project_files, network)
         return await tools.activities.first_briefing(task, briefing)
 
     def _program(self) -> AgentProgram:

@@ -16,6 +16,7 @@ from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.coding.wording.first_message import MAX_OTHER_GOALS, Briefing, Network
+from codeconvoy.workers.coding.wording.pull_request_form import find_templates
 from codeconvoy.workers.ecosystems.catalog import command_for_some_tests
 from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.git.commit_text import message_from, title_of
@@ -54,7 +55,8 @@ def briefing_of(
     task: Task, base: Base | None, jobs: Sequence[JobState], files: ProjectFiles, network: Network
 ) -> Briefing:
     checks = check_commands(base.check) if base and base.check else {}
-    selections = (command_for_some_tests(command, files) for command in checks.values())
+    project = files.inside(task.directory)
+    selections = (command_for_some_tests(command, project) for command in checks.values())
     goals = _other_goals(task, jobs)
     preflights = [*filter(None, (_preflight_with(job, checks) for job in jobs))]
     durations = preflights[0].durations if preflights else {}
@@ -72,6 +74,8 @@ def briefing_of(
         other_goals=tuple(_described(goal) for goal in goals[:MAX_OTHER_GOALS]),
         more_goals=len(goals[MAX_OTHER_GOALS:]),
         has_ci=wanted is not None and wanted.ci is not None,
+        has_pull_request=wanted is not None,
+        templates=find_templates(files.paths) if wanted else (),
         began_green=own_preflight is not None and own_preflight.passed,
         borrowed_check=borrowed_check(own, base) if own and base else None,
     )

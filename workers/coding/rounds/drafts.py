@@ -14,7 +14,14 @@ from codeconvoy.schemas.carried import NO_CHANGE, CarriedChange
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import AgentSession, LeftOut, ProposalRecord, Proposed, StoredResult
+from codeconvoy.schemas.proposals import (
+    SCRIPT_AUTHOR,
+    AgentSession,
+    LeftOut,
+    ProposalRecord,
+    Proposed,
+    StoredResult,
+)
 from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.cancellation import run_to_end
@@ -100,7 +107,7 @@ async def _take_over(tools: Tools, task: Task, draft: StoredResult | None) -> St
 
 
 def _is_of_other_role(record: ProposalRecord, task: Task) -> bool:
-    return isinstance(record.payload, Proposed) and record.payload.role not in ("", task.role)
+    return isinstance(record.payload, Proposed) and record.payload.role not in ("", SCRIPT_AUTHOR, task.role)
 
 
 async def _add_tests(tools: Tools, task: Task, draft: StoredResult, held: HeldProposal) -> StoredResult:

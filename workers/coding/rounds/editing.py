@@ -22,7 +22,7 @@ from functools import partial
 import msgspec
 
 from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
-from codeconvoy.schemas.proposals import LeftOut, Proposed, ScriptRun, StoredResult
+from codeconvoy.schemas.proposals import SCRIPT_AUTHOR, LeftOut, Proposed, ScriptRun, StoredResult
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits
@@ -230,6 +230,7 @@ class EditRound:
         return self._proposed
 
     async def _run_agent(self, description: str, message: str) -> Reconciled | Asked:
+        message = paragraphs(message, self._opening.ask_for_revision())
         outcome: Reconciled | Asked = await self.run.complete(
             description, self._judge_turn, self._with_open_points(message), self._updates.follow_workspace
         )
@@ -290,6 +291,7 @@ class EditRound:
                     return await self._run_agent(description, paragraphs(message, still_red))
                 if not verdict.collected.edits:
                     self.run.summary = unchanged_summary(script)
+                self._state.author = SCRIPT_AUTHOR
                 return verdict
             if isinstance(verdict, Objection):
                 if verdict.is_final:

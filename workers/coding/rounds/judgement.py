@@ -10,6 +10,7 @@ from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, first_names, group_path
 from codeconvoy.schemas.gate_records import CACHE_ADVICE
 from codeconvoy.schemas.globs import compile_globs, matches
 from codeconvoy.schemas.proposals import LeftOut
+from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.prompt_parts import INTENDED
@@ -93,7 +94,7 @@ def objection_to(
     if marked:
         named = messages.listed(marked)
         return Objection(f"it left a conflict marker in {named}", messages.markers_message(named))
-    has_work = paths or progress.explains_no_change
+    has_work = paths or progress.explains_no_change or _revises_pull_request(task, ended)
     if collected.left_out:
         named = messages.listed(messages.with_reasons(collected.left_out))
         brief = _brief(named, len(collected.left_out))
@@ -108,6 +109,11 @@ def objection_to(
         reason = f"it changed nothing{exception}, and {explanation}"
         return Objection(reason, messages.no_change_message(), lacks_work=True, is_idle=not places)
     return None
+
+
+def _revises_pull_request(task: Task, ended: Ended) -> bool:
+    texts = ended.progress.last_messages[-1].text(Section.PR_TITLE, Section.PR_DESCRIPTION)
+    return bool(texts) and any(message.is_follow_up for message in task.messages)
 
 
 def protected_edits(task: Task, collected: Collected) -> Objection | None:

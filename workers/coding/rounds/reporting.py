@@ -22,6 +22,12 @@ _RESERVATION = re.compile(
 )
 """Finds the words that take a denial back, as in `None, only slow` or `None. But it is slow`."""
 _FULL_STOP = re.compile(r"[\w /*]+\.")
+_WRAPPED_BLOCK = re.compile(r"\A(`{3,})(?:markdown|md|text)?\n(.*)\n\1\Z", re.DOTALL)
+_UNCHANGED = re.compile(
+    r"[(*_]*(?:unchanged|no changes?(?: needed)?|(?:same )?as before)(?:(?:[.,;:)*_]| [-(\u2013\u2014]).*)?",
+    re.IGNORECASE,
+)
+_WRAPPED_LINE = re.compile(r'\A(`|"|\*\*)((?:(?!\1).)+)\1\Z')
 
 
 def open_points(report: AgentReport | None, *, with_notes: bool = True) -> tuple[str, ...]:
@@ -41,11 +47,12 @@ def report_after(
     report = earlier or AgentReport()
     for message in messages:
         report = report.without(set(_resolved(message, points)))
+        report = report.followed_by(_pull_request_in(message))
         if has_edits:
             report = report.followed_by(_report_in(message))
         elif not message.has_request:  # else the caveats are a part of the request, and end with it
             report = report.followed_by(caveats_in(message))
-    if earlier is None and not report.rows:
+    if earlier is None and report == AgentReport():
         return None
     return report
 
@@ -58,6 +65,18 @@ def _report_in(message: LastMessage) -> AgentReport:
     if prose and not (message.has(Section.CAVEATS) or message.has(Section.RESOLVED)):
         return AgentReport(tested=tested, notes=(prose,))
     return AgentReport(did=prose, tested=tested).followed_by(caveats_in(message))
+
+
+def _pull_request_in(message: LastMessage) -> AgentReport:
+    title = _WRAPPED_BLOCK.sub(r"\2", message.last(Section.PR_TITLE)).partition("\n")[0].strip()
+    return AgentReport(
+        pr_title=_WRAPPED_LINE.sub(r"\2", _if_changed(title)),
+        pr_description=_WRAPPED_BLOCK.sub(r"\2", _if_changed(message.last(Section.PR_DESCRIPTION))),
+    )
+
+
+def _if_changed(text: str) -> str:
+    return "" if _UNCHANGED.fullmatch(text) else text
 
 
 def caveats_in(message: LastMessage) -> AgentReport:

@@ -21,6 +21,7 @@ from codeconvoy.workers.coding.wording.first_message import (
     standing_rules,
 )
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges
+from codeconvoy.workers.coding.wording.pull_request_form import revision_request
 from codeconvoy.workers.coding.wording.script_message import script_message
 from codeconvoy.workers.git.commit_text import default_message
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -43,7 +44,7 @@ class RoundOpening:
         calls_model = run.program.preset.calls_model
         if not calls_model:  # a script would take another goal in its message for its own
             run.write_to_home(OTHER_GOALS_FILE, other_goals_note(run.briefing))
-        description = first_message(self._task, self._state.work, run.briefing, quotes_others=calls_model)
+        description = first_message(self._task, self._state.work, run.briefing, calls_model=calls_model)
         if script := self._state.script:
             quota = self._task.terms.quota
             is_groundwork = bool(self._task.script and quota and quota.is_groundwork)
@@ -93,6 +94,14 @@ class RoundOpening:
         return paragraphs(
             request, resolve, stored.objection, lost, followed, messages.changes_message(changed)
         )
+
+    def ask_for_revision(self) -> str:
+        """Return the reminder to keep a pull request's text true; empty unless the task follows up on one."""
+        briefing = self._run.briefing
+        is_follow_up = any(message.is_follow_up for message in self._run.inbox.unread)
+        if is_follow_up and briefing.has_pull_request and self._run.program.preset.calls_model:
+            return revision_request(self._state.report, briefing.templates)
+        return ""
 
     async def _recall(self, stored: StoredResult, draft: Proposed) -> OtherChanges:
         """Count the files that a draft relies on as read. Return the changes in them since."""

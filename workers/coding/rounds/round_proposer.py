@@ -53,7 +53,9 @@ class RoundProposer:
             proposed, collected.edits, self._state.check.commands.setup
         )
         terms = msgspec.structs.replace(proposed.terms, may_be_slow=self._state.check.may_be_slow)
-        proposed = msgspec.structs.replace(proposed, terms=terms, confirms_merges=self._confirms_merges)
+        proposed = msgspec.structs.replace(
+            proposed, role=self._state.author, terms=terms, confirms_merges=self._confirms_merges
+        )
         return self._state.others.record(proposed, reconciled)
 
     @property

@@ -25,6 +25,8 @@ class RoundState:
         self.weakening = WeakeningNotes(run)
         self.unseen = UnseenFiles(run.checkout)
         self.script: ScriptRun | None = None
+        self.author = run.task.role
+        """The role that the edits are credited to."""
         self.objection = ""
         """The message about the last fault that was found in the edits."""
         self.earlier_message = ""

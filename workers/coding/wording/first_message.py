@@ -13,6 +13,7 @@ from codeconvoy.workers.coding.wording.messages import (
     listed,
     scope_of,
 )
+from codeconvoy.workers.coding.wording.pull_request_form import description_request
 from codeconvoy.workers.sandbox.services.ready_made import variables_of
 
 MAX_OTHER_GOALS = 10
@@ -59,6 +60,9 @@ class Briefing(msgspec.Struct, frozen=True, kw_only=True):
     """The number of those that `other_goals` leaves out."""
     has_ci: bool = False
     """CI is the job's last check."""
+    has_pull_request: bool = False
+    templates: tuple[str, ...] = ()
+    """The paths of the repository's templates for pull requests."""
     began_green: bool = False
     """The check has passed in the preflight of the task's own job."""
     borrowed_check: DirectoryCheck | None = None
@@ -82,16 +86,18 @@ def other_goals_note(briefing: Briefing) -> str:
     return ""
 
 
-def first_message(task: Task, work: EditWork, briefing: Briefing, quotes_others: bool = True) -> str:
+def first_message(task: Task, work: EditWork, briefing: Briefing, calls_model: bool = True) -> str:
     """Return the task of an agent that edits. It begins with the goal, which may be a slash command."""
     others = other_goals_note(briefing)
-    if others and not quotes_others:
+    if others and not calls_model:
         others = f"The tasks of other agents are listed in ~/{OTHER_GOALS_FILE}. Leave that work to them."
     check_notice = (
         "When you end your turn, the check runs on a clean copy with your edits, without a network. If your "
         "edits make it fail, you get its output and can correct them."
     )
     review_notice = _REVIEWED if task.terms.hold else ""
+    # The agents of a campaign each see only a small part of its pull request.
+    describes = briefing.has_pull_request and calls_model and not task.terms.quota
     return paragraphs(
         task.goal,
         *map(str, task.answers),
@@ -100,6 +106,7 @@ def first_message(task: Task, work: EditWork, briefing: Briefing, quotes_others:
         campaign_notice(task),
         review_notice,
         project_notes(task, briefing, check_notice),
+        description_request(briefing.templates) if describes else "",
         others,
     )
 

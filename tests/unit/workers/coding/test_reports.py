@@ -14,6 +14,7 @@ from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 from codeconvoy.workers.coding.rounds.reporting import report_after
 from codeconvoy.workers.coding.turns.turn import Ended
+from codeconvoy.workers.coding.wording.pull_request_form import find_templates
 from codeconvoy.workers.tasks.redact_results import redact_payload
 from tests.support.agents.agent_rounds import Agent
 
@@ -153,3 +154,28 @@ def test_a_blocked_agent_ends_its_round_and_proposes_nothing(tmp_path, turns, wo
 def test_an_agent_that_has_only_stopped_early_is_not_blocked(tmp_path):
     proposed, _ = play(tmp_path, [("", "Let me look."), ("x = 2\n", HALF)])
     assert proposed.result.report == REPORT
+
+
+@pytest.mark.parametrize("wrapper", ["{}", "```markdown\n{}\n```"])
+def test_a_description_keeps_the_headings_of_its_template_until_it_is_replaced(wrapper):
+    filled = "## Summary\nPages.\n\n## Testing\n- [x] Unit tests\n\n## Caveats\nSee above."
+    first = (
+        f"{HALF}\n## Pull request title\n`feat: page`\n## Pull request description\n{wrapper.format(filled)}"
+    )
+    described = replace(REPORT, pr_title="feat: page", pr_description=filled)
+    assert after(first) == described
+    assert after(first, "## PR title\n(unchanged)\n## PR description\nNo change needed.") == described
+    revised = after(first, "## Pull request description\nCursors.\n## Resolved\n1")
+    assert revised == replace(described, pr_description="Cursors.", caveats=("Slow",))
+
+
+@pytest.mark.parametrize(
+    ("used", "unused"),
+    [
+        (".gitea/pull_request_template.md", "vendor/x/.github/pull_request_template.md"),
+        (".gitlab/merge_request_templates/Default.md", ".gitlab/merge_request_templates/Release.md"),
+        (".github/PULL_REQUEST_TEMPLATE/bug.md", ".github/ISSUE_TEMPLATE/bug.md"),
+    ],
+)
+def test_the_template_is_found_where_the_forge_looks(used, unused):
+    assert find_templates([unused, used]) == (used,)

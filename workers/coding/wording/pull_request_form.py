@@ -1,0 +1,60 @@
+"""Asks an agent for the title and the description of its pull request, as sections of its last message."""
+
+import re
+from collections.abc import Iterable, Sequence
+from textwrap import indent
+
+from codeconvoy.schemas.reports import AgentReport, Section
+from codeconvoy.workers.coding.wording.messages import listed
+
+_DEFAULT_TEMPLATE = re.compile(
+    r"(?:(?:\.github|\.gitea|docs)/)?pull_request_template(?:\.(?:md|txt|ya?ml))?"
+    r"|\.gitlab/merge_request_templates/default\.md",
+    re.IGNORECASE,
+)
+_NAMED_TEMPLATE = re.compile(
+    r"(?:(?:\.github/|docs/)?pull_request_template|\.gitlab/merge_request_templates)/[^/]+\.md", re.IGNORECASE
+)
+
+
+def find_templates(paths: Iterable[str]) -> tuple[str, ...]:
+    """Return a repository's default templates for pull requests, or else those that an author can choose."""
+    candidates = sorted(path for path in paths if "_request_template" in path.lower())
+    defaults = tuple(filter(_DEFAULT_TEMPLATE.fullmatch, candidates))
+    return defaults or tuple(filter(_NAMED_TEMPLATE.fullmatch, candidates))
+
+
+def description_request(templates: Sequence[str]) -> str:
+    return (
+        "Your work goes into a pull request, which is opened for you. If you have changed files, end your "
+        "final message with two more sections, and give them again in a later turn if they are no longer "
+        "true. Follow the project's habits, as `git log` and its guide for contributors show them.\n"
+        f"* '{Section.PR_TITLE}': one line of plain text.\n"
+        f"* '{Section.PR_DESCRIPTION}': what changes, why, and how you tested it, for a reviewer who has not "
+        "seen your task. Keep it as short as the change allows, in Markdown without HTML. Your caveats and "
+        f"the issues to close are added for you.{_template_note(templates)}"
+    )
+
+
+def revision_request(report: AgentReport | None, templates: Sequence[str]) -> str:
+    """Return the addition to a later request, such as a reviewer's comment or a failed check."""
+    request = (
+        "If the pull request's title is at fault, or becomes wrong, write a new one under "
+        f"'{Section.PR_TITLE}'. That needs no edit. It must fit the whole pull request, which may also hold "
+        "the work of others. If its description is at fault, or becomes untrue, end your message with a "
+        f"new one under '{Section.PR_DESCRIPTION}'. It replaces the former one, so describe all of your "
+        "work, and not only this step."
+    )
+    if report is None or not report.pr_description:
+        return request + _template_note(templates)
+    return f"{request} So far it is:\n{indent(report.pr_description, '> ')}"
+
+
+def _template_note(templates: Sequence[str]) -> str:
+    if not templates:
+        return ""
+    which = "the most fitting of the project's templates" if templates[1:] else "the project's template"
+    return (
+        f" Read and fill in {which}: {listed(templates)}. Keep its headings, and leave out its comments. "
+        "Tick only what you have done yourself, and nothing that a person has to confirm."
+    )

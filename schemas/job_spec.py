@@ -279,6 +279,10 @@ class SentFeedback(_Spec, frozen=True, kw_only=True):
     task_id: str
     title: str = ""
     """One line that names it in the reply."""
+    number: int = 0
+    """The number under which the agent answers it; 0 for a CI result."""
+    objector: str = ""
+    """The login of its author, if that reviewer had requested changes."""
 
 
 class CiSpec(_Spec, frozen=True, kw_only=True):
@@ -321,6 +325,8 @@ class PullRequestSpec(_Spec, frozen=True, kw_only=True):
     """The labels on the forge."""
     reviewers: tuple[str, ...] = ()
     """The logins, or teams as `ORG/TEAM`, whose review is requested."""
+    joins: bool = True
+    """Without a `workspace`, new goals join the last pull request of their ref, if open and unapproved."""
 
 
 class GroupSpec(_Spec, frozen=True, kw_only=True):

@@ -101,13 +101,19 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     base_checks: tuple[SeenCheck, ...] = ()
     """The base's runs of the checks that have failed."""
     comments: tuple[OpenRequest, ...] = ()
-    """Read only during an upkeep, as are the next three fields."""
+    """The trusted comments that ask for work, and have no reply."""
     answered: tuple[str, ...] = ()
     """The keys of the feedback that has a reply on the forge."""
     ignored: tuple[str, ...] = ()
     """A line for each comment whose author is not trusted."""
     skipped: tuple[str, ...] = ()
     """A line for each source of comments that could not be read."""
+    remarks: tuple[str, ...] = ()
+    """The titles of people's comments that are not addressed to an agent."""
+    has_approval: bool = False
+    """Somebody has approved it, even if the merge needs more."""
+    objectors: tuple[str, ...] = ()
+    """The reviewers who have requested changes, and have not been asked for another review."""
     is_only_behind: bool = False
     """It needs its base because of the forge's rule, and has no conflict."""
     may_stay_behind: bool = False
@@ -163,6 +169,8 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """The latest job with unfinished work when the pull request was last seen as ready."""
     is_persons_draft: bool = False
     """It has become a draft again without such a job, so only a person ends that."""
+    asked_again: dict[str, str] = {}
+    """For each reviewer who had requested changes, the fix after which another review was requested."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):

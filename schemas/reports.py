@@ -16,6 +16,8 @@ MAX_DESCRIPTION_CHARS = 8_000
 MAX_CAVEAT_CHARS = 1_000
 MAX_CAVEATS = 20
 MAX_NOTES = 5
+MAX_ANSWERS_CHARS = 60_000
+"""The length of all answers to one batch of comments."""
 MAX_REPORTS_BYTES = 200_000
 """The room for the reports of all goals in the record that passes them to a later job."""
 _LEAST_CHARS = 60
@@ -40,6 +42,15 @@ class Section(StrEnum):
     BLOCKED = "## Blocked"
 
 
+class CommentAnswer(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """An agent's answer to one comment of a review."""
+
+    number: int
+    """The comment's number in the message that has started the follow-up."""
+    text: str
+    """The answer, in Markdown."""
+
+
 class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """What an agent has reported on its goal, in all of its turns and jobs."""
 
@@ -55,6 +66,8 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The latest title that the agent has written for the pull request."""
     pr_description: str = ""
     """The latest description that the agent has written for the pull request, in Markdown."""
+    answers: tuple[CommentAnswer, ...] = ()
+    """The answers to the comments of the latest follow-up."""
 
     def followed_by(self, later: "AgentReport") -> "AgentReport":
         """Add a later report. It removes nothing, since it may be about a small repair alone."""
@@ -65,6 +78,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             pr_description=later.pr_description or self.pr_description,
             caveats=tuple(dict.fromkeys((*self.caveats, *later.caveats))),
             notes=tuple(dict.fromkeys((*self.notes, *later.notes))),
+            answers=tuple({answer.number: answer for answer in (*self.answers, *later.answers)}.values()),
         )
 
     def without(self, resolved: Collection[str]) -> "AgentReport":
@@ -82,6 +96,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             pr_description=both_ends(clean(self.pr_description), MAX_DESCRIPTION_CHARS),
             caveats=_bounded(map(clean, self.caveats), MAX_CAVEATS, MAX_CAVEAT_CHARS),
             notes=_bounded(map(clean, self.notes), MAX_NOTES, MAX_TEXT_CHARS),
+            answers=_bounded_answers(self.answers, clean),
         )
 
     @property
@@ -124,6 +139,13 @@ def _continued(earlier: str, later: str) -> str:
     if later in earlier:
         return earlier
     return f"{earlier}\n\n{later}"
+
+
+def _bounded_answers(
+    answers: Sequence[CommentAnswer], clean: Callable[[str], str]
+) -> tuple[CommentAnswer, ...]:
+    chars = min(MAX_TEXT_CHARS, MAX_ANSWERS_CHARS // max(1, len(answers)))
+    return tuple(CommentAnswer(number=one.number, text=both_ends(clean(one.text), chars)) for one in answers)
 
 
 def _bounded(texts: Iterable[str], count: int, chars: int) -> tuple[str, ...]:

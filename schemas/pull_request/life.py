@@ -42,6 +42,13 @@ class SendReply(NamedTuple):
     key: str
 
 
+class RequestReview(NamedTuple):
+    """Ask a reviewer to look again, since a job has dealt with the changes that they requested."""
+
+    login: str
+    job_id: str
+
+
 class RepeatChecks(NamedTuple):
     """Ask the forge to run failed checks again."""
 
@@ -68,7 +75,7 @@ class EndDraft(NamedTuple):
     head: str
 
 
-PullAction = SendReply | RepeatChecks | StartFix | StartUpdate | EndDraft
+PullAction = SendReply | RequestReview | RepeatChecks | StartFix | StartUpdate | EndDraft
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,6 +203,24 @@ def _reply_is_due(situation: PullSituation) -> PullStep | None:
     due = [key for key in record.handled if key not in done]
     if due and record.upkeep and not record.link.problem:
         return PullStep(PullStage.FIX, action=SendReply(due[0]))
+    return None
+
+
+def _review_is_due(situation: PullSituation) -> PullStep | None:
+    record = situation.record
+    if record.upkeep is None or record.link.problem or record.unpublished:
+        return None
+    if situation.requests or situation.unsent:
+        return None
+    fixes = {sent.objector: job for job in record.attempts.values() for sent in job.feedback}
+    for login in situation.seen.objectors:
+        job = fixes.get(login)
+        if (
+            job
+            and job.status is JobStatus.SUCCEEDED
+            and situation.memory.asked_again.get(login) != job.job_id
+        ):
+            return PullStep(PullStage.CHANGES_REQUESTED, action=RequestReview(login, job.job_id))
     return None
 
 
@@ -327,16 +352,28 @@ def _is_draft(situation: PullSituation) -> PullStep | None:
 def _waits_for_people(situation: PullSituation) -> PullStep:
     match situation.seen.review:
         case ReviewState.CHANGES_REQUESTED:
-            return PullStep(PullStage.CHANGES_REQUESTED)
+            return _after_requested_changes(situation)
         case ReviewState.AWAITED:
             return PullStep(PullStage.REVIEW)
     return PullStep(PullStage.MERGE, "" if situation.seen.checks else "no check has reported")
+
+
+def _after_requested_changes(situation: PullSituation) -> PullStep:
+    asked = situation.memory.asked_again
+    seen = situation.seen
+    if asked and not seen.objectors:  # GitHub keeps its decision until the next review
+        return PullStep(PullStage.REVIEW)
+    if not seen.comments and (answered := [login for login in seen.objectors if login in asked]):
+        advice = f"the comments are answered; ask {_listed(answered)} for another review"
+        return PullStep(PullStage.CHANGES_REQUESTED, advice)
+    return PullStep(PullStage.CHANGES_REQUESTED)
 
 
 TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _is_unpublished,  # → person. CI may well pass without that work
     _push_has_failed,  # → fix, or person. Early: the forge shows neither the work nor its checks
     _reply_is_due,  # before the next job, so that a reply names the commit of its own fix
+    _review_is_due,  # after the replies, which the reviewer will want to read
     _needs_its_base,  # → conflict. Before red checks: the merge starts a new run anyway
     _may_be_flaky,  # → ci. Another run is cheaper than an agent
     _has_feedback,  # → fix, or person if the rounds or the money are used up

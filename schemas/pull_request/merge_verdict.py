@@ -1,6 +1,6 @@
 """Decides whether `convoy pr merge` may merge an open pull request, apart from the forge's own rules."""
 
-from codeconvoy.schemas.pull_records import CiOutcome, PullStage
+from codeconvoy.schemas.pull_records import CiOutcome, PullStage, ReviewState
 from codeconvoy.schemas.pull_request.life import PullSituation, next_step
 
 
@@ -15,6 +15,8 @@ def why_not_ready(situation: PullSituation) -> str:
         return "a reviewer has requested changes"
     if step.stage not in (PullStage.REVIEW, PullStage.MERGE):
         return f"the fleet has work left: {step.detail or 'a reply'}" if step.action else step.detail
+    if situation.memory.asked_again and seen.review in (ReviewState.CHANGES_REQUESTED, ReviewState.AWAITED):
+        return "a reviewer has requested changes, and has not approved them yet"
     if record.is_unfinished:
         return "its work is unfinished"
     if seen.is_draft:

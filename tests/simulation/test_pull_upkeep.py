@@ -102,7 +102,8 @@ def test_green_has_passed_and_each_cause_gets_one_fix_and_one_reply(first):
         assert (pull.outcome, pull.is_draft, pull.conflicts) == (PullOutcome.GREEN, False, False)
         causes = Counter([item.key for item in pull.told] + [job.cause for job in pull.jobs if job.cause])
         assert set(causes.values()) <= {1}
-        assert sorted(reply.split()[2] for reply in pull.replies) == sorted(item.key for item in pull.told)
+        answered = [key for reply in pull.replies for key in reply.splitlines()[-1].split()[2:-1]]
+        assert sorted(answered) == sorted(item.key for item in pull.told)
         assert {item.comment for item in pull.told} - {None} == {
             one for one in pull.notes if one.author == "ann"
         }

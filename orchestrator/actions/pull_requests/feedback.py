@@ -6,10 +6,11 @@ Each reply ends with a hidden marker that names what it answers. So the forge it
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from codeconvoy.orchestrator.actions.pull_requests.addressing import is_for_agent, mention_name
 from codeconvoy.orchestrator.actions.pull_requests.threads import (
     key_of,
     message_of,
-    open_requests,
+    open_comments,
     replied_to,
     threads_of,
     title_of,
@@ -18,7 +19,6 @@ from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.pull_request.ci_verdict import request_for
 from codeconvoy.schemas.reports import Section
-from codeconvoy.workers.git.forge.markdown import marker
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeCheck, ForgeComment, PullRequest
 from codeconvoy.workers.redact import Redact
 
@@ -44,6 +44,8 @@ class Feedback:
     """The last comment that asks for work; None for a CI result."""
     commit: str = ""
     """The commit that a CI result is about."""
+    objector: str = ""
+    """The author of the comment, if that reviewer has requested changes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +61,8 @@ class OpenFeedback:
     """The keys of the feedback that has a reply."""
     comments: Sequence[ForgeComment] = ()
     """All comments, also those that ask for nothing."""
+    remarks: Sequence[str] = ()
+    """The titles of people's comments that are not addressed to an agent."""
 
 
 async def read_feedback(
@@ -72,16 +76,26 @@ async def read_feedback(
     items = list[Feedback]()
     ignored = list[str]()
     skipped = list[str]()
+    remarks = list[str]()
     users = await TrustedUsers.of(forge, trusted)
     comments = await forge.comments(pull, skipped)
     answered = set()
     for comment in comments:
         # Anybody could write a marker, to keep a comment from being handled.
         is_own = comment.author == pull.author or (not users.own_login and comment.author.endswith("[bot]"))
-        if (key := replied_to(comment)) and (is_own or not await users.doubt_about(comment.author)):
-            answered.add(key)
+        if (keys := replied_to(comment)) and (is_own or not await users.doubt_about(comment.author)):
+            answered.update(keys)
+    people = {
+        comment.author
+        for comment in comments
+        if comment.body.strip() and not (comment.is_bot or replied_to(comment))
+    }
+    name = mention_name(users.own_login or pull.author, people)
     for thread in threads_of(comments):
-        asked = open_requests(thread, {*answered, *handled})
+        unanswered = open_comments(thread, {*answered, *handled})
+        asked = [comment for comment in unanswered if is_for_agent(comment, name)]
+        if not asked:
+            remarks += [title_of(comment) for comment in unanswered if not comment.is_bot]
         doubts = {
             comment: await users.doubt_about(comment.author, is_bot=comment.is_bot) for comment in asked
         }
@@ -92,12 +106,7 @@ async def read_feedback(
             items.append(Feedback(key_of(last), title_of(last), text, last))
         unquoted = (comment for comment in doubts if not requests or comment.id > requests[-1].id)
         ignored += [f"{title_of(comment)}: {doubts[comment]}" for comment in unquoted]
-    return OpenFeedback(items, ignored, skipped, sorted(answered), comments)
-
-
-def reply_marker(item: Feedback) -> str:
-    """Return the last line of the reply to some feedback."""
-    return marker("reply", item.key)
+    return OpenFeedback(items, ignored, skipped, sorted(answered), comments, remarks)
 
 
 async def read_failure(forge: Forge, checks: Sequence[ForgeCheck], redact: Redact) -> Feedback:

@@ -1,4 +1,4 @@
-"""Plans the follow-up that fixes feedback, and words the replies from its result.
+"""Plans the follow-up that fixes feedback.
 
 The follow-up's spec names its feedback. So a worker that was killed replies later, and pays only once.
 """
@@ -9,23 +9,21 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.continuing.comments import CommentBatch
 from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.continuing.update import plan_update
-from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, reply_marker
+from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
 from codeconvoy.orchestrator.views.history.history import causes_of
-from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.state import JobState, Stage
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
-from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 from codeconvoy.schemas.results import PullRequestLink
-from codeconvoy.workers.git.forge.markdown import block, inline
 from codeconvoy.workers.git.forge.protocol import CodeLocation
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed, redirect
@@ -33,12 +31,6 @@ from codeconvoy.workers.runtime.projection.archive_reader import read_each
 from codeconvoy.workers.runtime.projection.job_index import by_workspace
 from codeconvoy.workers.runtime.projection.job_search import jobs_around, with_families
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
-from codeconvoy.workers.runtime.projection.task_records import task_ids
-
-_SEPARATOR = "\n\n---\n\n"
-_ANSWER_CHARS = 4_000
-_LINE_CHARS = 200
-_CHANGES_NAMED = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,37 +97,6 @@ class PullRequestWork:
         """The latest job that is not a follow-up. A follow-up may have had only the rest of a budget."""
         specs = [job.spec for job in reversed(self.jobs) if job.spec]
         return next((spec for spec in specs if not spec.purpose.is_follow_up), specs[0])
-
-    def reply_to(self, item: Feedback, job_id: str, task_id: str) -> str:
-        """Return the reply to the feedback that a job has taken to the agent of a task."""
-        # A retry repeats only the tasks that had not finished.
-        by_id = {job.job_id: job for job in self.jobs}
-        job = by_id[job_id]
-        while not (states := [state for state in job.tasks.values() if task_id in task_ids(state.task)]):
-            if job.spec is None or job.spec.retry.job not in by_id:
-                return "\n\n".join(
-                    ("No agent could work on this:", block(job.reason, _ANSWER_CHARS), reply_marker(item))
-                )
-            job = by_id[job.spec.retry.job]
-        state = states[0]
-        role = inline(state.task.role, _LINE_CHARS)
-        unit = job.units[state.unit]
-        own = [change for change in self.changes if change.task_id == state.task.task_id]
-        published = self.view.published.change if self.view.published else 0
-        if unit.stage is not Stage.DONE:
-            parts = [f"{role} could not finish this:", block(state.reason or unit.reason, _ANSWER_CHARS)]
-        elif own and own[-1].number > published:
-            parts = [f"{role} has made a change that is not pushed:", block(job.reason, _ANSWER_CHARS)]
-        elif own:
-            titles = (f"- {inline(change.summary, _LINE_CHARS)}" for change in own[:_CHANGES_NAMED])
-            parts = [f"{role} has made a change, which is pushed with {self.link.commit}:", "\n".join(titles)]
-        else:
-            parts = [f"{role} has changed nothing."]
-        if answer := TaskView(job, state).answer.strip():
-            parts.append(block(answer, _ANSWER_CHARS))
-        if item.comment is None or not item.comment.thread:  # the reply is in no thread
-            parts.insert(0, f"On the {inline(item.title, _LINE_CHARS)}:")
-        return "\n\n".join((*parts, reply_marker(item)))
 
 
 async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
@@ -204,15 +165,20 @@ async def plan_fix(
     if not changes:
         raise BadInput("PR", "no agent has written any of its changes", "Give a goal: convoy run --pr")
     authors = Authors(fleet, log, work.view, changes)
-    texts: dict[str, str] = {}
+    batch = CommentBatch()
     sent = []
     for item in items:
         task_id = latest[await authors.task_for(item)][1].task.task_id
-        joined = _SEPARATOR.join(filter(None, (texts.get(task_id), _as_message(item.text))))
-        if len(joined.encode()) <= MAX_MESSAGE_BYTES:
-            texts[task_id] = joined
-            sent.append(SentFeedback(key=item.key, task_id=task_id, title=item.title))
-    spec = plan_follow_up(await jobs_around(fleet.jobs(), workspaces=[work.view.name]), texts, by, usd)
+        number = batch.add(task_id, item.text, needs_answer=item.comment is not None)
+        if number is not None:
+            sent.append(
+                SentFeedback(
+                    key=item.key, task_id=task_id, title=item.title, number=number, objector=item.objector
+                )
+            )
+    spec = plan_follow_up(
+        await jobs_around(fleet.jobs(), workspaces=[work.view.name]), batch.messages, by, usd
+    )
     wanted = work.link.settings
     spec = redirect(spec, work.view.base)
     spec = replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))
@@ -231,11 +197,3 @@ async def plan_merge(fleet: Fleet, work: PullRequestWork, usd: float) -> JobSpec
 async def _with_present_settings(fleet: Fleet, work: PullRequestWork, spec: JobSpec) -> JobSpec:
     job = next(job for job in work.jobs if job.spec is work.spec)
     return await plan_successor(fleet, job, spec)
-
-
-def _as_message(text: str) -> str:
-    raw = text.replace("\0", "").encode(errors="replace")
-    cut = "\n[The rest is left out.]"
-    if len(raw) <= MAX_MESSAGE_BYTES:
-        return raw.decode()
-    return raw[: MAX_MESSAGE_BYTES - len(cut)].decode(errors="ignore") + cut

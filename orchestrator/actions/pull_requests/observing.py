@@ -98,12 +98,11 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
     passed = failed & {check.name for check in of_base if check.outcome is CiOutcome.SUCCEEDED}
     of_fork = await forge.base_checks(base, tips.fork_point) if passed and tips.fork_point else ()
     inherited = [as_seen(check) for check in of_fork if check.name in passed]
-    feedback = _NO_FEEDBACK
-    if record.upkeep is not None:
-        feedback = await read_feedback(forge, pull, record.upkeep.trust, record.handled)
-    review = await forge.review_state(pull)
+    wanted = record.upkeep or record.ci
+    feedback = await read_feedback(forge, pull, wanted.trust if wanted else (), record.handled)
+    reviews = await forge.reviews(pull)  # after the comments, so that it includes the review of each
     is_base_demanded = None
-    if tips.lacks_base and not tips.conflicts and review.allows_merge:
+    if tips.lacks_base and not tips.conflicts and reviews.state.allows_merge:
         is_base_demanded = await _demands_base(forge, pull, record.last_report.seen)
     needs_base = tips.conflicts or is_base_demanded is True
     # Otherwise each commit of a busy base would be a new observation.
@@ -116,7 +115,9 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         needs_base=needs_base,
         is_only_behind=is_base_demanded is True,
         may_stay_behind=is_base_demanded is False,
-        review=review,
+        review=reviews.state,
+        has_approval=reviews.has_approval,
+        objectors=reviews.objectors,
         checks=_in_order(checks),
         required=tuple(sorted(required)),
         unreadable=tuple(unreadable),
@@ -127,6 +128,7 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         answered=tuple(feedback.answered),
         ignored=tuple(feedback.ignored[-_MAX_COMMENTS:]),
         skipped=tuple(feedback.skipped),
+        remarks=tuple(feedback.remarks[-_MAX_COMMENTS:]),
     )
     return ObservedPull(seen, pull, checks, feedback, inherited)
 

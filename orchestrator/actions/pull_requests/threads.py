@@ -3,15 +3,13 @@
 import re
 from collections.abc import Collection, Iterable, Sequence
 
+from codeconvoy.orchestrator.actions.pull_requests.addressing import without_command
 from codeconvoy.orchestrator.actions.pull_requests.issues import visible_text
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeComment
 
-COMMAND = "/convoy"
-"""Begins a comment in the conversation that is meant for an agent."""
 _HUNK_CHARS = 1_000
-_REPLY = re.compile(r"(?m)^<!-- convoy:reply (\S+) -->\s*\Z")
-_COMMAND = re.compile(rf"\s*{COMMAND}\s+(?=\S)")
+_REPLY = re.compile(r"(?m)^<!-- convoy:reply ([^\n]+) -->\s*\Z")
 _CODE_OR_HIDDEN = re.compile(
     r"(?P<code>^(?P<fence>```+)[^`\n]*\n.*?(?:^ *(?P=fence)|\Z)|(?<![\\`])`[^`\n]+`(?!`))|<!--.*?(?:-->|\Z)",
     re.DOTALL | re.MULTILINE,
@@ -35,19 +33,19 @@ def key_of(comment: ForgeComment) -> str:
     return f"{comment.kind}-{comment.id}"
 
 
-def replied_to(comment: ForgeComment) -> str:
-    """Return the key of the feedback that a comment claims to answer; empty if it has no marker."""
+def replied_to(comment: ForgeComment) -> list[str]:
+    """Return the keys of the feedback that a comment claims to answer."""
     marker = _REPLY.search(comment.body)
     if marker:
-        return marker[1]
-    return ""
+        return marker[1].split()
+    return []
 
 
-def open_requests(thread: Sequence[ForgeComment], answered: Collection[str]) -> list[ForgeComment]:
-    """Return the comments that ask for work. A reply to one comment answers those before it, too."""
+def open_comments(thread: Sequence[ForgeComment], answered: Collection[str]) -> list[ForgeComment]:
+    """Return the comments without an answer. A reply to one comment answers those before it, too."""
     done = max((i + 1 for i, comment in enumerate(thread) if key_of(comment) in answered), default=0)
     # Review bots acknowledge each reply, so they would get an answer again and again.
-    return [comment for comment in thread[done:] if _asks_for_work(comment) and not (done and comment.is_bot)]
+    return [comment for comment in thread[done:] if _is_open(comment) and not (done and comment.is_bot)]
 
 
 def title_of(comment: ForgeComment) -> str:
@@ -72,17 +70,12 @@ def message_of(thread: Sequence[ForgeComment], requests: Sequence[ForgeComment],
     return "\n\n".join(parts)
 
 
-def _asks_for_work(comment: ForgeComment) -> bool:
-    if comment.is_settled or not comment.body.strip() or replied_to(comment):
-        return False
-    return comment.kind is not CommentKind.CONVERSATION or _COMMAND.match(comment.body) is not None
+def _is_open(comment: ForgeComment) -> bool:
+    return bool(comment.body.strip()) and not (comment.is_settled or replied_to(comment))
 
 
 def _body_of(comment: ForgeComment) -> str:
-    body = comment.body.replace("\r\n", "\n")
-    if command := _COMMAND.match(body):
-        return body[command.end() :]
-    return body
+    return without_command(comment.body.replace("\r\n", "\n"))
 
 
 def _quoted(comment: ForgeComment) -> str:

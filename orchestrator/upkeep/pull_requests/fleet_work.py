@@ -13,6 +13,7 @@ from typing_extensions import override
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.fixes import plan_fix, plan_merge, read_work
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
+from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, outcome_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
@@ -21,9 +22,9 @@ from codeconvoy.orchestrator.upkeep.pull_requests.polls import PolledFleet
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.job_facts import PullReported, Submission
-from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.pull_records import PullReport
-from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge
 from codeconvoy.workers.result.identity import read_followed
@@ -113,9 +114,10 @@ class FleetPullWork(PolledFleet):
         )
 
     @override
-    async def reply_to(self, record: PullRecord, item: Feedback, sent: SentFeedback) -> str:
-        work = await read_work(self._fleet, record.workspace)
-        return work.reply_to(item, record.attempts[sent.key].job_id, sent.task_id)
+    async def outcomes_of(self, fix: PullJob) -> Mapping[str, FixOutcome]:
+        work = await read_work(self._fleet, fix.workspace)
+        task_ids = {sent.task_id for sent in fix.feedback}
+        return {task_id: outcome_of(work, fix.job_id, task_id) for task_id in task_ids}
 
     @override
     async def start_fix(self, record: PullRecord, items: Sequence[Feedback], usd: float) -> None:

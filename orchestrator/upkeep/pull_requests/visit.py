@@ -5,7 +5,8 @@ the work it continues, so a visit that is interrupted is simply repeated.
 """
 
 import dataclasses
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Protocol
 
@@ -13,9 +14,9 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, read_failure
 from codeconvoy.orchestrator.actions.pull_requests.observing import ObservedPull, ServerTips, as_seen, observe
+from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, reply_for
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
-from codeconvoy.schemas.job_spec import SentFeedback
 from codeconvoy.schemas.pull_records import (
     CiOutcome,
     OpenRequest,
@@ -30,6 +31,7 @@ from codeconvoy.schemas.pull_request.life import (
     PullSituation,
     PullStep,
     RepeatChecks,
+    RequestReview,
     SendReply,
     StartFix,
     StartUpdate,
@@ -37,7 +39,7 @@ from codeconvoy.schemas.pull_request.life import (
     remember_draft,
     remember_weakening,
 )
-from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.workers.git.forge.api import ForgeRefusal
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 from codeconvoy.workers.redact import Redact
@@ -48,7 +50,9 @@ class PullWork(Protocol):
 
     async def tips(self, record: PullRecord) -> ServerTips: ...
 
-    async def reply_to(self, record: PullRecord, item: Feedback, sent: SentFeedback) -> str: ...
+    async def outcomes_of(self, fix: PullJob) -> Mapping[str, FixOutcome]:
+        """Return what each agent has made of a job's feedback, by the task id to which that was sent."""
+        ...
 
     async def start_fix(self, record: PullRecord, items: Sequence[Feedback], usd: float) -> None: ...
 
@@ -86,6 +90,8 @@ class PullVisit:
             match action := step.action:
                 case SendReply():
                     await self._reply(forge, observed, action.key)
+                case RequestReview():
+                    seen = await self._request_review(forge, pull, seen, action)
                 case RepeatChecks():
                     await self._repeat(forge, observed, action)
                 case EndDraft():
@@ -128,20 +134,29 @@ class PullVisit:
         )
 
     async def _reply(self, forge: Forge, observed: ObservedPull, key: str) -> None:
-        sent = next(sent for sent in self._record.attempts[key].feedback if sent.key == key)
-        comment = next((one for one in observed.feedback.comments if key_of(one) == key), None)
-        item = Feedback(key, sent.title or "feedback", "", comment)
-        text = await self._work.reply_to(self._record, item, sent)
+        fix = self._record.attempts[key]
+        in_threads = {key_of(comment): comment for comment in observed.feedback.comments if comment.thread}
+        reply = reply_for(key, fix.feedback, await self._work.outcomes_of(fix), in_threads)
         try:
-            await forge.reply(observed.pull, comment, text)
+            await forge.reply(observed.pull, in_threads.get(key), reply.text)
         except ForgeRefusal as refusal:
             if refusal.status == HTTPStatus.UNAUTHORIZED:
                 raise
-            self._unsent[key] = (
-                f"The reply to the {item.title} has to wait: {refusal.reason}. {refusal.remedy}"
-            )
+            title = next(item.title for item in fix.feedback if item.key == key) or "feedback"
+            reason = f"The reply to the {title} has to wait: {refusal.reason}. {refusal.remedy}"
+            self._unsent |= dict.fromkeys(reply.keys, reason)
         else:
-            self.memory = replace(self.memory, replied=(*self.memory.replied, key))
+            self.memory = replace(self.memory, replied=(*self.memory.replied, *reply.keys))
+
+    async def _request_review(
+        self, forge: Forge, pull: PullRequest, seen: PullObservation, action: RequestReview
+    ) -> PullObservation:
+        with suppress(ForgeRefusal):  # the reviewer then stays an objector, and the report says whom to ask
+            await forge.request_review_again(pull, action.login)
+        asked = {**self.memory.asked_again, action.login: action.job_id}
+        self.memory = replace(self.memory, asked_again=asked)
+        reviews = await forge.reviews(pull)
+        return replace(seen, review=reviews.state, objectors=reviews.objectors)
 
     async def _repeat(self, forge: Forge, observed: ObservedPull, action: RepeatChecks) -> None:
         failed = [check for check in observed.checks if as_seen(check) in action.checks]
@@ -182,4 +197,7 @@ class PullVisit:
         ]
         if failed:
             return dataclasses.replace(await read_failure(forge, failed, self._redact), key=request.key)
-        return next(item for item in observed.feedback.items if item.key == request.key)
+        item = next(item for item in observed.feedback.items if item.key == request.key)
+        if item.comment and item.comment.author in observed.seen.objectors:
+            return dataclasses.replace(item, objector=item.comment.author)
+        return item

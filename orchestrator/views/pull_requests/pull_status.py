@@ -1,12 +1,13 @@
 """What a pull request waits for, in the words of every screen. It comes from the record, never the forge."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 import msgspec
 
-from codeconvoy.orchestrator.fleet.wording import ago
+from codeconvoy.orchestrator.fleet.wording import ago, counted
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.record import JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -15,6 +16,7 @@ from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 
+_COMMENTS_NAMED = 3
 _STAGES = {
     PullStage.UNKNOWN: "state unknown",
     PullStage.CI: "waits for CI",
@@ -51,6 +53,8 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The outcome so far, if CI is the last check."""
     note: str = ""
     """The parts that its last update has left out, such as a label that the forge has refused."""
+    not_followed: tuple[str, ...] = ()
+    """A line for each reason why comments have started no agent. It names them, and the remedy."""
 
     @property
     def lacks_ci(self) -> bool:
@@ -79,7 +83,26 @@ def status_of(record: PullRecord) -> PullStatus:
         reported_at=report.at,
         ci=outcome if record.ci else None,
         note="" if report.stage.has_ended else record.link.note,
+        not_followed=tuple(_not_followed(record)),
     )
+
+
+def _not_followed(record: PullRecord) -> Iterator[str]:
+    if (seen := record.report.seen) is None:
+        return
+    fix = f"convoy pr fix {record.link.url}"
+    if seen.comments and record.upkeep is None:
+        yield f"{_name_comments([comment.title for comment in seen.comments])}. Run: {fix}"
+    if seen.ignored:
+        yield f"{_name_comments(seen.ignored)}. To trust an author: {fix} --trust LOGIN"
+    if seen.remarks:
+        yield f"{_name_comments(seen.remarks)}. In an approval or the conversation, ask with /convoy"
+    yield from (f"could not read the {source}" for source in seen.skipped)
+
+
+def _name_comments(titles: Sequence[str]) -> str:
+    latest = first_names(list(dict.fromkeys(reversed(titles))), _COMMENTS_NAMED)
+    return f"{counted(len(titles), 'comment')} not followed ({latest})"
 
 
 def asks_for_ci(job: JobState) -> bool:

@@ -7,8 +7,8 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.pull_requests.feedback import reply_marker
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips
+from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
 from codeconvoy.schemas.job.branch.pull_notes import with_fact
 from codeconvoy.schemas.job_facts import JobStatus, PullReported
@@ -18,7 +18,7 @@ from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewS
 from codeconvoy.schemas.pull_request.polling import REQUESTS_PER_LOOK
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import PullRequestLink
-from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeCheck, ForgeComment, PullRequest
+from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeCheck, ForgeComment, PullRequest, Reviews
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 TESTS = CiSpec(checks=("tests",))
@@ -45,6 +45,8 @@ class ModelPull:
     state: PullRequestState = PullRequestState.OPEN
     is_draft: bool = True
     review: ReviewState = ReviewState.AWAITED
+    objectors: tuple = ()
+    asked_again: list = field(default_factory=list)
     required: tuple = ()
     unreadable: tuple = ()
     may_repeat: bool = False
@@ -138,8 +140,12 @@ class ModelPull:
     async def required_checks(self, base, checks, skipped):
         return self.required
 
-    async def review_state(self, pull):
-        return self.review
+    async def reviews(self, pull):
+        return Reviews(self.review, self.review is ReviewState.APPROVED, self.objectors)
+
+    async def request_review_again(self, pull, login):
+        self.asked_again.append(login)
+        self.objectors = tuple(other for other in self.objectors if other != login)
 
     async def comments(self, pull, skipped):
         return self.world.answer((self.name, "comments"), [*self.notes])
@@ -248,12 +254,13 @@ class PullWorld:
             pull.head, pull.base, pull.lacks_base or pull.conflicts, pull.conflicts, pull.fork_point
         )
 
-    async def reply_to(self, record, item, sent):
-        return reply_marker(item)
+    async def outcomes_of(self, fix):
+        return {"": FixOutcome("Done.")}
 
     async def start_fix(self, record, items, usd):
         self.pulls[record.workspace].told += items
-        self._start(record, usd, feedback=tuple(SentFeedback(key=item.key, task_id="") for item in items))
+        sent = tuple(SentFeedback(key=item.key, task_id="", objector=item.objector) for item in items)
+        self._start(record, usd, feedback=sent)
 
     async def start_update(self, record, cause, usd):
         self._start(record, usd, cause=cause, is_update=True)

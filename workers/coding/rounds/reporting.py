@@ -6,7 +6,8 @@ A caveat stays until the agent names it as resolved. After a repair, "Caveats: n
 import re
 from collections.abc import Iterator, Sequence
 
-from codeconvoy.schemas.reports import AgentReport, Section
+from codeconvoy.schemas.reports import AgentReport, CommentAnswer, Section
+from codeconvoy.workers.agents.comment_answers import split_answers
 from codeconvoy.workers.agents.last_message import LastMessage, is_denial
 
 _NUMBER = r"[#(*]*\d{1,3}\b[)*]*"
@@ -48,6 +49,7 @@ def report_after(
     for message in messages:
         report = report.without(set(_resolved(message, points)))
         report = report.followed_by(_pull_request_in(message))
+        report = report.followed_by(_answers_in(message))
         if has_edits:
             report = report.followed_by(_report_in(message))
         elif not message.has_request:  # else the caveats are a part of the request, and end with it
@@ -55,6 +57,11 @@ def report_after(
     if earlier is None and report == AgentReport():
         return None
     return report
+
+
+def _answers_in(message: LastMessage) -> AgentReport:
+    answers = split_answers(message.text(Section.ANSWER)).by_number.items()
+    return AgentReport(answers=tuple(CommentAnswer(number=number, text=text) for number, text in answers))
 
 
 def _report_in(message: LastMessage) -> AgentReport:

@@ -27,6 +27,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     RestForge,
     ReviewJson,
     UserJson,
+    approved_ids,
     summaries_of,
 )
 from codeconvoy.workers.git.forge.protocol import (
@@ -37,6 +38,7 @@ from codeconvoy.workers.git.forge.protocol import (
     ForgeComment,
     PullRequest,
     RepositoryName,
+    Reviews,
 )
 from codeconvoy.workers.git.forge.repeats import repeat_failed
 from codeconvoy.workers.git.forge.reviews import judge_reviews
@@ -242,7 +244,7 @@ class GiteaForge(RestForge):
         branch = await self._branch(pull.base)
         if not branch.user_can_merge:
             return f"the user of {self._api.host.token_source} may not merge into {pull.base}"
-        if branch.required_approvals and await self.review_state(pull) is not ReviewState.APPROVED:
+        if branch.required_approvals and (await self.reviews(pull)).state is not ReviewState.APPROVED:
             return f"it lacks an approval that {pull.base} requires"
         return ""
 
@@ -266,7 +268,7 @@ class GiteaForge(RestForge):
     async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
         comments: list[ForgeComment] = []
         with skipping("reviews", skipped):
-            comments += await self._reviews(pull)
+            comments += await self._review_comments(pull)
         with skipping("comments in the conversation", skipped):
             others = await self._api.read(f"{self._path}/issues/{pull.number}/comments", list[PostJson])
             comments += [comment.as_comment(CommentKind.CONVERSATION) for comment in others]
@@ -291,7 +293,7 @@ class GiteaForge(RestForge):
         return []
 
     @override
-    async def review_state(self, pull: PullRequest) -> ReviewState:
+    async def reviews(self, pull: PullRequest) -> Reviews:
         with skipping("reviews", []):
             reviews = await self._pages(
                 f"{self._path}/pulls/{pull.number}/reviews?{_LIMIT}", list[_Review], list
@@ -302,13 +304,16 @@ class GiteaForge(RestForge):
                 if review.state not in ("PENDING", "COMMENT")
             }
             states = [review.state for review in latest.values() if review.official and not review.dismissed]
-            return judge_reviews(
+            state = judge_reviews(
                 approvals=states.count("APPROVED"),
                 required=(await self._branch(pull.base)).required_approvals,
                 is_requested=any(review.state == "REQUEST_REVIEW" for review in latest.values()),
                 is_rejected="REQUEST_CHANGES" in states,
             )
-        return ReviewState.AWAITED
+            verdicts = {login: review.state for login, review in latest.items() if not review.dismissed}
+            objectors = tuple(login for login, verdict in verdicts.items() if verdict == "REQUEST_CHANGES")
+            return Reviews(state, "APPROVED" in verdicts.values(), objectors)
+        return Reviews()
 
     @override
     async def repeat(self, checks: Sequence[ForgeCheck]) -> Sequence[ForgeCheck]:
@@ -367,12 +372,13 @@ class GiteaForge(RestForge):
             return (await self._branch(base)).protected
         return False
 
-    async def _reviews(self, pull: PullRequest) -> list[ForgeComment]:
+    async def _review_comments(self, pull: PullRequest) -> list[ForgeComment]:
         """List the summaries and the comments on lines. A thread is a line, negative in the old file."""
         path = f"{self._path}/pulls/{pull.number}/reviews"
         on_lines = []
         resolved = set()
         reviews = await self._pages(f"{path}?{_LIMIT}", list[_Review], list)
+        approved = approved_ids(reviews)
         for review in reviews:
             if review.comments_count and review.state != "PENDING":
                 for comment in await self._api.read(f"{path}/{review.id}/comments", list[_LineComment]):
@@ -382,7 +388,7 @@ class GiteaForge(RestForge):
                         review.commit_id or comment.commit_id, comment.path, comment.position
                     )
                     thread = f"{comment.position or -comment.original_position}:{comment.path}"
-                    plain = comment.as_comment(CommentKind.LINE)
+                    plain = comment.as_comment(CommentKind.LINE, has_approval=review.id in approved)
                     on_lines.append(replace(plain, location=location, hunk=comment.diff_hunk, thread=thread))
                     if comment.resolver is not None:
                         resolved.add(thread)

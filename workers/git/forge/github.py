@@ -25,6 +25,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     RestForge,
     ReviewJson,
     UserJson,
+    approved_ids,
     summaries_of,
 )
 from codeconvoy.workers.git.forge.github_checks import GitHubChecks
@@ -38,6 +39,7 @@ from codeconvoy.workers.git.forge.protocol import (
     ForgeIssue,
     PullRequest,
     RepositoryName,
+    Reviews,
 )
 from codeconvoy.workers.git.forge.repeats import repeat_failed
 from codeconvoy.workers.git.forge.reviews import judge_reviews
@@ -56,7 +58,7 @@ _THREADS = """query($id: ID!, $after: String) { node(id: $id) { ... on PullReque
 _REVIEWS = """query($id: ID!) { node(id: $id) { ... on PullRequest {
   reviewDecision
   reviewRequests(first: 1) { totalCount }
-  latestOpinionatedReviews(first: 100, writersOnly: true) { nodes { state } }
+  latestOpinionatedReviews(first: 100, writersOnly: true) { nodes { state author { login } } }
 } } }"""
 _MERGE = """query($id: ID!) { node(id: $id) { ... on PullRequest {
   mergeStateStatus
@@ -92,6 +94,11 @@ class _Team(msgspec.Struct):
 class _Requested(msgspec.Struct):
     requested_reviewers: list[UserJson] | None = None
     requested_teams: list[_Team] | None = None
+
+
+class _Opinion(msgspec.Struct):
+    state: str
+    author: UserJson | None = None
 
 
 class _GraphReply(msgspec.Struct):
@@ -240,20 +247,23 @@ class GitHubForge(RestForge):
         return await self._rules.required_checks(base, skipped)
 
     @override
-    async def review_state(self, pull: PullRequest) -> ReviewState:
+    async def reviews(self, pull: PullRequest) -> Reviews:
         with skipping("reviews", []):
             node = (await self._graphql(_REVIEWS, id=pull.node_id))["node"]
+            opinions = msgspec.convert(node["latestOpinionatedReviews"]["nodes"], list[_Opinion])
+            states = [opinion.state for opinion in opinions]
             if decision := node["reviewDecision"]:
-                return _DECISIONS.get(decision, ReviewState.AWAITED)
-            # The decision may also be missing if a ruleset requires reviews.
-            states = [review["state"] for review in node["latestOpinionatedReviews"]["nodes"]]
-            return judge_reviews(
-                approvals=states.count("APPROVED"),
-                required=await self._rules.required_approvals(pull.base),
-                is_requested=bool(node["reviewRequests"]["totalCount"]),
-                is_rejected="CHANGES_REQUESTED" in states,
-            )
-        return ReviewState.AWAITED
+                state = _DECISIONS.get(decision, ReviewState.AWAITED)
+            else:  # the decision may also be missing if a ruleset requires reviews
+                state = judge_reviews(
+                    approvals=states.count("APPROVED"),
+                    required=await self._rules.required_approvals(pull.base),
+                    is_requested=bool(node["reviewRequests"]["totalCount"]),
+                    is_rejected="CHANGES_REQUESTED" in states,
+                )
+            has_approval = state is ReviewState.APPROVED or "APPROVED" in states
+            return Reviews(state, has_approval, await self._objectors(pull, opinions))
+        return Reviews()
 
     @override
     async def repeat(self, checks: Sequence[ForgeCheck]) -> Sequence[ForgeCheck]:
@@ -276,6 +286,14 @@ class GitHubForge(RestForge):
             reason = f"the user of {self._api.host.token_source} has a pending review"
             raise ForgeRefusal(refusal.status, reason, "Submit or discard that review") from refusal
 
+    async def _objectors(self, pull: PullRequest, opinions: Sequence[_Opinion]) -> tuple[str, ...]:
+        logins = [one.author.login for one in opinions if one.author and one.state == "CHANGES_REQUESTED"]
+        if not logins:
+            return ()
+        requested = await self._api.read(f"{self._path}/pulls/{pull.number}", _Requested)
+        asked = {user.login for user in requested.requested_reviewers or ()}
+        return tuple(login for login in logins if login not in asked)
+
     async def _merge_state(self, pull: PullRequest) -> Any:
         return (await self._graphql(_MERGE, id=pull.node_id))["node"]
 
@@ -283,6 +301,7 @@ class GitHubForge(RestForge):
         self, pull: PullRequest, comments: Sequence[_LineComment], reviews: Sequence[ReviewJson]
     ) -> list[ForgeComment]:
         states = {review.id: review.state for review in reviews}
+        approved = approved_ids(reviews)
         converted = []
         resolved = await self._resolved_threads(pull) if comments else set()
         settled = {comment.id for comment in comments if comment.node_id in resolved}
@@ -298,7 +317,9 @@ class GitHubForge(RestForge):
             )
             if state != "PENDING":
                 plain = line_comment.as_comment(
-                    CommentKind.LINE, is_settled=first in settled or state == "DISMISSED"
+                    CommentKind.LINE,
+                    is_settled=first in settled or state == "DISMISSED",
+                    has_approval=line_comment.pull_request_review_id in approved,
                 )
                 converted.append(
                     replace(plain, location=location, hunk=line_comment.diff_hunk, thread=str(first))

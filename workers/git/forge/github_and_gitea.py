@@ -75,11 +75,18 @@ class PostJson(msgspec.Struct, kw_only=True):
     def is_by_bot(self) -> bool:
         return self.user is not None and (self.user.type == "Bot" or has_bot_name(self.user.login))
 
-    def as_comment(self, kind: CommentKind, *, is_settled: bool = False) -> ForgeComment:
-        body = self.body or ""
-        url = self.html_url
+    def as_comment(
+        self, kind: CommentKind, *, is_settled: bool = False, has_approval: bool = False
+    ) -> ForgeComment:
         return ForgeComment(
-            kind, self.id, self.author, body, url, is_settled=is_settled, is_bot=self.is_by_bot
+            kind,
+            self.id,
+            self.author,
+            self.body or "",
+            self.html_url,
+            is_settled=is_settled,
+            is_bot=self.is_by_bot,
+            has_approval=has_approval,
         )
 
 
@@ -91,18 +98,25 @@ class ReviewJson(PostJson, kw_only=True):
     """Whether the review was dismissed, on Gitea. GitHub reports that as a state."""
 
 
-def summaries_of(reviews: Sequence[ReviewJson]) -> list[ForgeComment]:
+def approved_ids(reviews: Sequence[ReviewJson]) -> set[int]:
+    """Return the ids of the approvals, and of the earlier reviews of their authors."""
     approvals = {review.author: i for i, review in enumerate(reviews) if review.state == "APPROVED"}
+    return {review.id for i, review in enumerate(reviews) if i <= approvals.get(review.author, -1)}
+
+
+def summaries_of(reviews: Sequence[ReviewJson]) -> list[ForgeComment]:
+    approved = approved_ids(reviews)
     return [
         review.as_comment(
             CommentKind.REVIEW,
             is_settled=review.dismissed
             or review.state == "DISMISSED"
-            or i <= approvals.get(review.author, -1)
+            or (review.id in approved and review.state != "APPROVED")
             # A review bot sums up each push, also that of a fix.
             or (review.is_by_bot and review.state not in ("CHANGES_REQUESTED", "REQUEST_CHANGES")),
+            has_approval=review.id in approved,
         )
-        for i, review in enumerate(reviews)
+        for review in reviews
         if review.state != "PENDING"
     ]
 
@@ -305,6 +319,10 @@ class RestForge(Forge):
     @override
     async def remove_reviewer(self, pull: PullRequest, name: str) -> None:
         await self._write_reviewer("DELETE", pull, name, object)
+
+    @override
+    async def request_review_again(self, pull: PullRequest, login: str) -> None:
+        await self._write_reviewer("POST", pull, login, object)
 
     async def _find_label(self, pull: PullRequest, name: str) -> LabelJson | None:
         labels = (await self._api.read(f"{self._path}/pulls/{pull.number}", _Labelled)).labels or ()

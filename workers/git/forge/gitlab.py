@@ -10,7 +10,7 @@ import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
-from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewState
+from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
 from codeconvoy.workers.git.forge.gitlab_pipelines import (
@@ -29,6 +29,7 @@ from codeconvoy.workers.git.forge.protocol import (
     ForgeIssue,
     PullRequest,
     RepositoryName,
+    Reviews,
 )
 from codeconvoy.workers.git.forge.repeats import repeat_failed
 from codeconvoy.workers.git.forge.reviews import judge_reviews
@@ -144,6 +145,7 @@ class _Approvals(msgspec.Struct):
 
 class _Reviewer(msgspec.Struct):
     state: str
+    user: _User = _User()
 
 
 class _Position(msgspec.Struct):
@@ -390,6 +392,7 @@ class GitLabForge(Forge):
         with skipping("discussions", skipped):
             discussions = await self._api.read_pages(f"{self._path_to(pull.number)}/discussions", _Discussion)
         bots = await self._bots_among(discussions)
+        approvals = _last_approvals(discussions)
         for discussion in discussions:
             notes = [note for note in discussion.notes if not note.system]
             if position := next((note.position for note in notes if note.position), None):
@@ -408,6 +411,7 @@ class GitLabForge(Forge):
                     thread=discussion.id,
                     is_settled=bool(note.resolved),
                     is_bot=login in bots or has_bot_name(login),
+                    has_approval=note.id < approvals.get(login, 0),
                 )
                 comments.append(comment)
         return comments
@@ -468,17 +472,25 @@ class GitLabForge(Forge):
         return []
 
     @override
-    async def review_state(self, pull: PullRequest) -> ReviewState:
+    async def reviews(self, pull: PullRequest) -> Reviews:
         with skipping("reviews", []):
             approvals = await self._api.read(f"{self._path_to(pull.number)}/approvals", _Approvals)
             reviewers = await self._api.read_pages(f"{self._path_to(pull.number)}/reviewers", _Reviewer)
-            return judge_reviews(
+            objectors = tuple(one.user.username for one in reviewers if one.state == "requested_changes")
+            state = judge_reviews(
                 approvals=len(approvals.approved_by),
                 required=len(approvals.approved_by) + approvals.approvals_left,
                 is_requested=bool(reviewers),
-                is_rejected=any(reviewer.state == "requested_changes" for reviewer in reviewers),
+                is_rejected=bool(objectors),
             )
-        return ReviewState.AWAITED
+            return Reviews(state, bool(approvals.approved_by), objectors)
+        return Reviews()
+
+    @override
+    async def request_review_again(self, pull: PullRequest, login: str) -> None:
+        # The REST API has only this quick action for it. A note without other text is not shown.
+        data = {"body": f"/request_review @{login}"}
+        await self._api.write("POST", f"{self._path_to(pull.number)}/notes", data, object)
 
     @override
     async def repeat(self, checks: Sequence[ForgeCheck]) -> Sequence[ForgeCheck]:
@@ -522,6 +534,18 @@ class GitLabForge(Forge):
 
     def _path_to(self, number: int) -> str:
         return f"{self._path}/merge_requests/{number}"
+
+
+def _last_approvals(discussions: Sequence[_Discussion]) -> dict[str, int]:
+    """Return the id of the note that records each user's approval. It follows the notes of the review."""
+    approvals = {}
+    for note in (note for discussion in discussions for note in discussion.notes if note.system):
+        login = note.author.username if note.author else ""
+        if note.body == "approved this merge request":
+            approvals[login] = note.id
+        elif note.body == "unapproved this merge request":
+            approvals.pop(login, None)
+    return approvals
 
 
 def _without_draft(title: str) -> str:

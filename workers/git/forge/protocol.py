@@ -73,7 +73,7 @@ class CommentKind(StrEnum):
     LINE = "line"
     """A comment on a line or a file of the diff."""
     REVIEW = "review"
-    """The summary of a review that does not approve."""
+    """The summary of a review."""
     CONVERSATION = "conversation"
 
 
@@ -105,6 +105,18 @@ class ForgeComment:
     is_settled: bool = False
     """The comment's thread is resolved, or its review asks for nothing any more."""
     is_bot: bool = False
+    has_approval: bool = False
+    """The comment's author has approved the pull request with it, or after it."""
+
+
+class Reviews(NamedTuple):
+    """The reviews of a pull request."""
+
+    state: ReviewState = ReviewState.AWAITED
+    has_approval: bool = False
+    """Somebody has approved it, even if the merge needs more."""
+    objectors: tuple[str, ...] = ()
+    """The reviewers who have requested changes, and have not been asked for another review."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,7 +240,9 @@ class Forge(Protocol):
         """Name the checks that a branch requires. A pattern stands for the `checks` it matches."""
         ...
 
-    async def review_state(self, pull: PullRequest) -> ReviewState: ...
+    async def reviews(self, pull: PullRequest) -> Reviews: ...
+
+    async def request_review_again(self, pull: PullRequest, login: str) -> None: ...
 
     async def repeat(self, checks: Sequence[ForgeCheck]) -> Sequence[ForgeCheck]:
         """Run failed checks again. Return those for which the forge and the token allow that."""

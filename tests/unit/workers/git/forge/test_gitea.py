@@ -135,4 +135,4 @@ def test_the_last_verdict_of_a_reviewer_counts(states, required, expected):
         "/branches/main": {"required_approvals": required},
     }
     shown = ask(replies, lambda forge: forge.pull_request(1))
-    assert ask(replies, lambda forge: forge.review_state(shown)) == expected
+    assert ask(replies, lambda forge: forge.reviews(shown)).state == expected

@@ -569,10 +569,10 @@ def test_the_state_of_reviews(stub, decision, requests, required, review, expect
     stub.review_requests = requests
     stub.rules = [{"type": "pull_request", "parameters": {"required_approving_review_count": required}}]
     stub.reviews = [stub.post("ann", "", state=review)]
-    assert ask(stub, lambda forge: forge.review_state(pull)) == expected
+    assert ask(stub, lambda forge: forge.reviews(pull)).state == expected
     assert ask(stub, lambda forge: forge.pull_request(1)).version != pull.version
     refuse(stub, "/graphql")
-    assert ask(stub, lambda forge: forge.review_state(pull)) == "awaited"
+    assert ask(stub, lambda forge: forge.reviews(pull)).state == "awaited"
 
 
 def test_a_full_look_takes_at_most_twelve_requests(stub):
@@ -586,7 +586,7 @@ def test_a_full_look_takes_at_most_twelve_requests(stub):
     async def look(forge):
         pull = await forge.pull_request(1)
         await forge.required_checks("main", await forge.checks(pull, []), [])
-        await forge.review_state(pull)
+        await forge.reviews(pull)
         await forge.comments(pull, [])
         await forge.own_login()
 

@@ -341,7 +341,7 @@ def test_the_state_of_reviews(stub, approvals, reviewers, expected):
     pull = opened(stub)
     stub.approvals |= approvals
     stub.reviewers = [{"state": state} for state in reviewers]
-    assert ask(stub, lambda forge: forge.review_state(pull)) == expected
+    assert ask(stub, lambda forge: forge.reviews(pull)).state == expected
 
 
 def test_labels_and_reviewers_join_the_others_or_are_reported(stub):

@@ -1,0 +1,60 @@
+"""Gives the comments of a review to their agents, in one message each, and reads the answer to each comment.
+
+Pass a batch's `messages` to `plan_follow_up`. A comment is then known by its task in that job and its number.
+"""
+
+from collections import Counter
+
+from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
+from codeconvoy.schemas.reports import Section
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.agents.comment_answers import ANSWER_FORM, BatchAnswers, split_answers, with_number
+from codeconvoy.workers.agents.last_message import NOTHING_TO_DO, read_last_message
+
+_SEPARATOR = "\n\n---\n\n"
+_ENDING = _SEPARATOR + ANSWER_FORM
+_MAX_BYTES = MAX_MESSAGE_BYTES - len(_ENDING)
+_CUT = "\n[The rest is left out.]"
+
+
+class CommentBatch:
+    """The comments for one follow-up. Those of each task are numbered from 1."""
+
+    def __init__(self) -> None:
+        self._texts: dict[str, str] = {}
+        self._counts = Counter[str]()
+
+    def add(self, task_id: str, text: str, *, needs_answer: bool = True) -> int | None:
+        """Return the comment's number: 0 if it needs no answer of its own, None if the message is full."""
+        number = 0
+        if needs_answer:
+            number = self._counts[task_id] + 1
+            text = with_number(text, number)
+        joined = _SEPARATOR.join(filter(None, (self._texts.get(task_id), _bounded(text))))
+        if len(joined.encode()) > _MAX_BYTES:
+            return None
+        self._texts[task_id] = joined
+        self._counts[task_id] = max(number, self._counts[task_id])
+        return number
+
+    @property
+    def messages(self) -> dict[str, str]:
+        """The message for each task id."""
+        return {task: text + _ENDING if self._counts[task] else text for task, text in self._texts.items()}
+
+
+def answers_of(state: TaskState) -> BatchAnswers:
+    """Return the answers of a follow-up's task. Its report also has those of its earlier rounds."""
+    message = read_last_message(state.result.summary if isinstance(state.result, Worked) else "")
+    last = split_answers(message.text(Section.ANSWER) or message.text(None, Section.SUMMARY))
+    report = state.task.report  # a model role has none
+    recorded = {answer.number: answer.text for answer in report.answers} if report else {}
+    return BatchAnswers({**last.by_number, **recorded}, last.general.removeprefix(f"{NOTHING_TO_DO}: "))
+
+
+def _bounded(text: str) -> str:
+    raw = text.replace("\0", "").encode(errors="replace")
+    if len(raw) <= _MAX_BYTES:
+        return raw.decode()
+    return raw[: _MAX_BYTES - len(_CUT)].decode(errors="ignore") + _CUT

@@ -1,0 +1,44 @@
+"""Decides whether a comment is meant for an agent. Pure."""
+
+import re
+from collections.abc import Collection
+
+from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeComment
+
+COMMAND = "/convoy"
+_COMMAND = re.compile(rf"(?<!\S){COMMAND}\s+(?=\S)")
+_QUOTED = re.compile(
+    r"^ *```.*?(?:^ *```|\Z)|`[^`\n]+`|^ *>[^\n]*|<!--.*?(?:-->|\Z)", re.DOTALL | re.MULTILINE
+)
+_MACHINE_NAME = re.compile(
+    r"convoy|(?<![a-z])(?:(?:ro)?bot|ci|agents?|fleet|automation|service|svc)(?![a-z])", re.IGNORECASE
+)
+
+
+def mention_name(login: str, people: Collection[str]) -> str:
+    """Return the name that addresses the fleet; empty if its account may also be a person's.
+
+    No forge tells a machine's ordinary account from a person's, so the name decides. `people` are the logins
+    that have written a comment by hand.
+    """
+    if login in people or not _MACHINE_NAME.search(login):
+        return ""
+    return login.removesuffix("[bot]")
+
+
+def is_for_agent(comment: ForgeComment, name: str) -> bool:
+    """Return whether a comment is part of a review, has the command, or mentions the fleet's `name`."""
+    if comment.kind is not CommentKind.CONVERSATION and not comment.has_approval:
+        return True
+    words = _QUOTED.sub("…", comment.body)
+    if name and re.search(rf"(?<![\w/])@{re.escape(name)}(?![\w/-]|\.\w)", words, re.IGNORECASE):
+        return True
+    if comment.has_approval:  # its request usually follows some praise
+        return _COMMAND.search(words) is not None
+    return re.search(rf"^ *{_COMMAND.pattern}", words, re.MULTILINE) is not None
+
+
+def without_command(body: str) -> str:
+    if command := _COMMAND.match(body.lstrip()):
+        return body.lstrip()[command.end() :]
+    return body

@@ -59,6 +59,12 @@ class SeenCheck(_PullRecord, frozen=True, kw_only=True):
     outcome: CiOutcome
     attempt: str = ""
     """Differs from one run of the check to the next."""
+    workflow: str = ""
+    """The same for the jobs of one run of a workflow or pipeline; empty for a check that is in none."""
+    may_fail: bool = False
+    """Its run succeeds even if it fails."""
+    obstacle: str = ""
+    """The reason why the forge has refused to start it, such as a spending limit."""
 
 
 class ReviewState(StrEnum):
@@ -118,6 +124,8 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     """It needs its base because of the forge's rule, and has no conflict."""
     may_stay_behind: bool = False
     """The forge has answered that it would merge this head without the new commits of its base."""
+    are_rules_unknown: bool = False
+    """One of the `unreadable` sources names required checks."""
 
 
 class PullStage(StrEnum):
@@ -138,6 +146,10 @@ class PullStage(StrEnum):
     def has_ended(self) -> bool:
         return self in (PullStage.MERGED, PullStage.CLOSED)
 
+    @property
+    def is_with_reviewers(self) -> bool:
+        return self in (PullStage.CHANGES_REQUESTED, PullStage.REVIEW, PullStage.MERGE)
+
 
 class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """What the fleet has done or seen earlier, and can't read from the forge again."""
@@ -154,7 +166,7 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     red_on_base: tuple[str, ...] = ()
     """Its failed checks that the base has failed too."""
     once_red: tuple[str, ...] = ()
-    """The checks that have failed on any head. They must be seen to pass."""
+    """The checks that have failed on any head. They must report again."""
     made_ready: str = ""
     """The head at which the fleet has ended the draft. If a person makes it a draft again, it stays one."""
     kept_draft: str = ""
@@ -171,6 +183,11 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     """It has become a draft again without such a job, so only a person ends that."""
     asked_again: dict[str, str] = {}
     """For each reviewer who had requested changes, the fix after which another review was requested."""
+    ready_at: int = 0
+    """The time when it last stopped being a draft, which may start further runs."""
+    usual_checks: tuple[str, ...] = ()
+    """The checks that recent pull requests had. They are read once, and only if none is required."""
+    knows_usual_checks: bool = False
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):
@@ -195,3 +212,5 @@ class PullReport(_PullRecord, frozen=True, kw_only=True):
     seen: PullObservation | None = None
     """None if the forge has not answered."""
     memory: PullMemory = PullMemory()
+    optional_failures: tuple[str, ...] = ()
+    """The names of the red checks that are not required."""

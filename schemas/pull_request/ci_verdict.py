@@ -1,67 +1,210 @@
-"""Judges the checks of one commit. A check that has not reported is neither green nor red."""
+"""Judges the checks of one commit. Green means that CI has really run, and that the forge would accept it.
 
-from collections.abc import Sequence
+A check that has not reported is neither green nor red.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.pull_records import CiOutcome, OpenRequest, PullMemory, PullObservation, SeenCheck
 
 SETTLE_MS = 60_000
 """If no required checks are named, a late one gets this long to appear after the others have passed."""
+USUAL_MS = 600_000
+"""A check that recent pull requests had gets this long to appear after CI has started."""
+READY_MS = 15_000
+"""A run gets this long to appear after the end of a draft, or `SETTLE_MS` if a job was skipped."""
+STATUS_MS = 300_000
+"""A pending status outside any run may wait for a person, so it delays a fix only for this long."""
 CHECK_KEY = "ci-"
 """Begins the key of the feedback that a failed check gives."""
 REPEAT_MS = 300_000
 """A forge may show the failed run for this long after it has agreed to repeat it."""
+_NAMED = 5
+_NO_VERDICT = (CiOutcome.RUNNING, CiOutcome.CANCELLED, CiOutcome.UNAPPROVED)
+_EXPRESSION = re.compile(r"\$\{\{.*?\}\}")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class CiVerdict:
-    """The checks that keep a commit from being green."""
+    """The verdict on the observed head."""
 
-    failed: Sequence[SeenCheck]
-    undecided: Sequence[str]
-    """A phrase for each check without a verdict, such as `lint is skipped`."""
-    is_running: bool
-    """A check has not ended. GitHub repeats a job only after its whole run."""
-    needs_names: bool
-    """No checks are named, and only skipped ones lack a verdict. Waiting would not change that."""
-    is_settling: bool
-    is_green: bool
+    seen: PullObservation
+    memory: PullMemory
+    ci: CiSpec | None
+    now: int
+    counts_optional: bool = False
+    """A red check counts even if other checks are the required ones."""
+
+    @cached_property
+    def counted(self) -> list[SeenCheck]:
+        """The checks that decide."""
+        return [check for check in self._checks if self._counts(check)]
+
+    @cached_property
+    def failed(self) -> list[SeenCheck]:
+        return [check for check in self.counted if check.outcome is CiOutcome.FAILED]
+
+    @property
+    def optional_failures(self) -> tuple[str, ...]:
+        """The names of the red checks that don't decide."""
+        return _with_failed((), [check for check in self._checks if not self._counts(check)])
+
+    @cached_property
+    def undecided(self) -> list[str]:
+        """A phrase for each check without a verdict, such as `lint is cancelled`."""
+        outcomes = _NO_VERDICT if self._is_expected else (CiOutcome.RUNNING,)
+        phrases = [f"{name} is missing" for name in sorted(self._missing)]
+        phrases += [f"{check.name} is {check.outcome}" for check in self.counted if check.outcome in outcomes]
+        is_silent = self.ci is not None and not (self._named or self._checks)
+        lacks_rules = self.seen.are_rules_unknown and not self._named
+        if self._missing or is_silent or lacks_rules:
+            phrases += self.seen.unreadable
+        if is_silent:
+            phrases.append("no check has reported")
+        return list(dict.fromkeys(phrases))
+
+    @property
+    def obstacle(self) -> str:
+        """The reason why the forge has refused to start a check. Neither an edit nor a wait removes it."""
+        checks = self._checks if self._missing else self.counted
+        return next(
+            (f"{check.name} could not start: {check.obstacle}" for check in checks if check.obstacle), ""
+        )
+
+    @property
+    def skipped(self) -> list[str]:
+        """The names of the skipped jobs that the verdict may rest on."""
+        return [check.name for check in self._related if check.outcome is CiOutcome.SKIPPED]
+
+    @property
+    def is_running(self) -> bool:
+        """Whether more failures may follow. Besides, GitHub repeats a job only after its whole run."""
+        is_recent = self.now < self.memory.checks_at + STATUS_MS
+        return _is_any_running([check for check in self.counted if check.workflow or is_recent])
+
+    @property
+    def grace(self) -> str:
+        """The reason to wait for further checks although the forge would accept these; else empty."""
+        if self.failed or self.undecided:
+            return ""
+        ready_ms = SETTLE_MS if self.skipped else READY_MS
+        if (self.ci or self.skipped) and self.now < self.memory.ready_at + ready_ms:
+            return "it is no longer a draft, which may start further checks"
+        if self.ci is None or (self._named and self.has_run):
+            return ""
+        if self._absent and self.now < self.memory.head_at + USUAL_MS:
+            return f"recent pull requests also had {self._absent}; waiting for up to ten minutes"
+        if self.now < self.memory.checks_at + SETTLE_MS:
+            return "no check has failed so far; a late one gets a minute to appear"
+        return ""
+
+    @property
+    def is_accepted(self) -> bool:
+        """Whether the forge would accept the checks, and no further one is awaited."""
+        return self._is_expected and not (self.failed or self.undecided or self.grace)
+
+    @property
+    def has_run(self) -> bool:
+        """Whether some check has passed. A forge also accepts a commit for which all are skipped."""
+        return any(check.outcome is CiOutcome.SUCCEEDED for check in self._related)
+
+    @property
+    def may_skip_draft(self) -> bool:
+        """Whether CI may have left out jobs because the pull request is a draft."""
+        return self.seen.is_draft and bool(self.skipped)
+
+    @property
+    def is_green(self) -> bool:
+        return self.is_accepted and self.has_run and not self.may_skip_draft
+
+    def remarks(self) -> Iterator[str]:
+        """Yield what the verdict leaves out, for the person who merges."""
+        if self.optional_failures:
+            yield f"{first_names(self.optional_failures, _NAMED)} failed (not required)"
+        if self._absent:
+            yield f"{self._absent} did not report, unlike on recent pull requests"
+        if not self._named:
+            yield from (f"judged without the {source}" for source in self.seen.unreadable)
+
+    @cached_property
+    def _checks(self) -> list[SeenCheck]:
+        return [_as_it_counts(check, self.memory, self.now) for check in self.seen.checks]
+
+    @cached_property
+    def _named(self) -> set[str]:
+        return set(required_names(self.seen, self.ci))
+
+    @property
+    def _is_expected(self) -> bool:
+        """Whether the user or the forge asks for a verdict of CI."""
+        return bool(self.ci or self._named)
+
+    @cached_property
+    def _unreported(self) -> set[str]:
+        once_red = self.memory.once_red if self.ci else ()
+        return set(self._named or once_red) - {check.name for check in self._checks}
+
+    @cached_property
+    def _missing(self) -> set[str]:
+        if self.seen.is_draft:  # a matrix that skips drafts gets its names only afterwards
+            return {
+                name for name in self._unreported if not any(_hides(check, name) for check in self._checks)
+            }
+        return self._unreported
+
+    @cached_property
+    def _absent(self) -> str:
+        """The usual checks that have not reported, as a list in words."""
+        if self._named:
+            return ""
+        names = set(self.memory.usual_checks) - {check.name for check in self._checks}
+        absent = [name for name in names if not any(_hides(check, name) for check in self._checks)]
+        return first_names(sorted(absent), _NAMED)
+
+    @cached_property
+    def _required_outcomes(self) -> dict[str, set[CiOutcome]]:
+        """The outcomes of the required checks, by their workflow."""
+        outcomes: dict[str, set[CiOutcome]] = {}
+        for check in self._checks:
+            if check.name in self._named or any(_hides(check, name) for name in self._unreported):
+                outcomes.setdefault(check.workflow, set()).add(check.outcome)
+        return outcomes
+
+    @cached_property
+    def _related(self) -> list[SeenCheck]:
+        """The required checks with the other jobs of their runs, or all if none is required."""
+        return [
+            check for check in self._checks if not self._named or check.workflow in self._required_outcomes
+        ]
+
+    def _counts(self, check: SeenCheck) -> bool:
+        if check.name in self._named:
+            return True
+        if check.may_fail:
+            return False
+        if not self._named or (self.counts_optional and check.outcome is CiOutcome.FAILED):
+            return True
+        required = self._required_outcomes.get(check.workflow, set())
+        if not check.workflow:
+            # Its run is unknown, so its failure may be the reason why a required check was skipped.
+            return check.outcome is CiOutcome.FAILED and CiOutcome.SKIPPED in required
+        if check.outcome is CiOutcome.RUNNING:
+            return bool(required or self._missing)  # a job appears only once those that it needs have ended
+        # A required job fails, is skipped or is cancelled because of other jobs of its run.
+        return bool(required - {CiOutcome.SUCCEEDED})
 
 
-def judge_checks(seen: PullObservation, memory: PullMemory, ci: CiSpec | None, now: int) -> CiVerdict:
-    """Return the verdict on the observed head. Unless CI is the last check, every failure counts."""
-    checks = [_as_it_counts(check, memory, now) for check in seen.checks]
-    named = ci.checks if ci and ci.checks else seen.required
-    reported = {check.name for check in checks}
-    required = set(named)
-    if ci and not named:
-        required = {*reported, *memory.once_red}
-    # A job is skipped if one that it needs has failed, which need not be required itself.
-    is_blocked = any(check.outcome is CiOutcome.SKIPPED for check in checks if check.name in required)
-    counted = [check for check in checks if check.name in required or ci is None or is_blocked]
-    failed = [check for check in counted if check.outcome is CiOutcome.FAILED]
-    undecided = [f"{name} is missing" for name in sorted(required - reported)]
-    undecided += [f"{check.name} is {check.outcome}" for check in checks if _is_undecided(check, required)]
-    if not named or required - reported:
-        undecided += seen.unreadable
-    if ci and not required:
-        undecided.append("no check has reported")
-    has_passed = bool(required) and not (failed or undecided)
-    has_settled = now >= memory.checks_at + SETTLE_MS
-    is_settling = has_passed and not named and not has_settled
-    others = {check.outcome for check in checks} - {CiOutcome.SUCCEEDED}
-    return CiVerdict(
-        failed=failed,
-        undecided=list(dict.fromkeys(undecided)),
-        is_running=_is_any_running(checks),
-        needs_names=not named and has_settled and others == {CiOutcome.SKIPPED} and required == reported,
-        is_settling=is_settling,
-        is_green=has_passed and not is_settling,
-    )
+def required_names(seen: PullObservation, ci: CiSpec | None) -> Sequence[str]:
+    """Return the checks that the user has named, or else those that the forge requires."""
+    return ci.checks if ci and ci.checks else seen.required
 
 
 def request_for(name: str, commit: str) -> OpenRequest:
@@ -87,6 +230,8 @@ def remember(
         memory = replace(memory, checks_at=now)
     if before is not None and _is_any_running(seen.checks) and not _is_any_running(before.checks):
         memory = replace(memory, head_at=now)  # a run that begins late gets the whole deadline
+    if before is not None and before.is_draft and not seen.is_draft:
+        memory = replace(memory, ready_at=now)
     return replace(
         memory,
         once_red=_with_failed(memory.once_red, seen.checks),
@@ -108,7 +253,11 @@ def _as_it_counts(check: SeenCheck, memory: PullMemory, now: int) -> SeenCheck:
     return check
 
 
-def _is_undecided(check: SeenCheck, required: set[str]) -> bool:
-    if check.outcome in (CiOutcome.SUCCEEDED, CiOutcome.FAILED):
+def _hides(check: SeenCheck, name: str) -> bool:
+    """Return whether a check is a skipped matrix or reusable workflow that would have this job."""
+    if check.outcome is not CiOutcome.SKIPPED:
         return False
-    return check.outcome is CiOutcome.RUNNING or check.name in required
+    start, *rest = _EXPRESSION.split(check.name)
+    if rest:
+        return name.startswith(start) and all(part in name for part in rest)
+    return name.startswith((f"{start} (", f"{start} / "))

@@ -25,7 +25,7 @@ from codeconvoy.schemas.pull_records import (
     SeenCheck,
     Upkeep,
 )
-from codeconvoy.schemas.pull_request.ci_verdict import CiVerdict, judge_checks, request_for
+from codeconvoy.schemas.pull_request.ci_verdict import CiVerdict, request_for
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 
 RESTART_MS = 600_000
@@ -102,7 +102,9 @@ class PullSituation:
 
     @cached_property
     def verdict(self) -> CiVerdict:
-        return judge_checks(self.seen, self.memory, self.record.ci, self.now)
+        # Unless CI is the last check, `convoy pr fix` is a request to fix whatever is red.
+        counts_optional = self.record.ci is None and self.record.upkeep is not None
+        return CiVerdict(self.seen, self.memory, self.record.ci, self.now, counts_optional)
 
     @property
     def lasting_upkeep(self) -> Upkeep | None:
@@ -303,17 +305,29 @@ def _is_red(situation: PullSituation) -> PullStep | None:
 
 def _has_no_verdict(situation: PullSituation) -> PullStep | None:
     verdict = situation.verdict
-    if verdict.is_settling:
-        return PullStep(PullStage.CI, "all checks so far have passed; a late one gets a minute to appear")
+    if verdict.obstacle:
+        return PullStep(PullStage.PERSON, f"{verdict.obstacle}. Then run it again on the forge")
+    if verdict.grace:
+        return PullStep(PullStage.CI, verdict.grace)
     if not verdict.undecided:
         return None
-    if not (situation.is_overdue or verdict.needs_names):
+    if not situation.is_overdue:
         return PullStep(PullStage.CI, _listed(verdict.undecided))
     command = f"convoy pr fix {situation.record.link.url} --ci-check NAME"
     advice = f"Start them on the forge, or name the required ones: {command}"
     if red := [check.name for check in situation.seen.checks if check.outcome is CiOutcome.FAILED]:
         advice = f"If the failure of {_listed(red)} is the cause, require that too: {command}"
     return PullStep(PullStage.PERSON, f"checks have given no verdict: {_listed(verdict.undecided)}. {advice}")
+
+
+def _has_not_run(situation: PullSituation) -> PullStep | None:
+    verdict = situation.verdict
+    if situation.record.ci is None or verdict.has_run or verdict.may_skip_draft:
+        return None
+    outcomes = _listed(
+        f"{check.name} is {check.outcome}" for check in verdict.counted or situation.seen.checks
+    )
+    return PullStep(PullStage.PERSON, f"CI has passed no check: {outcomes}. Start it on the forge")
 
 
 def _has_weakened_tests(situation: PullSituation) -> PullStep | None:
@@ -344,8 +358,14 @@ def _is_draft(situation: PullSituation) -> PullStep | None:
     is_held = record.link.problem or record.weakening_fix or record.unfinished_merge or record.unpublished
     may_end = record.ci and record.upkeep and not is_held
     is_own = not situation.memory.is_persons_draft and situation.memory.made_ready != seen.head
-    if may_end and is_own and situation.verdict.is_green:
+    verdict = situation.verdict
+    if may_end and is_own and verdict.is_accepted:
         return PullStep(PullStage.REVIEW, action=EndDraft(seen.head))
+    if record.ci and verdict.may_skip_draft:
+        skipped = _listed(verdict.skipped)
+        return PullStep(
+            PullStage.PERSON, f"CI may have skipped {skipped} because it is a draft: mark it as ready"
+        )
     return PullStep(PullStage.REVIEW, "it is a draft")
 
 
@@ -380,6 +400,7 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _lacks_goals,  # → person. CI may well pass without the goals that a merge has displaced
     _is_red,  # → person if the fix has changed nothing; ci while the base is red too
     _has_no_verdict,  # → ci, and person after the deadline. Nobody is paid
+    _has_not_run,  # → person. The forge would accept that, but nothing was tested
     _has_weakened_tests,  # → person
     _is_draft,  # → review, or person if the work is unfinished
     _waits_for_people,  # → changes requested, review or merge. People merge

@@ -24,7 +24,7 @@ def why_not_ready(situation: PullSituation) -> str:
     if situation.verdict.is_green:
         return ""
     # No check is required, so the job's own check counts, unless CI casts doubt on it.
-    for check in seen.checks:
+    for check in situation.verdict.counted:
         if check.outcome not in (CiOutcome.SUCCEEDED, CiOutcome.SKIPPED):
             return f"{check.name} is {check.outcome}"
     has_passed = any(check.outcome is CiOutcome.SUCCEEDED for check in seen.checks)

@@ -1,6 +1,5 @@
 """Decides how often a pull request is polled. Polls slow down while nothing changes."""
 
-from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 REQUEST_MS = 4_000
@@ -10,21 +9,23 @@ GLANCES_PER_LOOK = 10
 """A glance reads only the pull request itself. A check that is run again does not show there."""
 QUIET_MS = 600_000
 """A pull request is quiet if it has not changed for this long."""
+GREEN_QUIET_MS = 300_000
+"""A green one is quiet sooner, since only people will change it."""
 MIN_SECONDS = 2.5
 """The shortest interval, for each pull request of the host that is not quiet."""
 MAX_SECONDS = 60.0
 """The interval that polls slow down to, unless the host has too many pull requests for it."""
 _SLOWDOWN = 4
-_WAITS_FOR_PEOPLE = (PullStage.CHANGES_REQUESTED, PullStage.REVIEW, PullStage.MERGE)
 
 
 def is_quiet(record: PullRecord, now: int) -> bool:
-    return record.is_reported and not _own_interval(record) and now >= record.last_report.at + QUIET_MS
+    quiet_ms = GREEN_QUIET_MS if record.last_report.is_green else QUIET_MS
+    return record.is_reported and not _own_interval(record) and now >= record.last_report.at + quiet_ms
 
 
 def may_glance(record: PullRecord, now: int) -> bool:
     """Return whether only people will change the pull request, which a glance shows."""
-    return is_quiet(record, now) and record.report.stage in _WAITS_FOR_PEOPLE and not record.report.unsent
+    return is_quiet(record, now) and record.report.stage.is_with_reviewers and not record.report.unsent
 
 
 def poll_seconds(record: PullRecord, busy: int, now: int) -> float:

@@ -31,6 +31,7 @@ class TroubledWorld(PullWorld):
         self.pull = self.open(CiSpec(checks=NAMES), rounds=1_000)
         self.pull.may_repeat = self.random.random() < 0.5
         self.passed = set()
+        self.was_accepted = False
 
     def answer(self, subject, truth):
         earlier = self.answers.setdefault(subject, [])
@@ -57,8 +58,11 @@ class TroubledWorld(PullWorld):
     def run_check(self, name, outcome):
         pull = self.pull
         pull.ci(**{name: outcome})
-        if [run.outcome for run in pull.runs[pull.head].values()] == [CiOutcome.SUCCEEDED] * len(NAMES):
-            self.passed.add(pull.head)
+        outcomes = [run.outcome for run in pull.runs[pull.head].values()]
+        if len(outcomes) == len(NAMES) and set(outcomes) <= {CiOutcome.SUCCEEDED, CiOutcome.SKIPPED}:
+            self.was_accepted = True
+            if CiOutcome.SUCCEEDED in outcomes:
+                self.passed.add(pull.head)
 
     def let_something_happen(self):
         pull = self.pull
@@ -80,7 +84,7 @@ class TroubledWorld(PullWorld):
         for _ in range(80):
             self.let_something_happen()
             await self.pass_time(20, 20)
-            assert pull.is_draft or self.passed
+            assert pull.is_draft or self.was_accepted
             assert len([job for job in pull.jobs if not job.status.ended]) <= 1
         self.trouble = 0
         for _ in range(20):
@@ -110,7 +114,7 @@ def test_green_has_passed_and_each_cause_gets_one_fix_and_one_reply(first):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("outcome", ["succeeded", "skipped"])
+@pytest.mark.parametrize("outcome", ["succeeded", "cancelled"])
 def test_a_hundred_quiet_pull_requests_use_a_fifth_of_the_rate_limit(outcome):
     world = PullWorld()
     for _ in range(100):

@@ -121,6 +121,7 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         checks=_in_order(checks),
         required=tuple(sorted(required)),
         unreadable=tuple(unreadable),
+        are_rules_unknown=bool(unreadable_rules),
         base_checks=_in_order([check for check in of_base if check.name in failed]),
         comments=tuple(
             OpenRequest(key=item.key, title=item.title) for item in feedback.items[:_MAX_COMMENTS]
@@ -140,7 +141,14 @@ async def _demands_base(forge: Forge, pull: PullRequest, last: PullObservation |
 
 
 def as_seen(check: ForgeCheck) -> SeenCheck:
-    return SeenCheck(name=check.name, outcome=check.outcome, attempt=check.attempt)
+    return SeenCheck(
+        name=check.name,
+        outcome=check.outcome,
+        attempt=check.attempt,
+        workflow=check.workflow,
+        may_fail=check.may_fail,
+        obstacle=check.obstacle,
+    )
 
 
 def _in_order(checks: Sequence[ForgeCheck]) -> tuple[SeenCheck, ...]:

@@ -69,7 +69,7 @@ class PullEnding:
         memory = remember(last.memory, last.seen, seen, self.now(), observed.inherited)
         situation = PullSituation(record, seen, remember_weakening(memory, record, seen), self.now())
         obstacle = why_not_ready(situation) or await forge.merge_obstacle(observed.pull)
-        remarks = []
+        remarks = list(situation.verdict.remarks())
         if not seen.checks:
             remarks.append("no CI has reported")
         if seen.review is ReviewState.AWAITED:

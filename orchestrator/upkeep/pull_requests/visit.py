@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, rea
 from codeconvoy.orchestrator.actions.pull_requests.observing import ObservedPull, ServerTips, as_seen, observe
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, reply_for
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
+from codeconvoy.orchestrator.actions.pull_requests.usual_checks import read_usual_checks
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.pull_records import (
     CiOutcome,
@@ -25,7 +26,7 @@ from codeconvoy.schemas.pull_records import (
     PullRequestState,
     PullStage,
 )
-from codeconvoy.schemas.pull_request.ci_verdict import remember, request_for
+from codeconvoy.schemas.pull_request.ci_verdict import remember, request_for, required_names
 from codeconvoy.schemas.pull_request.life import (
     EndDraft,
     PullSituation,
@@ -83,6 +84,7 @@ class PullVisit:
         seen = observed.seen
         self.memory = remember(self.memory, record.last_report.seen, seen, self._now(), observed.inherited)
         self.memory = remember_weakening(self.memory, record, seen)
+        await self._learn_usual_checks(forge, observed)
         while True:
             self.memory = remember_draft(self.memory, record, seen)
             situation = PullSituation(record, seen, self.memory, self._now(), frozenset(self._unsent))
@@ -96,7 +98,7 @@ class PullVisit:
                     await self._repeat(forge, observed, action)
                 case EndDraft():
                     await forge.set_draft(pull, is_draft=False)
-                    self.memory = replace(self.memory, made_ready=action.head)
+                    self.memory = replace(self.memory, made_ready=action.head, ready_at=self._now())
                     seen = replace(seen, is_draft=False)
                 case StartFix() | StartUpdate():
                     return self._report(situation, await self._start(forge, observed, step, action))
@@ -118,14 +120,24 @@ class PullVisit:
                 return await self._observe(forge, pull)
         return await observe(forge, record, pull, tips)
 
+    async def _learn_usual_checks(self, forge: Forge, observed: ObservedPull) -> None:
+        ci = self._record.ci
+        if ci is None or self.memory.knows_usual_checks:
+            return
+        if observed.checks and not required_names(observed.seen, ci):
+            usual = await read_usual_checks(forge, observed.pull)
+            self.memory = replace(self.memory, usual_checks=usual, knows_usual_checks=True)
+
     def _report(self, situation: PullSituation, step: PullStep) -> PullReport:
         upkeep = self._record.upkeep
         is_idle = step.action is None and self._record.running is None
         if upkeep is not None and not upkeep.is_lasting and is_idle:
             self.memory = replace(self.memory, served={**self.memory.served, upkeep.id: step.stopped})
+        remarks = situation.verdict.remarks() if step.stage.is_with_reviewers else ()
         return PullReport(
             stage=step.stage,
-            detail=step.detail,
+            detail="; ".join(filter(None, (step.detail, *remarks))),
+            optional_failures=situation.verdict.optional_failures,
             is_green=situation.verdict.is_green,
             stopped=step.stopped,
             unsent=self._unsent,

@@ -55,6 +55,8 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The parts that its last update has left out, such as a label that the forge has refused."""
     not_followed: tuple[str, ...] = ()
     """A line for each reason why comments have started no agent. It names them, and the remedy."""
+    optional_failures: tuple[str, ...] = ()
+    """The names of the red checks that are not required."""
 
     @property
     def lacks_ci(self) -> bool:
@@ -81,6 +83,7 @@ def status_of(record: PullRecord) -> PullStatus:
         stage=report.stage,
         detail=report.detail,
         reported_at=report.at,
+        optional_failures=report.optional_failures,
         ci=outcome if record.ci else None,
         note="" if report.stage.has_ended else record.link.note,
         not_followed=tuple(_not_followed(record)),

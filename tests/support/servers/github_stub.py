@@ -93,7 +93,8 @@ class GitHubStub(ForgeStub):
             ),
             ("GET", f"{REPO}/issues/{{issue_number}}"): self._issue,
             ("GET", f"{REPO}/pulls"): lambda asked: Reply(
-                200, [self._shown(one) for one in self.pulls if one["head"]["label"] == asked["head"]]
+                200,
+                [self._shown(one) for one in self.pulls if asked.get("head") in (None, one["head"]["label"])],
             ),
             ("POST", f"{REPO}/pulls"): self._create,
             ("GET", PULL): lambda asked: Reply(200, self._shown(self.pulls[int(asked["pull_number"]) - 1])),

@@ -148,7 +148,9 @@ class GitLabStub(ForgeStub):
 
     def _list(self, asked: Json) -> Reply:
         found = [
-            self._shown(one) for one in self.merge_requests if one["source_branch"] == asked["source_branch"]
+            self._shown(one)
+            for one in self.merge_requests
+            if asked.get("source_branch") in (None, one["source_branch"])
         ]
         return Reply(200, [{key: one[key] for key in one if key != "head_pipeline"} for one in found])
 

@@ -52,6 +52,7 @@ class ModelPull:
     may_repeat: bool = False
     log: str = "1 failed"
     runs: dict = field(default_factory=dict)
+    recent: list = field(default_factory=list)
     notes: list = field(default_factory=list)
     told: list = field(default_factory=list)
     budgets: list = field(default_factory=list)
@@ -75,11 +76,17 @@ class ModelPull:
     def push(self):
         self.head = f"{next(self.world.ids):012}"
 
-    def ci(self, commit=None, **outcomes):
+    def ci(self, commit=None, workflow="", **outcomes):
         commit = commit or self.head
         for name, outcome in outcomes.items():
             run = ForgeCheck(
-                name, commit, "", "", outcome=CiOutcome(outcome), attempt=str(next(self.world.ids))
+                name,
+                commit,
+                "",
+                "",
+                outcome=CiOutcome(outcome),
+                attempt=str(next(self.world.ids)),
+                workflow=workflow,
             )
             self.runs.setdefault(commit, {})[name] = run
 
@@ -133,6 +140,9 @@ class ModelPull:
         self.world.requests += REQUESTS_PER_LOOK - 1  # the forges' own tests hold a look to this number
         skipped += self.unreadable
         return await self.base_checks("", pull.commit)
+
+    async def recent_pull_requests(self):
+        return self.recent
 
     async def base_checks(self, base, commit):
         return self.world.answer((self.name, commit), [*self.runs.get(commit, {}).values()])

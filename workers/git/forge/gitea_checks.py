@@ -37,7 +37,13 @@ class StatusJson(msgspec.Struct):
     def convert(self, commit: str) -> ForgeCheck:
         outcome = _DESCRIBED.get(self.description) or _OUTCOMES.get(self.status, CiOutcome.RUNNING)
         return ForgeCheck(
-            self.context, commit, self.target_url, self.description, outcome=outcome, attempt=str(self.id)
+            self.context,
+            commit,
+            self.target_url,
+            self.description,
+            outcome=outcome,
+            attempt=str(self.id),
+            workflow=job_page(self.target_url).partition("/jobs/")[0],
         )
 
 

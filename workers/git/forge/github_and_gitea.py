@@ -245,6 +245,12 @@ class RestForge(Forge):
             raise BadInput("pull_request.fork", reason, "Fork it on the forge, and add that as a remote")
 
     @override
+    async def recent_pull_requests(self) -> Sequence[PullRequest]:
+        return [
+            pull.convert() for pull in await self._api.read(f"{self._path}/pulls?state=all", list[PullJson])
+        ]
+
+    @override
     async def own_login(self) -> str:
         try:
             return (await self._api.read("/user", UserJson)).login

@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from http import HTTPStatus
 
 import msgspec
@@ -26,6 +27,12 @@ _NO_VERDICT = (CiOutcome.SKIPPED, CiOutcome.CANCELLED)
 _NOT_ENDED = (CiOutcome.RUNNING, CiOutcome.UNAPPROVED)
 _OUT_OF_TIME = "exceeded the maximum execution time"
 """The text of the annotation that distinguishes a job's timeout from other cancellations in Actions."""
+_NOT_STARTED = "The job was not started"
+"""Begins the annotation of a job that has failed for the account's billing."""
+_NO_STEPS = "GitHub ran none of its steps. Check the account's billing, and the reason on the job's page"
+_REFUSED_WITHIN = timedelta(seconds=30)
+"""A job that took longer has started, so no request is spent on its annotations."""
+_REASON_CHARS = 300
 
 
 class _Status(msgspec.Struct):
@@ -83,6 +90,17 @@ class _CheckRun(_Run, kw_only=True):
     output: _Output = _Output()
     app: _App | None = None
     check_suite: _Suite | None = None
+    started_at: datetime | None = None
+    completed_at: datetime | None = None
+    steps: list[object] | None = None
+    """Listed only for a job."""
+
+    @property
+    def has_started(self) -> bool:
+        """Whether the job is known to have run."""
+        if self.steps is None and self.started_at and self.completed_at:
+            return self.completed_at - self.started_at > _REFUSED_WITHIN
+        return bool(self.steps)
 
     @property
     def slug(self) -> str:
@@ -112,9 +130,9 @@ class _WorkflowRun(_Run, kw_only=True):
         return self.check_suite_id or self.id
 
     @property
-    def workflow(self) -> tuple[int, str]:
+    def workflow(self) -> str:
         # The runs for a push and for a pull request test different trees, so neither replaces the other.
-        return self.workflow_id, self.event
+        return f"{self.workflow_id} {self.event}"
 
 
 class _Annotation(msgspec.Struct):
@@ -147,7 +165,15 @@ class GitHubChecks:
             if outcome := _outcome_beyond_jobs(run, jobs, runs.values()):
                 name = f"workflow {run.name or run.workflow_id}"
                 checks.append(
-                    ForgeCheck(name, commit, run.html_url or "", "", outcome=outcome, attempt=str(run.id))
+                    ForgeCheck(
+                        name,
+                        commit,
+                        run.html_url or "",
+                        "",
+                        outcome=outcome,
+                        attempt=str(run.id),
+                        workflow=run.workflow,
+                    )
                 )
         return checks
 
@@ -192,6 +218,12 @@ class GitHubChecks:
         return jobs
 
     async def _convert(self, job: _CheckRun, commit: str, run: _WorkflowRun | None) -> ForgeCheck:
+        outcome = job.outcome
+        if obstacle := await self._obstacle_of(job):
+            outcome = CiOutcome.CANCELLED
+        elif await self._has_run_out_of_time(job):
+            outcome = CiOutcome.FAILED
+        has_run_succeeded = run is not None and run.outcome is CiOutcome.SUCCEEDED
         return ForgeCheck(
             job.name,
             commit,
@@ -199,10 +231,22 @@ class GitHubChecks:
             "\n".join(filter(None, (job.output.title, job.output.summary, job.output.text))),
             run=job.id,
             log=f"{self.path}/actions/jobs/{job.id}/logs" if job.slug == _ACTIONS else "",
-            outcome=CiOutcome.FAILED if await self._has_run_out_of_time(job) else job.outcome,
+            outcome=outcome,
             attempt=str(job.id),
             rerun=self._rerun_of(run),
+            workflow=_workflow_of(job, run),
+            may_fail=has_run_succeeded and outcome is CiOutcome.FAILED,  # `continue-on-error`
+            obstacle=obstacle,
         )
+
+    async def _obstacle_of(self, job: _CheckRun) -> str:
+        if job.outcome is not CiOutcome.FAILED or job.slug != _ACTIONS or job.has_started:
+            return ""
+        with skipping("annotations", []):
+            for annotation in await self._annotations(job.id):
+                if annotation.message and annotation.message.startswith(_NOT_STARTED):
+                    return " ".join(annotation.message.split())[:_REASON_CHARS].rstrip(".")
+        return _NO_STEPS if job.steps == [] else ""
 
     def _rerun_of(self, run: _WorkflowRun | None) -> str:
         # The check run of another app can be repeated only by that app.
@@ -221,6 +265,13 @@ class GitHubChecks:
 
     async def _annotations(self, run: int) -> Sequence[_Annotation]:
         return await self.api.read_pages(f"{self.path}/check-runs/{run}/annotations", _Annotation)
+
+
+def _workflow_of(job: _CheckRun, run: _WorkflowRun | None) -> str:
+    """Identify a job's run. A later run of its workflow counts as the same, since it may replace the job."""
+    if run is not None:
+        return run.workflow
+    return str(job.batch) if job.slug == _ACTIONS else ""
 
 
 def _latest(jobs: Sequence[_CheckRun], runs: Mapping[int, _WorkflowRun]) -> list[_CheckRun]:

@@ -299,6 +299,11 @@ class GitLabForge(Forge):
         return [request.convert() for request in requests if request.source_project_id == source.id]
 
     @override
+    async def recent_pull_requests(self) -> Sequence[PullRequest]:
+        requests = await self._api.read(f"{self._path}/merge_requests?state=all", list[_MergeRequest])
+        return [request.convert() for request in requests]
+
+    @override
     async def create(
         self, head: RepositoryName, branch: str, base: str, title: str, body: str, *, is_draft: bool
     ) -> PullRequest:
@@ -464,6 +469,7 @@ class GitLabForge(Forge):
     ) -> Sequence[str]:
         with skipping("the settings of the project", skipped):
             if (await self._api.read(self._path, _Project)).only_allow_merge_if_pipeline_succeeds:
+                checks = [check for check in checks if not check.may_fail]
                 # A pipeline succeeds without its skipped jobs, such as those that only run after a failure.
                 names = {check.name for check in checks if check.outcome is not CiOutcome.SKIPPED}
                 if not any(check.outcome is CiOutcome.FAILED for check in checks):

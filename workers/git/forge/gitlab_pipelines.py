@@ -27,6 +27,7 @@ _CAUSED_BY_CODE = ("script_failure", "job_execution_timeout", "trace_size_exceed
 GitLab keeps adding others. `server_timeout_running` is not among them: it means that the runner has stopped
 responding.
 """
+_OBSTACLES = {"ci_quota_exceeded": "the compute minutes are used up. Add more"}
 _TIMESTAMP = re.compile(r"(\n?)^\d{4}-\d\d-\d\dT[\d:.]+Z [0-9a-f]{2}[OE]([ +])", re.MULTILINE)
 _SECTION = re.compile(r"section_(?:start|end):\d+:[\w.-]+(?:\[[^\]\n]*\])?\r?")
 _SCRIPT_END = re.compile(r"section_end:\d+:(?:step|build)_script")
@@ -59,6 +60,11 @@ class _Job(msgspec.Struct):
     target_url: str | None = None
     pipeline_id: int | None = None
     downstream_pipeline: PipelineJson | None = None
+
+    @property
+    def is_shown(self) -> bool:
+        """Whether it is a check. One that may fail, such as an optional manual job, is not waited for."""
+        return not self.allow_failure or self.status in ("success", "failed")
 
 
 class _Commit(msgspec.Struct):
@@ -100,7 +106,7 @@ class PipelineReader:
         jobs = await self._jobs_of(pipeline, f"{whole.name}: " if depth else "", depth)
         if whole.outcome is not CiOutcome.FAILED or not jobs:
             return [*jobs, whole]
-        if any(job.outcome is CiOutcome.FAILED for job in jobs):
+        if any(job.outcome is CiOutcome.FAILED and not job.may_fail for job in jobs):
             return jobs
         # A runner has failed, or the failed job was just retried.
         return [*jobs, replace(whole, outcome=CiOutcome.CANCELLED)]
@@ -117,8 +123,7 @@ class PipelineReader:
         jobs = await read(f"{project}/pipelines/{pipeline.id}/jobs", _Job)
         triggers = await read(f"{project}/pipelines/{pipeline.id}/bridges", _Job)
         checks = []
-        # An optional manual job is allowed to fail, too.
-        for job in (job for job in jobs if not job.allow_failure):
+        for job in (job for job in jobs if job.is_shown):
             path = f"{project}/jobs/{job.id}"
             check = replace(self._check(job, prefix), log=f"{path}/trace", rerun=f"{path}/retry")
             if job.status == "failed" and job.failure_reason not in (None, *_CAUSED_BY_CODE):
@@ -134,6 +139,7 @@ class PipelineReader:
                 checks += await self._with_jobs(self._check(job, prefix), child, depth + 1)
             else:
                 checks.append(self._check(job, prefix))
+        checks = [replace(check, workflow=str(pipeline.id)) for check in checks]
         own = {job.name for job in (*jobs, *triggers)}
         # Older servers ignore the filter for the pipeline.
         latest = {
@@ -141,9 +147,7 @@ class PipelineReader:
             for status in sorted(statuses, key=lambda status: status.id)
             if status.name not in own and status.pipeline_id in (None, pipeline.id)
         }
-        return checks + [
-            self._check(status, prefix) for status in latest.values() if not status.allow_failure
-        ]
+        return checks + [self._check(status, prefix) for status in latest.values() if status.is_shown]
 
     def _check(self, job: _Job, prefix: str) -> ForgeCheck:
         return ForgeCheck(
@@ -153,6 +157,8 @@ class PipelineReader:
             job.description or job.failure_reason or "",
             outcome=_OUTCOMES.get(job.status, CiOutcome.RUNNING),
             attempt=str(job.id),
+            may_fail=job.allow_failure,
+            obstacle=_OBSTACLES.get(job.failure_reason or "", ""),
         )
 
 

@@ -136,6 +136,12 @@ class ForgeCheck:
     """Differs from one run of the check to the next."""
     rerun: str = ""
     """The path in the API that runs it again. The jobs of one workflow run share it."""
+    workflow: str = ""
+    """The same for the jobs of one run of a workflow or pipeline; empty for a check that is in none."""
+    may_fail: bool = False
+    """Its run succeeds even if it fails."""
+    obstacle: str = ""
+    """The reason why the forge has refused to start it, such as a spending limit."""
 
 
 class Forge(Protocol):
@@ -176,6 +182,10 @@ class Forge(Protocol):
 
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
         """List the open pull requests of a branch, and those that were closed recently."""
+        ...
+
+    async def recent_pull_requests(self) -> Sequence[PullRequest]:
+        """List one page of the pull requests in any state, the newest first."""
         ...
 
     async def create(

@@ -27,15 +27,19 @@ def pull(world):
 
 
 def after_ci(pull, **outcomes):
-    pull.ci(**outcomes)
+    was_draft = pull.is_draft
+    pull.ci(**{"workflow": "ci", **outcomes})
     pull.world.wait()
+    if was_draft and not pull.is_draft:
+        pull.world.wait()  # for the runs that this may start
     return pull.record.report
 
 
 def test_red_is_fixed_and_answered_once_and_green_ends_the_draft(world, pull):
     secret = "ghp_" + "a1B2" * 9
     pull.log = f"{secret}\n1 failed"
-    assert after_ci(pull, tests="failed", optional="failed").stage is PullStage.FIX
+    pull.ci(workflow="other", optional="failed")
+    assert after_ci(pull, tests="failed").stage is PullStage.FIX
     pull.end_job()
     assert after_ci(pull, tests="succeeded", optional="running").stage is PullStage.CI
     assert pull.is_draft
@@ -90,7 +94,7 @@ def test_a_persons_draft_outlasts_a_failed_job_unless_they_have_ended_it(world, 
     assert pull.is_draft == is_kept
 
 
-@pytest.mark.parametrize("outcome", ["missing", "skipped", "cancelled", "unapproved", "running"])
+@pytest.mark.parametrize("outcome", ["missing", "cancelled", "unapproved", "running"])
 def test_a_check_without_a_verdict_is_named_after_the_deadline(world, pull, outcome):
     pull.ci(**{"lint": "succeeded"} if outcome == "missing" else {"tests": outcome})
     world.wait(HOUR)
@@ -115,7 +119,9 @@ def test_without_names_the_forge_decides_or_else_every_check_counts(world):
     pull.unreadable = ("check runs",)
     pull.ci(late="succeeded")
     world.wait(300)
-    assert pull.record.report.detail == "check runs"
+    assert pull.record.report.detail == "judged without the check runs"
+    assert pull.outcome is PullOutcome.GREEN
+    pull.ci(late="running")
     pull.required = ("lint",)
     assert after_ci(pull).is_green
 
@@ -165,6 +171,7 @@ def test_weakened_or_unfinished_work_keeps_the_draft(pull, end):
     after_ci(pull, tests="succeeded")
     assert (pull.outcome, pull.is_draft) == (PullOutcome.NEEDS_PERSON, True)
     pull.is_draft = False  # a person accepts it
+    after_ci(pull)
     after_ci(pull)
     assert pull.outcome is PullOutcome.GREEN
 
@@ -254,9 +261,10 @@ def test_polls_end_with_the_pull_request(world, pull, state):
     assert (pull.outcome, world.requests) == (state, requests)
 
 
-def test_a_job_that_is_always_skipped_asks_for_names_without_waiting_for_the_deadline(world):
+def test_a_status_that_waits_for_a_person_is_passed_over_once_checks_are_named(world):
     pull = world.open(CiSpec())
-    after_ci(pull, tests="succeeded", deploy="skipped")
+    pull.ci(tests="succeeded", approval="running")
+    world.wait(HOUR)
     assert "--ci-check" in after_ci(pull).detail
     pull.note(UpkeepAsked(upkeep=Upkeep(id="names", is_lasting=False, ci=CiSpec(checks=("tests",)))))
     world.wait(120)

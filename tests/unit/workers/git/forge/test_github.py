@@ -86,6 +86,7 @@ def run_workflow(stub, workflow, conclusion, event="pull_request"):
     """Add a run with one job, `tests`, and the check run that it has."""
     number = len(stub.workflow_runs) + 1
     job = {"id": 100 + number, "name": "tests", "conclusion": conclusion}
+    job |= {"started_at": "2026-01-01T00:00:00Z", "completed_at": "2026-01-01T00:02:00Z"}
     run = {"id": number, "workflow_id": workflow, "event": event, "check_suite_id": number, "head_sha": TIP}
     stub.workflow_runs.insert(0, run | {"name": "CI", "conclusion": conclusion})
     stub.jobs[number] = [job]

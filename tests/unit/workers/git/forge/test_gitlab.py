@@ -209,6 +209,7 @@ def test_failed_jobs_of_the_pipeline_and_of_its_children(stub):
 
     assert outcomes(stub, pull) == [
         "green succeeded",
+        "optional failed",
         "unlucky cancelled",
         "tests failed",
         "web: lint failed",

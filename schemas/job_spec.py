@@ -309,7 +309,7 @@ class PullRequestSpec(_Spec, frozen=True, kw_only=True):
     base: str = ""
     """The branch that the pull request is to be merged into. Default: that of the job's ref."""
     title: str = ""
-    """The title, also of commits that no agent describes. Default: the first line of the first goal."""
+    """The title, also of commits that no agent describes. Default: the agent writes it."""
     closes: tuple[IssueLink, ...] = ()
     allow_ci_changes: bool = False
     """Push also if the branch changes CI configuration, which may run with the repository's secrets."""

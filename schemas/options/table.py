@@ -366,7 +366,7 @@ class JobOptions(TypedDict, total=False):
         str,
         Option(
             Panel.PULL_REQUEST,
-            "The pull request's title. Default: from the goal.",
+            "The pull request's title. Default: the agent writes it.",
             metavar="TEXT",
             field="pull_request.title",
         ),

@@ -30,6 +30,8 @@ from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 
 RESTART_MS = 600_000
 """The wait before a job that could not begin is started again."""
+RETITLE_MS = 300_000
+"""The time that CI gets to begin another run after a fix has changed only the title."""
 MAX_FALSE_STARTS = 6
 MAX_PLAIN_MERGES = 30
 """They cost no round, but a base that moves faster than CI would cause them without end."""
@@ -282,6 +284,19 @@ def _lacks_goals(situation: PullSituation) -> PullStep | None:
     return None
 
 
+def _has_new_title(situation: PullSituation) -> PullStep | None:
+    record = situation.record
+    keys = (request_for(check.name, situation.seen.head).key for check in situation.to_fix)
+    job = next(filter(None, map(record.attempts.get, keys)), None)
+    if job is None or not record.has_retitled(job):
+        return None
+    names = _listed(check.name for check in situation.to_fix)
+    if situation.now < job.ended_at + RETITLE_MS:
+        return PullStep(PullStage.CI, f"the title has changed, so {names} may run again")
+    advice = f"Run it again, or set a title: convoy publish {_short(record.jobs[0])} --pr-title TITLE"
+    return PullStep(PullStage.PERSON, f"{names} has not passed since the title was changed. {advice}")
+
+
 def _is_red(situation: PullSituation) -> PullStep | None:
     record = situation.record
     if not situation.verdict.failed:
@@ -398,6 +413,7 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _may_be_flaky,  # → ci. Another run is cheaper than an agent
     _has_feedback,  # → fix, or person if the rounds or the money are used up
     _lacks_goals,  # → person. CI may well pass without the goals that a merge has displaced
+    _has_new_title,  # → ci, and then person. Without a push, the failed run is shown until CI repeats it
     _is_red,  # → person if the fix has changed nothing; ci while the base is red too
     _has_no_verdict,  # → ci, and person after the deadline. Nobody is paid
     _has_not_run,  # → person. The forge would accept that, but nothing was tested

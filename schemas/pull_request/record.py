@@ -291,6 +291,11 @@ class PullRecord:
         """The settings of CI as the last check; None if nobody has asked for that."""
         return next((upkeep.ci for upkeep in reversed(self._asked) if upkeep.ci), self.link.settings.ci)
 
+    def has_retitled(self, job: PullJob) -> bool:
+        """Return whether a job has changed the title."""
+        earlier = PullRecord(self.jobs[: self.jobs.index(job)]).link
+        return job.link is not None and job.link.title != earlier.title
+
     def jobs_of(self, upkeep: Upkeep) -> list[PullJob]:
         """Return the jobs that the fleet has started for a request."""
         return [job for job in self.jobs if job.serves == upkeep.id]

@@ -1,4 +1,4 @@
-"""Describes the jobs of a workspace for its pull request: goals, reviews, check and cost."""
+"""Describes the jobs of a workspace for its pull request: caveats, the change, and the bookkeeping."""
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -6,6 +6,7 @@ from functools import cached_property
 
 from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.proposed_goals import TITLE_CHARS, ProposedGoal, choose_title
 from codeconvoy.orchestrator.views.results.undone import PARTLY_UNDONE, UNDONE, undone_files
 from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.schemas.budget import dollars
@@ -17,18 +18,22 @@ from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec, JobSpec
+from codeconvoy.schemas.proposals import SCRIPT_AUTHOR
+from codeconvoy.schemas.pull_request.record import PullRecord, pull_job_of
+from codeconvoy.schemas.reports import MAX_CAVEAT_CHARS
 from codeconvoy.schemas.results import Checked, Effect, Published
-from codeconvoy.workers.git.forge.markdown import block, inline
+from codeconvoy.workers.git.forge.markdown import block, bounded, inline, prose_line
 from codeconvoy.workers.git.references import defuse
-from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.task_records import task_ids
+from codeconvoy.workers.runtime.projection.undoes import is_undo
 
-MAX_LIST_CHARS = 15_000
+MAX_LIST_CHARS = 5_000
 """The most characters in each list. GitHub accepts 65,536 for the whole text."""
 _LINE_CHARS = 300
 _FINDING_CHARS = 600
-_TITLE_CHARS = 100
+_DESCRIPTIONS_CHARS = 20_000
+_SCRIPT_CHARS = 8_000
 _OUTPUT_CHARS = 3_000
 
 
@@ -57,21 +62,81 @@ class WorkspaceReport:
         )
 
     def title(self) -> str:
-        lines = [goal.title for goal in self._goals if self._has_landed(goal)]
-        if (first := _spec_of(self.jobs[0])).planner:
-            lines = [first_line(first.goal)]
-        title, *others = dict.fromkeys(lines or [self.published.branch])
-        return defuse(one_line(title, _TITLE_CHARS)) + (f" (and {len(others)} more)" if others else "")
+        first = _spec_of(self.jobs[0])
+        plan = first_line(first.goal) if first.planner else ""
+        undone_at = max((change.timestamp for change in self.changes if is_undo(change)), default=0)
+        return defuse(choose_title(self._proposed, plan, undone_at) or self.published.branch)
 
     def sections(self) -> dict[str, str]:
-        check = f"{self._last_check()}{self._check()}"
+        """Return the sections in their order. An empty one keeps its place for later."""
         return {
-            "goals": f"### Goals\n\n{_listed(list(self._goal_lines()))}",
+            "caveats": f"{self._caveats()}{self._weakened()}".strip(),
+            "description": self._description(),
             "issues": "\n".join(f"Closes #{number}" for number in self._resolved_issues()),
+            "feedback": f"---\n\n{self._how_to_ask()}" if self._proposed else "",
+            "goals": f"### Goals\n\n{_listed(list(self._goal_lines()))}",
             "reviews": f"### Reviews\n\n{_listed(self._review_lines()) or 'No agent has reviewed the work.'}",
-            "check": f"### Check\n\n{check}{self._weakened()}{self._changed_tests()}",
+            "check": f"### Check\n\n{self._last_check()}{self._check()}{self._changed_tests()}",
             "cost": f"### Cost\n\n{self._cost()}",
         }
+
+    def _caveats(self) -> str:
+        """List what a reviewer has to know before reading on. The folded sections have the details."""
+        lines = []
+        results = [result for job in self.jobs for _, result in _checks(job)]
+        if results and not results[-1].passed:
+            lines.append("The check is not green: see the details below.")
+        for goal in self._goals:
+            if goal.detail == PARTLY_UNDONE:
+                lines.append(f"Partly undone since it was described: {_subject_of(goal)}")
+            elif not goal.state.is_done and goal.state is not GoalState.UNDONE:
+                lines.append(f"Not done: {_subject_of(goal)}")
+        for proposed in self._proposed:
+            prefix = f"{_heading_of(proposed)}: " if self._proposed[1:] else ""
+            for caveat in proposed.goal.caveats:
+                lines.append(prefix + prose_line(caveat, MAX_CAVEAT_CHARS))
+        if lines:
+            return f"**Caveats:**\n\n{_listed([f'- {line}' for line in lines])}"
+        return ""
+
+    def _description(self) -> str:
+        parts = []
+        for script in dict.fromkeys(filter(None, (goal.script for goal in self._proposed))):
+            is_alone = all(goal.is_by_script for goal in self._proposed)
+            share = "the whole change, without an agent" if is_alone else "the first edits"
+            parts.append(f"This script was run for {share}:\n\n{block(script, _SCRIPT_CHARS, 'sh')}")
+        has_several = len(self._proposed) > 1
+        texts = [goal.description(is_nested=has_several) for goal in self._proposed]
+        if has_several:
+            mark = "##" if any(texts) else "-"
+            pairs = zip(self._proposed, texts, strict=True)
+            texts = [f"{mark} {_heading_of(goal)}\n\n{text}".strip() for goal, text in pairs]
+        return bounded([*parts, *filter(None, texts)], _DESCRIPTIONS_CHARS, "\n\n")
+
+    def _how_to_ask(self) -> str:
+        jobs = list(filter(None, map(pull_job_of, self.jobs)))
+        upkeep = PullRecord(jobs).upkeep if jobs else None
+        when = "when the person who started this work runs `convoy pr fix`"
+        if upkeep and upkeep.is_lasting:
+            when = "while codeconvoy looks after this pull request"
+        return (
+            "To ask for a change, comment on a line, or begin a comment with `/convoy`. "
+            f"An agent answers people with write access {when}."
+        )
+
+    @cached_property
+    def _proposed(self) -> list[ProposedGoal]:
+        """The goals that have work in the diff."""
+        by_task: dict[str, list[Change]] = {}
+        for change in self.changes:
+            by_task.setdefault(change.task_id, []).append(change)
+        proposed = []
+        for goal in self._goals:
+            kept = [author.state.task.task_id for author in goal.authors if author.undone_status != UNDONE]
+            if any(task_id in self.landed for task_id in kept):
+                changes = [change for task_id in kept for change in by_task.get(task_id, ())]
+                proposed.append(ProposedGoal(goal, changes))
+        return proposed
 
     @cached_property
     def _goals(self) -> list[GoalView]:
@@ -101,9 +166,9 @@ class WorkspaceReport:
         return any(author.state.task.task_id in self.landed for author in goal.authors)
 
     def _goal_lines(self) -> Iterator[str]:
+        by_script = {proposed.goal.task_id for proposed in self._proposed if proposed.is_by_script}
         for goal in self._goals:
-            path = goal.authors[0].state.task.path
-            subject = inline(f"{path}: {goal.title}" if path else goal.title, _LINE_CHARS)
+            role = SCRIPT_AUTHOR if goal.task_id in by_script else inline(goal.role, _LINE_CHARS)
             if goal.state is GoalState.UNDONE:
                 outcome = f": {goal.reason}"
             elif not goal.state.is_done:
@@ -112,9 +177,7 @@ class WorkspaceReport:
                 outcome = f": {PARTLY_UNDONE}"
             else:
                 outcome = "" if self._has_landed(goal) else ": no change"
-            yield f"- [{' ' if outcome else 'x'}] {subject} ({inline(goal.role, _LINE_CHARS)}){outcome}"
-            if self._has_landed(goal):
-                yield from (f"  - **Caveat:** {inline(text, _FINDING_CHARS)}" for text in goal.caveats)
+            yield f"- [{' ' if outcome else 'x'}] {_subject_of(goal)} ({role}){outcome}"
 
     def _resolved_issues(self) -> list[int]:
         resolved = set[int]()
@@ -130,7 +193,7 @@ class WorkspaceReport:
 
     def _review_lines(self) -> list[str]:
         return [
-            f"- {inline(state.task.path or first_line(state.task.goal), _TITLE_CHARS)}: "
+            f"- {inline(state.task.path or first_line(state.task.goal), TITLE_CHARS)}: "
             + inline(str(ballot), _LINE_CHARS)
             for job in self.jobs
             for state in _in_order(job)
@@ -174,7 +237,6 @@ class WorkspaceReport:
         return ""
 
     def _weakened(self) -> str:
-        """Name the weakened tests right below the check's result, which they qualify."""
         states = (state for job in self.jobs for state in _in_order(job) if state.task.task_id in self.landed)
         lines = [
             f"- {inline(line, _FINDING_CHARS)}"
@@ -201,6 +263,15 @@ class WorkspaceReport:
 def _spec_of(job: JobState) -> JobSpec:
     assert job.spec is not None, "a job of a workspace has a spec"
     return job.spec
+
+
+def _subject_of(goal: GoalView, title: str = "") -> str:
+    path = goal.authors[0].state.task.path
+    return inline(": ".join(filter(None, (path, title or goal.title))), _LINE_CHARS)
+
+
+def _heading_of(proposed: ProposedGoal) -> str:
+    return _subject_of(proposed.goal, proposed.title)
 
 
 def _is_complete(goal: GoalView) -> bool:
@@ -259,9 +330,4 @@ def _checks(job: JobState) -> list[tuple[str, Checked]]:
 
 
 def _listed(lines: Sequence[str]) -> str:
-    size = 0
-    for number, line in enumerate(lines):
-        size += len(line) + 1
-        if size > MAX_LIST_CHARS:
-            return "\n".join((*lines[:number], f"- and {len(lines) - number:,} more"))
-    return "\n".join(lines)
+    return bounded(lines, MAX_LIST_CHARS)

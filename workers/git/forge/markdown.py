@@ -1,7 +1,7 @@
 """Puts agents' text into a pull request as text, and keeps people's edits to what codeconvoy wrote."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from markdown_it import MarkdownIt
 
@@ -38,24 +38,41 @@ def block(text: str, limit: int, language: str = "text") -> str:
     return f"{fence}{language}\n{text}\n{fence}"
 
 
-def prose(text: str, limit: int) -> str:
+def prose(text: str, limit: int, *, is_nested: bool = False) -> str:
     """Return an agent's Markdown without HTML, pictures, mentions, references, commands or secrets.
 
     The result must begin a paragraph. Code blocks are moved out of lists and quotes, since forges disagree
-    on where a nested one ends.
+    on where a nested one ends. `is_nested`: it follows a heading, so its own headings get smaller.
     """
     text = _cleaned(text, limit)
     lines = text.split("\n")
     parts = []
     position = 0
     for token in MarkdownIt("commonmark", {"html": False}).disable("inline").parse(text):
-        if token.type == "fence" and token.map:
+        if is_nested and token.type == "heading_open" and token.map:
+            lines[token.map[0]] = re.sub("^#{1,4} ", r"##\g<0>", lines[token.map[0]])
+        elif token.type == "fence" and token.map:
             language = token.info if _LANGUAGE.fullmatch(token.info) else "text"
             parts.append(_inert("\n".join(lines[position : token.map[0]])))
             parts.append(block(token.content, limit, language))
             position = token.map[1]
     parts.append(_inert("\n".join(lines[position:])))
     return "\n\n".join(filter(None, parts))
+
+
+def prose_line(text: str, limit: int) -> str:
+    """Return an agent's Markdown as `prose` does, but on one line, as for an item of a list."""
+    return _inert(one_line(_cleaned(text, limit), limit))
+
+
+def bounded(items: Sequence[str], limit: int, separator: str = "\n") -> str:
+    """Join the first items that fit into `limit` characters, and count the others."""
+    size = 0
+    for number, item in enumerate(items):
+        size += len(item) + len(separator)
+        if size > limit:
+            return separator.join((*items[:number], f"- and {len(items) - number:,} more"))
+    return separator.join(items)
 
 
 def user_text(text: str) -> str:
@@ -79,15 +96,19 @@ def updated_body(body: str, sections: Mapping[str, str]) -> tuple[str, list[str]
     stay."""
     kept = []
     for name, text in sections.items():
-        pattern = rf"<!-- convoy:begin {name} (\w+) -->(.*?)<!-- convoy:end {name} -->"
-        match = re.search(pattern, body, re.DOTALL)
-        if match is not None and match[1] == _digest(text):
+        if marker("begin", name, _digest(text)) in body:
             continue
-        if match is not None and match[1] == _digest(match[2]):
+        if match := unedited_section(body, name):
             body = body[: match.start()] + _marked(name, text) + body[match.end() :]
         elif text:
             kept.append(name)
     return body, kept
+
+
+def unedited_section(body: str, name: str) -> re.Match[str] | None:
+    """Find a section with its markers, unless a person has edited or removed it."""
+    match = re.search(rf"<!-- convoy:begin {name} (\w+) -->(.*?)<!-- convoy:end {name} -->", body, re.DOTALL)
+    return match if match and match[1] == _digest(match[2]) else None
 
 
 def has_sections(body: str, name: str = "") -> bool:

@@ -10,7 +10,7 @@ from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewS
 
 MERGE_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
 """The seconds between looks while a forge tests a merge, as it does after each commit of the base."""
-_DRAFT_PREFIX = re.compile(r"\A(?:(?:WIP:|\[WIP\]|draft:|\[draft\]|\(draft\))\s*)+", re.IGNORECASE)
+DRAFT_PREFIX = re.compile(r"\A(?:(?:WIP:|\[WIP\]|draft:|\[draft\]|\(draft\))\s*)+", re.IGNORECASE)
 
 
 class RepositoryName(NamedTuple):
@@ -51,7 +51,7 @@ class PullRequest:
     @property
     def plain_title(self) -> str:
         """The title without the prefix that marks a draft on GitLab and Gitea."""
-        return _DRAFT_PREFIX.sub("", self.title) if self.is_draft else self.title
+        return DRAFT_PREFIX.sub("", self.title) if self.is_draft else self.title
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,8 +27,9 @@ from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.pull_request.presentation import with_presentation, without_inherited
 from codeconvoy.schemas.results import Published, PullRequestLink
 from codeconvoy.schemas.tasks import PublishWork, Task
+from codeconvoy.workers.git.forge.layout import laid_out, with_present_layout
 from codeconvoy.workers.git.forge.markdown import has_sections, new_body, updated_body, user_text
-from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
+from codeconvoy.workers.git.forge.protocol import DRAFT_PREFIX, Forge, PullRequest
 from codeconvoy.workers.git.outgoing import fork_point
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.references import defuse_ci_skips
@@ -211,7 +212,7 @@ class _Update:
             self.link = link
 
     def _title(self, report: Description) -> str:
-        title = self.link.settings.title.strip() or report.title()
+        title = self.link.settings.title.strip() or DRAFT_PREFIX.sub("", report.title()) or report.title()
         return title if self._ci is None else defuse_ci_skips(title)  # otherwise a user may skip CI by it
 
     def _user_section(self) -> dict[str, str]:
@@ -239,7 +240,7 @@ class _Update:
         assert remote.head is not None, "a forge has the repository of the branch"
         title = self._title(report)
         branch = self._published.branch
-        body = f"{new_body(self._user_section() | report.sections())}\n\n{await remote.signature(self._view)}"
+        body = f"{laid_out(self._user_section() | report.sections())}\n\n{await remote.signature(self._view)}"
         wants_draft = report.is_draft or self._ci is not None
         try:
             pull = await forge.create(
@@ -265,13 +266,14 @@ class _Update:
         return pull
 
     async def _retitle(self, forge: Forge, pull: PullRequest, report: Description) -> PullRequest:
-        """Write a title that the user has changed, unless a person has edited the former one."""
+        """Write a title that has changed, unless a person has edited the former one."""
         title = self._title(report)
-        if not self.link.settings.title or title == self.link.title:
+        if title == self.link.title:
             return pull
         if pull.plain_title != title:
             if pull.plain_title != (self.link.title or report.title()):
-                self.link = with_note(self.link, "a person has edited the title, so it was not updated")
+                if self.link.title or self.link.settings.title:  # else a person has opened it
+                    self.link = with_note(self.link, "a person has edited the title, so it was not updated")
                 return pull
             pull = dataclasses.replace(pull, title=pull.title.removesuffix(pull.plain_title) + title)
             await forge.set_title(pull, pull.title)
@@ -286,9 +288,10 @@ class _Update:
         pull = await forge.pull_request(pull.number)  # a person may have edited it during the push
         if pull.state is PullRequestState.MERGED and pull.commit != self.link.commit:
             raise _missed_merge(pull)
-        body, kept = updated_body(pull.body, report.sections())
+        sections = report.sections()
+        body, kept = updated_body(with_present_layout(pull.body, sections), sections)
         if not known.number and not has_sections(pull.body):  # a person has opened it
-            body = f"{pull.body}\n\n{new_body(report.sections())}".lstrip()
+            body = f"{pull.body}\n\n{laid_out(sections)}".lstrip()
             kept = []
         if known.has_body or has_sections(body, _USER_SECTION):
             body, edited = updated_body(body, self._user_section())

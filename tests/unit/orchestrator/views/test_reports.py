@@ -99,12 +99,12 @@ def test_a_pull_request_has_the_caveats_that_a_follow_up_has_left():
         later.waiting()[1], result=Worked(delivered=1, report=AgentReport(caveats=("*Slow*",))), changed=["b"]
     )
     before, after = (
-        WorkspaceReport(jobs, job.published, {world.half.task_id}).sections()["goals"]
+        WorkspaceReport(jobs, job.published, {world.half.task_id}).sections()["caveats"]
         for jobs in ([job], [job, later.state])
     )
-    assert "  - **Caveat:** No migration." in before
+    assert "- No migration." in before
     assert "No migration." not in after
-    assert r"\*Slow\*" in after
+    assert "- *Slow*" in after
 
 
 def test_the_reports_of_hundreds_of_goals_fit_into_a_retry():

@@ -447,3 +447,14 @@ def test_fixes_share_the_tokens_and_seconds_of_their_job(pull, budget, rest):
     assert after_ci(pull, tests="failed").stage is PullStage.FIX
     pull.end_job(**cost)
     assert "--budget is used up" in after_ci(pull, tests="failed").stopped
+
+
+def test_after_a_new_title_ci_gets_time_to_run_again(world, pull):
+    after_ci(pull, tests="failed")
+    pull.end_job(pushes=False)
+    fix = pull.jobs[-1]
+    pull.jobs[-1] = replace(fix, link=replace(fix.link, title="feat: add paging"))
+    assert after_ci(pull).stage is PullStage.CI
+    world.wait(HOUR)
+    assert (pull.record.report.stage, len(pull.told)) == (PullStage.PERSON, 1)
+    assert "--pr-title" in pull.record.report.detail

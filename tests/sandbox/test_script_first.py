@@ -70,10 +70,8 @@ def test_a_script_needs_no_agent_until_the_user_asks_for_more(place, runs):
     assert files["notes.txt"] == b"one\ntwo\nthree\n"
     assert script in files["told"].decode()
     roles = "--format=%(trailers:key=Convoy-Role,valueonly)"
-    assert git(place.repository, "log", roles, f"convoy/{place.directory.name}").split() == [
-        "paid",
-        "job-script",
-    ]
+    log = git(place.directory / "repo", "log", roles, f"convoy/{place.directory.name}")
+    assert log.split() == ["paid", "job-script"]
 
 
 @pytest.mark.parametrize("script", ["sed -i s/a/b/ $(git grep -l absent)", "git grep -q absent && touch x"])

@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.views.jobs.job_report import JobEvent, JobReport, e
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
-from codeconvoy.orchestrator.views.results.job_step import read_ended_result, step_of
+from codeconvoy.orchestrator.views.results.job_step import read_step
 from codeconvoy.schemas.attachments import Attachable
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.options.table import JobOptions
@@ -183,8 +183,8 @@ class AsyncClient:
         return (await self._control.steer(steer)).job_id
 
     async def _report(self, fleet: Fleet, view: JobView, *, has_workers: bool = True) -> JobReport:
-        inbox = await read_ended_result(fleet, view.job, self._directory)
-        return report_of(view, fleet.now(), step_of(view, inbox, has_workers=has_workers))
+        step = await read_step(fleet, view, self._directory, has_workers=has_workers)
+        return report_of(view, fleet.now(), step)
 
     async def _reports(self, wanted: str, seconds: float | None = None) -> AsyncGenerator[JobReport, None]:
         """Yield a job, and again after each change, until it has ended or the time has passed."""

@@ -40,6 +40,8 @@ from codeconvoy.workers.runtime.bus.protocol import Bus
 from codeconvoy.workers.sandbox.toolchains.shared_files import read_shared_files
 
 FLEET_FILE = "fleet.json"
+ON_DEMAND_LOCK = "own-fleet.lock"
+"""A file in the fleet's directory. It is locked from before a fleet on demand starts until it has ended."""
 CLIENT = "client"
 """The kind of a process that is not part of the fleet, such as a command."""
 START_SECONDS = 30.0
@@ -83,6 +85,10 @@ def connection_file(data: Path, connection: Connection) -> Iterator[None]:
             yield
         finally:
             (data / FLEET_FILE).unlink(missing_ok=True)
+
+
+def is_on_demand(settings: Settings) -> bool:
+    return not settings.names_fleet and is_locked(settings.data / ON_DEMAND_LOCK)
 
 
 def read_connection(data: Path) -> Connection | None:
@@ -251,6 +257,7 @@ async def connect(
     bus = KafkaBus(client, embedded=connection.embedded, answer_seconds=answer_seconds)
     redis = open_redis(connection.redis)
     fleet = Fleet(
+        is_standing=not is_on_demand(settings),
         bus=bus,
         redis=redis,
         redis_prefix=connection.prefix,

@@ -89,6 +89,8 @@ class Fleet:
     tracing: Tracing = OFF
     keep: Keep = KEEP
     """How long prompts and replies are kept."""
+    is_standing: bool = False
+    """A person starts its workers. A fleet on demand starts those that a job needs."""
     _readers: list[Reader] = field(default_factory=list, init=False, repr=False, compare=False)
     _trees: TreeListings = field(default_factory=TreeListings, init=False, repr=False, compare=False)
     _projections: dict[str, StoredFields] = field(default_factory=dict, init=False, repr=False, compare=False)

@@ -10,10 +10,10 @@ from urllib.parse import urlencode, urljoin
 import pytest
 from playwright.sync_api import expect
 
+from codeconvoy.orchestrator.fleet.connection import ON_DEMAND_LOCK
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from codeconvoy.orchestrator.hosting.local.kafka_and_redis import LocalKafka, LocalRedis
-from codeconvoy.orchestrator.hosting.local.reservations import LOCK
 from codeconvoy.orchestrator.hosting.local.server_programs import embedded_redis_binary
 from tests.support.processes.browser import WAIT_MS, at_terminal, chromium, inspect, opened, printed_link
 from tests.support.processes.command_line import Command
@@ -90,6 +90,9 @@ def test_without_a_fleet_the_board_starts_one_and_its_job_outlives_the_board(kaf
             assert board.end().returncode == 0
             ended = fleet.convoy("watch", job_id, "-o", "json").good().json()
             assert tree_of(repo, ended["branch"])["new"][1] == b"x\n"
-            until(lambda: not is_locked(fleet.directory / "data" / LOCK), "the fleet stops after the job")
+            until(
+                lambda: not is_locked(fleet.directory / "data" / ON_DEMAND_LOCK),
+                "the fleet stops after the job",
+            )
         finally:
             board.kill()

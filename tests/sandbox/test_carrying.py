@@ -16,6 +16,7 @@ from codeconvoy.workers.runtime.engine.archiver import Archiver
 from codeconvoy.workers.tasks import ref_watch
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.week.front_ends import agreed_command
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import REVIEWER, goal_ids, goal_jobs
 
@@ -215,7 +216,7 @@ def test_the_inbox_shows_each_goal_once_under_its_id_until_it_is_applied(repo, j
         jobs.wait(jobs.memory.settle())
         inbox = jobs.wait(read_inbox(jobs.fleet, repo))
         assert {goal.title: goal.goal_id for goal in inbox.goals} == goal_ids(first)
-        return [goal.state for goal in inbox.goals], inbox.next_step.command
+        return [goal.state for goal in inbox.goals], agreed_command(jobs, inbox)
 
     first = jobs.run("sign bob", "write b")
     sign(repo)

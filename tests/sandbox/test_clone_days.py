@@ -8,6 +8,7 @@ import pytest
 
 from codeconvoy.orchestrator.admin.operations import doctor
 from codeconvoy.orchestrator.client import Client
+from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.lookup import NO_JOB_IN_CLONE
 from codeconvoy.orchestrator.views.tasks.waiting import awaited_roles
 from tests.support.agents.agent_roles import SED_ROLE
@@ -222,6 +223,10 @@ def test_a_job_that_the_fleet_can_not_do_is_explained_only_in_its_own_clone(lapt
     status = " ".join(laptop.convoy("status").good().out.split())
     for words in ("no worker of role codex", "convoy worker codex", "convoy cancel", "another --agent"):
         assert words in status
+    with patch.dict(os.environ, laptop.environment):
+        report = Client(laptop.root).status(ran.out.strip())
+    assert "convoy worker codex" in report.next_step.before
+    assert report.next_step.before in ToolResults(str).job(report)["next"]
 
     (tmp_path / "other").mkdir()
     other = Laptop(fleet, tmp_path / "other", fleet.directory / "server/blog")

@@ -137,7 +137,9 @@ async def _prepare_again(fleet: Fleet, job: JobState, state: TaskState, director
         remedy = f"Drop other goals with `convoy undo GOAL`, then: convoy apply {job.job_id[:SHORT_ID]}"
         raise BadInput("job", reason, remedy)
     last = applied[-1][0]
-    pending = await prepare_changes(fleet, JobChanges(goal.jobs, last.view, last.changes), directory)
+    pending = await prepare_changes(
+        fleet, JobChanges(goal.jobs, last.view, last.changes, inbox=inbox), directory
+    )
     repo = pending.target.repo
     kept = [(ledger, change) for ledger, change in applied if ledger.kept_paths(change)]
     commits = [commit for part in kept or applied if (commit := _commit_of(repo, *part)) is not None]

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.fleet.connection import (
     connect,
     credentials_of,
     find_connection,
+    is_on_demand,
     roles_of,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -48,7 +49,6 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
     compare_with_foreground,
     has_history,
     has_standing_fleet,
-    is_on_demand,
     reserve,
 )
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics

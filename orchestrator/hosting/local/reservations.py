@@ -23,7 +23,12 @@ from typing import IO
 
 import msgspec
 
-from codeconvoy.orchestrator.fleet.connection import find_connection, find_redactor
+from codeconvoy.orchestrator.fleet.connection import (
+    ON_DEMAND_LOCK,
+    find_connection,
+    find_redactor,
+    is_on_demand,
+)
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import Routine, duration
@@ -40,8 +45,6 @@ from codeconvoy.workers.operating_system import require_linux
 START_SECONDS = 600.0
 """How long the broker and the processes may take to start, and to fold the logs."""
 STOP_SECONDS = 120.0
-LOCK = "own-fleet.lock"
-"""A file in the fleet's directory. It is locked from before a fleet on demand starts until it has ended."""
 SOCKET = "fleet.sock"
 _POLL_SECONDS = 0.1
 _QUIET_SECONDS = 30.0
@@ -111,10 +114,6 @@ def has_fleet(settings: Settings) -> bool:
     except Unavailable:
         return False
     return True
-
-
-def is_on_demand(settings: Settings) -> bool:
-    return not (settings.kafka and settings.redis) and is_locked(settings.data / LOCK)
 
 
 def has_standing_fleet(settings: Settings) -> bool:
@@ -253,7 +252,7 @@ def has_working_fleet(settings: Settings, on_note: OnNote) -> bool:
 def stop_lingering(settings: Settings, on_note: OnNote) -> None:
     """Stop the fleet in this directory if it only lingers, and wait for its end."""
     wait = _Wait(settings.data, on_note)
-    while is_locked(settings.data / LOCK):
+    while is_locked(settings.data / ON_DEMAND_LOCK):
         if (connection := _connect(settings.data)) is not None:
             with connection:
                 if _ask(connection, FleetRequest((), {}, identity=""), wait) is not None:
@@ -304,7 +303,7 @@ def _connect_or_start(
     """Return a connection to the fleet, if one can be had now, and its process, if this call started it."""
     if is_on_demand(settings) and (connection := _connect(settings.data)) is not None:
         return connection, None
-    with open_lock(settings.data, LOCK) as own:
+    with open_lock(settings.data, ON_DEMAND_LOCK) as own:
         if is_up(settings.data) or not lock(own):
             return None, None
         return _start(settings, own, on_note)

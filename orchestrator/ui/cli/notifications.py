@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
 from itertools import count
+from typing import Any
 
 import msgspec
 from redis.exceptions import RedisError
@@ -24,6 +25,7 @@ from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.person_requests import request_of_pilot, request_of_task
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
+from codeconvoy.orchestrator.views.results.job_step import read_ended_result
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.group.life import TargetStep, needs_command, plan_group
@@ -52,7 +54,8 @@ class Notification:
     """Identifies the event, and is the same in every process that observes it."""
     event: str
     message: str
-    commands: tuple[str, ...]
+    commands: tuple[str, ...] = ()
+    """The commands that answer a request."""
 
 
 def notifications_of(job: JobState) -> Iterator[Notification]:
@@ -61,13 +64,24 @@ def notifications_of(job: JobState) -> Iterator[Notification]:
     name = f"Job {job.job_id[:SHORT_ID]}"
     if job.ended:
         message = f"{name} {view.status}" + (f": {reason_of(job)}" if job.reason else "")
-        yield Notification(job.job_id, "ended", message, tuple(view.next_commands))
+        yield Notification(job.job_id, "ended", message)
         return
     waiting = (state for state in job.tasks.values() if state.status in (TaskStatus.ASKING, TaskStatus.HUMAN))
     for request in filter(None, (request_of_pilot(job), *(request_of_task(job, state) for state in waiting))):
         event = "decision" if request.kind in (RequestKind.PILOT, RequestKind.VOTE) else request.kind.value
         subject = f"{name} asks" if request.kind is RequestKind.QUESTION else name
         yield Notification(request.key, event, f"{subject}: {request.summary}", request.commands)
+
+
+async def read_payload(fleet: Fleet, notification: Notification, job: JobState) -> dict[str, Any]:
+    """Return the input of the user's command."""
+    described = job_json(JobView(job), now_ms(), await read_ended_result(fleet, job))
+    return {
+        "event": notification.event,
+        "message": notification.message,
+        "commands": described["commands"] if job.ended else notification.commands,
+        "job": described,
+    }
 
 
 class Notifier:
@@ -104,13 +118,8 @@ class Notifier:
         await asyncio.gather(*self._running)
 
     async def _send(self, notification: Notification, job: JobState) -> None:
-        values = {
-            "event": notification.event,
-            "message": notification.message,
-            "commands": notification.commands,
-            "job": job_json(JobView(job), now_ms()),
-        }
         async with self._turn:
+            values = await read_payload(self._fleet, notification, job)
             if await self._claim(notification.key):
                 payload = msgspec.json.encode(values) + b"\n"
                 if failure := await run_command(self._command, payload, self._environment):

@@ -213,7 +213,7 @@ async def print_watched_job(fleet: Fleet, job: JobState) -> None:
 
 def watched_json(view: JobView, inbox: BranchInbox | None) -> dict[str, object]:
     step = step_of(view, inbox) if view.job.ended else None
-    return job_json(view, now_ms()) | {"gate": gate_json(view.observed.gate), "next_step": step}
+    return job_json(view, now_ms(), inbox) | {"gate": gate_json(view.observed.gate), "next_step": step}
 
 
 def _event_lines(

@@ -366,9 +366,9 @@ def _next_steps(report: JobReport) -> Iterator[str]:
         yield "CI has not passed, so don't report a success."
     if (step := report.next_step) is None:
         return
-    if not report.has_ended and step.kind is not StepKind.RETRY:
-        yield "The job goes on: call wait."
-    elif step.before:
+    if step.before:
         yield f"Tell the user to {step.before}. Only then: `{step.command}`."
+    elif not report.has_ended and step.kind is not StepKind.RETRY:
+        yield "The job goes on: call wait."
     else:
         yield _STEPS.get(step.kind, "Tell the user the next step: `{}`.").format(step.command)

@@ -1,12 +1,14 @@
 """Formats jobs and tasks as plain values, for programs. Times are in milliseconds since the epoch."""
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import asdict
 
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.next_step import continuing_commands
+from codeconvoy.orchestrator.views.results.situation import facts_left_by
 from codeconvoy.orchestrator.views.results.undone import UndoneFiles
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.budget import NANO
@@ -15,8 +17,11 @@ from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
 from codeconvoy.schemas.workspace.state import GateState
 
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 
-def job_json(view: JobView, now: int) -> dict[str, Any]:
+
+def job_json(view: JobView, now: int, inbox: "BranchInbox | None" = None) -> dict[str, Any]:
     job = view.job
     published = view.published
     return {
@@ -88,7 +93,7 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "red_branch": job.published.red_branch if job.published else "",
         "pull_request": view.pull_request,
         "pull_status": view.pull_status,
-        "commands": view.next_commands,
+        "commands": continuing_commands(facts_left_by(job, inbox)),
         "left_in_queue": [state.task.task_id for state in view.left_in_queue],
         "weakened": [
             {

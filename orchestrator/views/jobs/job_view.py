@@ -16,8 +16,6 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import (
     read_job_pulls,
     status_of,
 )
-from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
-from codeconvoy.orchestrator.views.results.next_step import ResultFacts, continuing_commands
 from codeconvoy.orchestrator.views.results.undone import UNDONE, UndoneFiles, shown_status, undone_files
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.timeline import TaskHistory, Timeline
@@ -282,15 +280,6 @@ class JobView:
             for state in self.job.tasks.values()
             if state.status is TaskStatus.CANCELLED and state.queued
         ]
-
-    @property
-    def left_work(self) -> ResultFacts:
-        return facts_of_ended(self.job)
-
-    @property
-    def next_commands(self) -> list[str]:
-        """The commands that continue or publish the work of this job, if it has ended."""
-        return continuing_commands(self.left_work)
 
 
 async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None = None) -> JobView:

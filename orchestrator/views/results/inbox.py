@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, 
 from codeconvoy.orchestrator.views.owners import result_owners
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, read_job_pulls
 from codeconvoy.orchestrator.views.results.left_work import has_work_left
-from codeconvoy.orchestrator.views.results.next_step import NextStep, decide_step
+from codeconvoy.orchestrator.views.results.next_step import NextStep, ResultFacts, decide_step
 from codeconvoy.orchestrator.views.results.remote_results import divergence_of
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal, follow_goals
 from codeconvoy.orchestrator.views.results.situation import facts_of
@@ -46,7 +46,7 @@ from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.divergence import Divergence
 from codeconvoy.workers.result.carrying import carried_files
 from codeconvoy.workers.result.edited_copies import describe_presumed
-from codeconvoy.workers.result.goals import authors_of_changes
+from codeconvoy.workers.result.goals import authors_of_changes, latest_tasks
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
@@ -213,8 +213,21 @@ class BranchInbox:
         return f"Job {job.job_id[:SHORT_ID]} {job.status.replace('_', ' ')}: {first_line(reason_of(job, ''))}"
 
     @cached_property
+    def facts(self) -> ResultFacts:
+        return facts_of(self)
+
+    @cached_property
     def next_step(self) -> NextStep:
-        return decide_step(facts_of(self))
+        return decide_step(self.facts)
+
+    def continued_tasks(self, job: JobState) -> set[str]:
+        """Return the ids of a job's tasks that later jobs have taken over."""
+        return {task_id for task_id in job.tasks if self._last_job_ids.get(task_id, job.job_id) != job.job_id}
+
+    @cached_property
+    def _last_job_ids(self) -> Mapping[str, str]:
+        latest = latest_tasks([view.job for view in self.views])
+        return {task_id: job.job_id for task_id, (job, _) in latest.items()}
 
     @cached_property
     def refusal(self) -> ApplyRefused | None:
@@ -361,7 +374,7 @@ def main_inbox(inboxes: Sequence[BranchInbox], clone: UserRepository | None = No
 
 
 async def read_inboxes(
-    fleet: Fleet, jobs: Sequence[JobState], directory: Path | None = None, *, checks_workers: bool = False
+    fleet: Fleet, jobs: Sequence[JobState], directory: Path | None = None
 ) -> list[BranchInbox]:
     """Return the results of the branches that some jobs work for. That of the first job comes first.
 
@@ -369,7 +382,6 @@ async def read_inboxes(
         fleet: the connected fleet.
         jobs: the jobs, the latest first.
         directory: where the user is. Default: in the repository of each job.
-        checks_workers: whether to find the roles that open jobs wait for, and that have no worker.
     """
     specs = [(job, job.spec) for job in jobs if job.spec is not None and not job.spec.changes_nothing]
     workspaces = await _read_workspaces(fleet, [name for job, _ in specs for name in _workspace_names(job)])
@@ -383,7 +395,7 @@ async def read_inboxes(
         workspace = workspaces.get(spec.workspace) if job.imported else None
         worktree, ref = finder.place_of(job, workspace.view.base if workspace else None)
         view = replace(await _read_view(fleet, job, workspace), pull=pulls.get(job.job_id))
-        if checks_workers and not job.ended:
+        if fleet.is_standing and not job.ended:
             view = await with_absent_roles(fleet, view)
         by_branch.setdefault(branch_of(open_repository(worktree), ref), []).append(view)
 

@@ -12,8 +12,11 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.lookup import current_job, latest_retry, related_jobs
-from codeconvoy.orchestrator.views.results.left_work import facts_of_ended, finishing_job, has_work_left
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.results.job_step import read_ended_result
+from codeconvoy.orchestrator.views.results.left_work import finishing_job, has_work_left
 from codeconvoy.orchestrator.views.results.next_step import decide_step
+from codeconvoy.orchestrator.views.results.situation import facts_left_by
 from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff
 from codeconvoy.schemas.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.schemas.errors import BadInput
@@ -60,6 +63,8 @@ class JobChanges:
     """The job with its retries and follow-ups in all workspaces."""
     neighbours: Sequence[JobState] = ()
     """For `apply`, all jobs of the workspace, the latest first."""
+    inbox: BranchInbox | None = None
+    """The result that the jobs are part of. The notes on unfinished jobs take their advice from it."""
 
     @property
     def latest(self) -> JobState:
@@ -96,7 +101,7 @@ class JobChanges:
         short = self.latest.job_id[:SHORT_ID]
         if not job.ended:
             return [f"Job {short} is still {job.status}, so more may follow"]
-        notes = [self._describe_unfinished(unfinished) for unfinished in self._unfinished()]
+        notes = [self._describe_unfinished(unfinished) for unfinished in self.unfinished_jobs()]
         if lacking := self.not_carried:
             notes.insert(0, f"Work was {lacking}")
         published = self.workspace.published.change if self.workspace and self.workspace.published else 0
@@ -112,9 +117,7 @@ class JobChanges:
         return ""
 
     def _describe_unfinished(self, job: JobState) -> str:
-        latest = latest_tasks([*self.jobs, *self.attempts])
-        continued = {task_id for task_id, (last, _) in latest.items() if last.job_id != job.job_id}
-        step = decide_step(facts_of_ended(job, continued))
+        step = decide_step(facts_left_by(job, self.inbox))
         note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({job.status})"
         if step.goal:
             note += f". For “{step.goal}”"
@@ -122,7 +125,7 @@ class JobChanges:
             note += f". First {step.before}. Then"
         return f"{note}: {step.command}" if step.command else note
 
-    def _unfinished(self) -> Iterator[JobState]:
+    def unfinished_jobs(self) -> Iterator[JobState]:
         """Yield the jobs that have not succeeded, unless later ones have taken over all that they left."""
         retried = {job.spec.retry.job for job in self.jobs if job.spec}
         latest = latest_tasks(self.jobs)
@@ -169,10 +172,11 @@ class _FileSides(NamedTuple):
     """`after` also holds work of others that can't be separated."""
 
 
-async def read_job_changes(fleet: Fleet, job: JobState) -> JobChanges:
+async def read_job_changes(fleet: Fleet, job: JobState, inbox: BranchInbox | None = None) -> JobChanges:
     """Return the changes of a job. If it has none, and was retried in another workspace, those of the retry.
 
     If its work was carried onto the user's branch, they are the changes of the job that has done so.
+    `inbox` is the job's result, if the caller has read that already.
 
     Raises:
         Unavailable: the projection is too far behind.
@@ -180,9 +184,11 @@ async def read_job_changes(fleet: Fleet, job: JobState) -> JobChanges:
     jobs = await family_of(fleet.jobs(), job)
     changes = await _read_changes(fleet, current_job(job, jobs), jobs)
     retry = latest_retry(changes.latest, jobs)
-    if changes.own or retry is changes.latest:
-        return changes
-    return await _read_changes(fleet, retry, jobs)
+    if not changes.own and retry is not changes.latest:
+        changes = await _read_changes(fleet, retry, jobs)
+    if inbox is None and changes.latest.ended and any(changes.unfinished_jobs()):
+        inbox = await read_ended_result(fleet, changes.latest)
+    return replace(changes, inbox=inbox)
 
 
 async def read_goal_changes(fleet: Fleet, job: JobState, state: TaskState) -> JobChanges:

@@ -1,12 +1,14 @@
 """The next step for a user who looks at one job: that of its result, once the job has ended."""
 
 import logging
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, with_absent_roles
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.next_step import NextStep
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
@@ -16,15 +18,28 @@ from codeconvoy.schemas.job.state import JobState
 logger = logging.getLogger(__name__)
 
 
-async def read_ended_result(fleet: Fleet, job: JobState, directory: Path) -> BranchInbox | None:
-    """Return the result of a job; None if the job is open, has no result, or that can't be read now."""
+async def read_ended_result(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
+    """Return the result of a job; None if the job is open, has no result, or that can't be read now.
+
+    `directory` is where the user is. Without it, the commands of the result name their jobs.
+    """
     if not job.ended:
         return None
     try:
-        return await read_inbox_of(fleet, job, directory)
+        inbox = await read_inbox_of(fleet, job, directory)
     except (ConvoyError, RedisError) as error:  # the job's own report is still right
         logger.info("the result of job %s can't be read: %s", job.job_id, error)
         return None
+    if inbox is not None and directory is None:
+        return replace(inbox, is_current=False)
+    return inbox
+
+
+async def read_step(fleet: Fleet, view: JobView, directory: Path, *, has_workers: bool = True) -> NextStep:
+    if fleet.is_standing and not view.job.ended:
+        with suppress(RedisError):  # a wait outlasts an outage
+            view = await with_absent_roles(fleet, view)
+    return step_of(view, await read_ended_result(fleet, view.job, directory), has_workers=has_workers)
 
 
 def step_of(view: JobView, inbox: BranchInbox | None, *, has_workers: bool = True) -> NextStep:

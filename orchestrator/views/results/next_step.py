@@ -132,6 +132,11 @@ class ResultFacts:
     manual_merge: str = ""
     """What the user must do instead, if those commits conflict with the branch."""
 
+    @property
+    def needs_retry(self) -> bool:
+        """Whether work has stopped, and an update is not the way to continue it."""
+        return self.has_work_left and not (self.is_branch_red or self.lacks_carried_goals)
+
 
 class _Row(NamedTuple):
     condition: Callable[[ResultFacts], object]
@@ -176,7 +181,7 @@ _STOPPED_WORK = (
     _Row(lambda it: it.lacks_carried_goals, StepKind.UPDATE, "convoy update {stopped_job}?"),
     _Row(lambda it: it.goal_to_repair, StepKind.TELL, 'convoy tell {goal_to_repair} "Make the check pass"'),
     _Row(lambda it: it.lacks_budget, StepKind.RAISE_BUDGET, "convoy retry {stopped_job} --budget DOLLARS"),
-    _Row(lambda it: it.has_work_left and not it.lacks_budget, StepKind.RETRY, "convoy retry {stopped_job}"),
+    _Row(lambda it: it.needs_retry and not it.lacks_budget, StepKind.RETRY, "convoy retry {stopped_job}"),
     _Row(lambda it: it.is_unpublished, StepKind.PUBLISH, "convoy publish {stopped_job}"),
 )
 _FINISHED_WORK = (

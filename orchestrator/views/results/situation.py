@@ -36,6 +36,18 @@ def facts_of(inbox: "BranchInbox") -> ResultFacts:
     )
 
 
+def facts_left_by(job: JobState, inbox: "BranchInbox | None") -> ResultFacts:
+    """Return the facts on the stopped work of one job. `inbox` is its result, if that is known.
+
+    If that work is next in turn, they are the result's own facts, and so give the same step.
+    """
+    if inbox is None or not job.ended:
+        return facts_of_ended(job)
+    if inbox.facts.stopped_job == job.job_id[:SHORT_ID]:
+        return inbox.facts
+    return _left_in_result(job, inbox)
+
+
 def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
     in_turn = _stopped_job(inbox) or inbox.job
     waiting = (goal for goal in inbox.goals if goal.state is ResultState.NEEDS_YOU)
@@ -60,13 +72,23 @@ def _with_open_work(facts: ResultFacts, inbox: "BranchInbox") -> ResultFacts:
 def _stopped_work(inbox: "BranchInbox") -> ResultFacts:
     if (job := _stopped_job(inbox)) is None:
         return ResultFacts()
-    facts = facts_of_ended(job)
-    has_unstarted = any(goal.job is job and not goal.goal_id for goal in inbox.goals)
+    facts = _left_in_result(job, inbox)
+    if facts.has_work_left:
+        return facts
+    if lacking_goals(job):
+        return replace(facts, lacks_carried_goals=True)
+    return replace(facts, is_unpublished=True)  # if the job has finished, only its branch can lack work
+
+
+def _left_in_result(job: JobState, inbox: "BranchInbox") -> ResultFacts:
+    facts = facts_of_ended(job, inbox.continued_tasks(job))
+    if not facts.has_work_left:
+        return facts
+    has_unstarted = any(goal.job.job_id == job.job_id and not goal.goal_id for goal in inbox.goals)
     return replace(
         facts,
         is_branch_red=_has_met_red_branch(job, inbox.head),
         lacks_carried_goals=bool(lacking_goals(job)) and not has_unstarted,  # an update would not start them
-        is_unpublished=not facts.has_work_left,  # if the job has finished, only its branch can lack work
     )
 
 

@@ -56,7 +56,7 @@ async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
     if (inbox := await read_inbox(fleet, directory)) is None:
         changes = await read_job_changes(fleet, await find_job(fleet.jobs(), None))
         return WholeResult([ResultPart(changes)], is_of_other_branch=True)
-    latest = await read_job_changes(fleet, inbox.result_job)
+    latest = await read_job_changes(fleet, inbox.result_job, inbox)
     not_carried = [goal for goal in inbox.to_update if _is_replaced(inbox, goal.workspace)]
     parts = []
     for name, ledger in inbox.workspaces.items():
@@ -93,4 +93,6 @@ def _changes_in(
             change.number for change in ledger.changes if change.number not in undoes
         )
     attempts = [view.job for view in inbox.views]
-    return JobChanges(jobs, ledger.view, ledger.changes, joined=joined, applied=settled, attempts=attempts)
+    return JobChanges(
+        jobs, ledger.view, ledger.changes, joined=joined, applied=settled, attempts=attempts, inbox=inbox
+    )

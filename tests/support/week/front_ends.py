@@ -4,8 +4,10 @@ import html
 import re
 from functools import cache
 
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.client import AsyncClient
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
+from codeconvoy.orchestrator.ui.cli.notifications import notifications_of, read_payload
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.watching import watched_json
@@ -35,8 +37,28 @@ def agreed_command(jobs, inbox):
         "MCP's status": tools.jobs([], [], 0, inbox).get("next_command", ""),
         "MCP's wait": tools.job(report, inbox=inbox).get("next_command", ""),
     }
+    for stopped in inbox.views:
+        if stopped.job.job_id[:8] == inbox.facts.stopped_job:
+            commands |= _commands_for_stopped(jobs, stopped, inbox)
     assert len(set(commands.values())) == 1, f"the front ends disagree: {commands}"
     return commands["status"]
+
+
+def _commands_for_stopped(jobs, view, inbox):
+    """Return the advice of the front ends that only say how to continue stopped work."""
+    job = view.job
+    short = job.job_id[:8]
+    (end,) = notifications_of(job)
+    commands = {
+        "a job as JSON": watched_json(view, inbox)["commands"][0],
+        "notification": jobs.wait(read_payload(jobs.fleet, end, job))["commands"][0],
+    }
+    for name, wanted in (("diff", None), ("diff JOB", job.job_id)):
+        for note in jobs.wait(read_diff(jobs.fleet, wanted, jobs.repo)).notes:
+            if note.startswith(f"Job {short} has not finished"):  # `apply` prints the same notes
+                commands[name] = _last(": (convoy .*)", note)
+    # Advice that may be read in another directory names the job.
+    return {name: command.replace(f"update {short}", "update") for name, command in commands.items()}
 
 
 def _last(pattern, text):

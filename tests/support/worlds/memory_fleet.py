@@ -118,6 +118,7 @@ class MemoryFleet:
     """Of what is counted about calls whose files have changed."""
     bounds: JobBounds = UNBOUNDED
     ceilings: Ceilings = field(default_factory=Ceilings)
+    is_standing: bool = False
     moved: MovedCalls = field(init=False)
 
     def __post_init__(self) -> None:

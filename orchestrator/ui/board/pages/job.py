@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, rea
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_job_pulls, status_with_ci
 from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
 from codeconvoy.orchestrator.views.results.job_step import step_of
+from codeconvoy.orchestrator.views.results.situation import facts_left_by
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.timeline import MarkKind
 from codeconvoy.orchestrator.views.titles import job_title
@@ -64,7 +65,7 @@ async def show(visit: Visit) -> PageView:
     campaign = view.campaign
     family = related_jobs(job, jobs)
     pulls = await read_job_pulls(fleet.jobs(), family)
-    result = await read_result(visit, job, view.pull) if job.ended or needs.has_pilot else None
+    result = await read_result(visit, job, view.pull, job_results) if job.ended or needs.has_pilot else None
     values = {
         "job": job,
         "needs": needs,
@@ -73,6 +74,7 @@ async def show(visit: Visit) -> PageView:
         "view": view,
         "goals": goals,
         "step": step_of(view, job_results) if job.ended else None,
+        "needs_retry": facts_left_by(job, job_results).needs_retry,
         "used": used_share(job.ledger.spent, job.spec.budget),
         "gate": gate,
         "axis": axis,

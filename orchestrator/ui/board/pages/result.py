@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Literal
 
@@ -21,6 +21,7 @@ from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import (
     PARTLY_UNDONE_NOTE,
     WHOLLY_UNDONE_NOTE,
@@ -77,11 +78,14 @@ class ShownResult:
         return "apply"
 
 
-async def read_result(visit: Visit, job: JobState, pull: PullRecord | None) -> ShownResult | None:
-    read = partial(read_job_changes, visit.fleet, job)
+async def read_result(
+    visit: Visit, job: JobState, pull: PullRecord | None, inbox: BranchInbox | None
+) -> ShownResult | None:
+    read = partial(read_job_changes, visit.fleet, job, inbox)
     changes = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
     if changes.workspace is None or not changes.own:
         return None
+    changes = replace(changes, inbox=inbox)  # a commit of the user outdates the cached one
     unread = ""
     loaded = None
     own = changes.own

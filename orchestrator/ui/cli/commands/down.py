@@ -8,13 +8,13 @@ from functools import partial
 
 import psutil
 
+from codeconvoy.orchestrator.fleet.connection import is_on_demand
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, fleet_process, is_up
 from codeconvoy.orchestrator.hosting.local.job_fleet import jobs_of_roles
 from codeconvoy.orchestrator.hosting.local.reservations import (
     STOP_SECONDS,
-    is_on_demand,
     join,
 )
 from codeconvoy.orchestrator.ui.cli.common import (

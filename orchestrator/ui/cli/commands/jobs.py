@@ -112,7 +112,11 @@ def jobs(
         listed = [(view, goals_now(view, inboxes.get(view.job.job_id))) for view in views]
         if output is Output.JSON:
             print_json(
-                [job_json(view, now_ms()) | {"goals": [*map(goal_json, goals)]} for view, goals in listed]
+                [
+                    job_json(view, now_ms(), inboxes.get(view.job.job_id))
+                    | {"goals": [*map(goal_json, goals)]}
+                    for view, goals in listed
+                ]
             )
             return
         _print_jobs(listed, summaries)

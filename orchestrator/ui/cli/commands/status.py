@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.fleet.connection import is_on_demand
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain
@@ -17,7 +18,6 @@ from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, fleet_pro
 from codeconvoy.orchestrator.hosting.local.reservations import (
     has_fleet,
     has_history,
-    is_on_demand,
     linger_left,
 )
 from codeconvoy.orchestrator.ui.board.listening import announced_link
@@ -37,7 +37,13 @@ from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.lookup import NAME_OTHER_JOB, NO_JOB_IN_CLONE
 from codeconvoy.orchestrator.views.owners import own_jobs
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox, inbox_json, main_inbox, read_inboxes
+from codeconvoy.orchestrator.views.results.inbox import (
+    BranchInbox,
+    by_job,
+    inbox_json,
+    main_inbox,
+    read_inboxes,
+)
 from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, meant_clone
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 
@@ -84,12 +90,10 @@ def status(
     kind = _kind_of(settings)
     process = fleet_process(settings.data) if kind in ("on_demand", "standing") else None
     link = announced_link(settings.data)
-    checks_workers = kind in ("standing", "external")  # a fleet on demand starts its own
-    read = partial(
-        _read_results, has_workers=kind != "stopped" and left is None, checks_workers=checks_workers
-    )
+    read = partial(_read_results, has_workers=kind != "stopped" and left is None)
     if output is Output.JSON:
         views, inboxes = read_fleet(read, may_linger=False) if has_jobs else ((), ())
+        results = by_job(inboxes)
         current = next((inbox for inbox in inboxes if inbox.is_current), None)
         print_json(
             {
@@ -97,7 +101,7 @@ def status(
                 "stops_in_seconds": left,
                 "pid": process and process.pid,
                 "board": link and link.to(),
-                "jobs": [job_json(view, now_ms()) for view in views],
+                "jobs": [job_json(view, now_ms(), results.get(view.job.job_id)) for view in views],
                 "result": current and inbox_json(current),
                 "other_results": [
                     inbox_json(inbox) for inbox in inboxes if inbox.is_pending and inbox is not current
@@ -165,14 +169,13 @@ def _print_results(views: Sequence[JobView], inboxes: Sequence[BranchInbox]) -> 
 
 
 async def _read_results(
-    fleet: Fleet, *, has_workers: bool, checks_workers: bool
+    fleet: Fleet, *, has_workers: bool
 ) -> tuple[Sequence[JobView], Sequence[BranchInbox]]:
     """Return views of the open and the latest jobs, and the results of recent jobs and of this branch."""
     jobs = await jobs_in_view(fleet.jobs(), Path.cwd())
     shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
     inboxes = [
-        replace(inbox, has_workers=has_workers)
-        for inbox in await read_inboxes(fleet, jobs, Path.cwd(), checks_workers=checks_workers)
+        replace(inbox, has_workers=has_workers) for inbox in await read_inboxes(fleet, jobs, Path.cwd())
     ]
     return await read_job_views(fleet, shown), inboxes
 

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
+from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
@@ -165,7 +166,7 @@ def test_a_dropped_goal_is_neither_advertised_nor_retried_with_its_job(jobs):
     drop(jobs, "c.txt")
     assert inbox_of(jobs).progress == "1 of 1 ready"
     assert inbox_of(jobs).next_step.command == "convoy apply"
-    assert JobView(jobs.end_of(job.job_id)).next_commands == []
+    assert job_json(JobView(jobs.end_of(job.job_id)), 0, inbox_of(jobs))["commands"] == []
     assert jobs.wait(read_whole_result(jobs.fleet, jobs.repo)).parts[0].changes.notes == []
     assert jobs.audit().clean
 

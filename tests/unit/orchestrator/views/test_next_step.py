@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, che
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.pages.result import ShownResult
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
-from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.orchestrator.views.results.job_result import read_job_changes
 from codeconvoy.orchestrator.views.results.next_step import ResultFacts, decide_step
@@ -119,6 +119,8 @@ def test_the_user_has_to_mend_a_branch_that_fails_by_itself(jobs):
     assert "on your own branch" in after_refusal(jobs).before
     assert jobs.update(job).status == "failed"
     assert "on your own branch" in step(jobs).before
+    inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+    assert job_json(inbox.views[-1], 0, inbox)["commands"] == ["convoy update"]
     commit(jobs.repo, {"red": None})
     assert step(jobs).before == ""
 
@@ -144,7 +146,7 @@ def test_a_goal_that_needs_the_user_does_not_hold_back_later_jobs(jobs, goal, ve
     job = jobs.run(goal)
     short = goal_ids(job)[goal][:8]
     reply = f'convoy {verb} {short} "…"'
-    assert step(jobs).command == JobView(job).next_commands[0] == reply
+    assert step(jobs).command == reply
     jobs.run("a")
     assert step(jobs).command == "convoy apply"
     assert last_screen(jobs)["drop"].startswith(f"convoy undo {short}, to give up the goal: “{goal}”")

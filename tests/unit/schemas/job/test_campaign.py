@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
+from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.campaign import Forecast, campaign_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
@@ -183,7 +184,7 @@ def test_a_pull_request_shows_one_goal_and_is_a_draft_while_problems_are_left(fa
     report = WorkspaceReport([world.state], world.state.published, set(world.state.tasks))
     line = "[x] improve it (a)" if failures == 1 else "[ ] improve it (a): not done, 20 of 60 problems left"
     assert (report.title(), report.sections()["goals"]) == ("improve it", f"### Goals\n\n- {line}")
-    assert report.is_draft == bool(JobView(world.state).next_commands) == (failures == 2)
+    assert report.is_draft == bool(job_json(JobView(world.state), 0)["commands"]) == (failures == 2)
 
 
 def test_a_conflict_waits_for_no_person():

@@ -5,12 +5,14 @@ import json
 import os
 import sys
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.ui.cli import notifications
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier, notifications_of, run_command
+from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.budget import Amounts, Ceilings
 from codeconvoy.schemas.job.state import JobState, Tally, TaskState, TaskStatus
@@ -64,6 +66,7 @@ def notify(tmp_path, *observers):
 
 def test_each_event_runs_the_command_once_and_rings_at_each_terminal(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    monkeypatch.setattr(notifications, "read_ended_result", AsyncMock(return_value=None))
     states = (ASKING, replace(ASKING, facts=2), FAILED)
     question, end = notify(tmp_path, states, states)
     assert (question["event"], question["message"]) == ("question", "Job j asks: $(touch x)?")
@@ -98,7 +101,7 @@ def test_a_command_that_fails_or_hangs_is_reported(clock):
 )
 def test_each_end_names_the_commands_for_its_work(status, publishing, commands):
     job = replace(job_with(publishing, PublishWork()), status=status, tally=Tally(changes=1))
-    assert JobView(job).next_commands == commands
+    assert job_json(JobView(job), 0)["commands"] == commands
 
 
 @pytest.mark.parametrize(("ceiling", "option"), [(5, ""), (0, " --budget DOLLARS")])
@@ -108,7 +111,7 @@ def test_a_larger_budget_is_advised_only_if_it_helps(ceiling, option):
     job = replace(
         job_with(TaskStatus.DONE, PublishWork()), status=JobStatus.BUDGET_EXHAUSTED, closing=closing
     )
-    assert JobView(job).next_commands == [f"convoy retry j{option}"]
+    assert job_json(JobView(job), 0)["commands"] == [f"convoy retry j{option}"]
 
 
 def test_a_fleet_notifies_of_every_end_if_many_jobs_end_at_once(monkeypatch):

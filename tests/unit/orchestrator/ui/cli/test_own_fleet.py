@@ -13,7 +13,7 @@ import typer
 from redis.exceptions import ConnectionError as RedisConnectionError
 
 from codeconvoy.orchestrator.client import steering
-from codeconvoy.orchestrator.fleet.connection import Connection, connection_file
+from codeconvoy.orchestrator.fleet.connection import ON_DEMAND_LOCK, Connection, connection_file
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local import job_fleet, reservations
@@ -62,7 +62,7 @@ def test_a_fleet_that_is_stopping_gets_no_job(settings, monkeypatch):
     # The wait reads no clock, but counts its pauses. Here each one is long, and passes at once.
     monkeypatch.setattr(reservations, "_POLL_SECONDS", 10)
     monkeypatch.setattr(reservations, "select", Mock(poll=lambda: Mock(poll=lambda milliseconds: [])))
-    with connection_file(settings.data, CONNECTION), (settings.data / reservations.LOCK).open("wb") as held:
+    with connection_file(settings.data, CONNECTION), (settings.data / ON_DEMAND_LOCK).open("wb") as held:
         assert lock(held)
         with pytest.raises(Unavailable, match="not ready after 600 s"), fleet_for_job(settings, [], 0, print):
             pass

@@ -41,13 +41,15 @@ class Collected:
     searched: frozenset[str]
     """Files that were only read together with many others."""
     left_out: Mapping[str, str]
-    """Files that can't be proposed, with the reason. If that is `TOO_LARGE`, the edits are not whole."""
+    """Files that can't be proposed, with the reason."""
     ignored: Collection[str] = ()
     """Files and folders that git ignores, without the contents of these folders."""
     untracked: Sequence[str] = ()
     """New files among the edits that the program has not added to git."""
     has_secret: bool = False
     """One of the files is left out because it holds a secret."""
+    unread: Sequence[str] = ()
+    """The files that are left out because all edits together are too large."""
 
 
 class Differences(NamedTuple):
@@ -60,6 +62,8 @@ class Differences(NamedTuple):
     """One of the files is left out because it holds a secret."""
     unchanged: Container[str] = ()
     """The files that were touched, and still hold the snapshot's content."""
+    unread: Sequence[str] = ()
+    """The files that are left out because all edits together are too large."""
 
 
 async def collect(work: CheckoutFiles, limit: int) -> Collected:
@@ -86,6 +90,7 @@ def _collect_files(work: CheckoutFiles, limit: int) -> Collected:
         searched=frozenset(work.known.reads.searched - reads.keys() - edited),
         left_out={**edits.left_out, **_moved_submodules(work)},
         has_secret=edits.has_secret,
+        unread=edits.unread,
         ignored=listing.ignored,
         untracked=[
             change.path for change in edits.changes if not (change.before or change.path in work.index.added)
@@ -117,6 +122,7 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
     edits: list[FileChange] = []
     left_out = dict(listing.left_out)
     has_secret = False
+    unread = []
     unchanged = set[str]()
     with Directory(work.path) as directory:
         touched = {
@@ -154,6 +160,7 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
                 has_secret = True
             elif length > room:
                 left_out[path] = TOO_LARGE
+                unread.append(path)
             else:
                 room -= length
                 edits.append(FileChange(path, known, after, content))
@@ -162,7 +169,7 @@ def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_B
     edits += [
         FileChange(path, work.tree.files[path], None, None) for path in sorted(deleted - left_out.keys())
     ]
-    return Differences(tuple(edits), left_out, has_secret, unchanged)
+    return Differences(tuple(edits), left_out, has_secret, unchanged, tuple(unread))
 
 
 def mode_of(status: os.stat_result) -> Mode:

@@ -89,10 +89,15 @@ def _joined(first: JobDiff, second: JobDiff) -> JobDiff:
 
 
 async def read_result_diff(
-    fleet: Fleet, changes: JobChanges, directory: Path | None = None, *, with_binary: bool = True
+    fleet: Fleet,
+    changes: JobChanges,
+    directory: Path | None = None,
+    *,
+    with_binary: bool = True,
+    with_undo_note: bool = True,
 ) -> JobDiff:
     """Return the diff of a whole job, with all else that `apply` would bring to the user's branch."""
-    diff = await diff_of(fleet, changes, with_binary=with_binary)
+    diff = await diff_of(fleet, changes, with_binary=with_binary, with_undo_note=with_undo_note)
     published = changes.workspace.published if changes.workspace else None
     if not changes.own or published is None or published.change < changes.own[0].number:
         return diff

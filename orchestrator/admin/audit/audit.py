@@ -220,7 +220,7 @@ class _Audit:
                 fact = decode(output.value, JobFact)
                 expected.answers.setdefault(fact.fact_id, set()).add(digest(answer_in(fact)))
                 name = fact.fact_id
-                where = f"job {fact.job_id}"
+                where = fact.job_id
             else:
                 continue
             if record.offset < due:
@@ -262,7 +262,7 @@ class _Audit:
             if digest(answer) not in self.expected.answers.get(fact.fact_id, ()):
                 kind = type(fact.payload).__name__
                 what = f"{kind} {fact.fact_id} does not follow from `proposals`"
-                self.report.add(Check.DOUBLED, f"job {fact.job_id}", what)
+                self.report.add(Check.DOUBLED, fact.job_id, what)
 
     async def _projection(self, consumer: FoldConsumer[Any], number: int) -> Mapping[str, bytes]:
         """Fold a partition to where the projection is, and compare; returns the expected fields."""

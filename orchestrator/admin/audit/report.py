@@ -37,7 +37,7 @@ class Difference:
 
     check: Check
     where: str
-    """A file, a job, or a partition."""
+    """A workspace, a file as `WORKSPACE:PATH`, a job's id, or a partition."""
     what: str
 
 
@@ -78,11 +78,7 @@ class Report:
 
     def ignore(self, names: Collection[str]) -> None:
         """Drop the listed differences that are about these workspaces and jobs."""
-        dropped = [
-            difference
-            for difference in self.kept
-            if difference.where.removeprefix("job ").partition(":")[0] in names
-        ]
+        dropped = [difference for difference in self.kept if difference.where.partition(":")[0] in names]
         self.found -= Counter(difference.check for difference in dropped)
         self.kept = [difference for difference in self.kept if difference not in dropped]
 

@@ -124,6 +124,7 @@ class GoalView:
     """The `reason` without the state, for a place that shows the state by itself."""
     standing: tuple[ResultState, str] | None = None
     """Overrides `result` and `phrase`, if the user's branch or decision has outdated `state`."""
+    is_partly_undone: bool = False
 
     @property
     def result(self) -> ResultState:
@@ -325,7 +326,7 @@ def _after_undo(goal: GoalView) -> GoalView:
         return goal
     if statuses == {UNDONE}:
         return replace(goal, state=GoalState.UNDONE, reason=UNDONE, detail="")
-    return replace(goal, reason=f"{goal.state}, {PARTLY_UNDONE}", detail=PARTLY_UNDONE)
+    return replace(goal, reason=f"{goal.state}, {PARTLY_UNDONE}", detail=PARTLY_UNDONE, is_partly_undone=True)
 
 
 def _announced(job: JobState, shown: Collection[str]) -> list[GoalView]:

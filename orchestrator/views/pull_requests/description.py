@@ -173,7 +173,7 @@ class WorkspaceReport:
                 outcome = f": {goal.reason}"
             elif not goal.state.is_done:
                 outcome = f": not done, {inline(goal.reason, _LINE_CHARS)}"
-            elif goal.detail == PARTLY_UNDONE:
+            elif goal.is_partly_undone:
                 outcome = f": {PARTLY_UNDONE}"
             else:
                 outcome = "" if self._has_landed(goal) else ": no change"
@@ -275,7 +275,7 @@ def _heading_of(proposed: ProposedGoal) -> str:
 
 
 def _is_complete(goal: GoalView) -> bool:
-    return goal.state.is_done and goal.detail != PARTLY_UNDONE
+    return goal.state.is_done and not goal.is_partly_undone
 
 
 def _has_done_its_work(job: JobState) -> bool:

@@ -35,8 +35,6 @@ from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.runtime.projection.undoes import is_undo, undone_by_path
 from codeconvoy.workers.tasks.git_work.revert import Version, own_steps, reverted
 
-PARTLY_UNDONE_NOTE = "A part of the job was undone"
-WHOLLY_UNDONE_NOTE = "The job was undone"
 NAMED = 5
 """The most files or jobs that a note lists."""
 
@@ -249,7 +247,9 @@ async def read_job_diff(fleet: Fleet, job: JobState, *, with_binary: bool = True
     return await diff_of(fleet, await read_job_changes(fleet, job), with_binary=with_binary)
 
 
-async def diff_of(fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = True) -> JobDiff:
+async def diff_of(
+    fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = True, with_undo_note: bool = True
+) -> JobDiff:
     """Do what `read_job_diff` does, for changes that are loaded already."""
     own = job_changes.own
     numbers = {change.number for change in own}
@@ -272,8 +272,8 @@ async def diff_of(fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = 
     else:
         was_undone = not numbers.isdisjoint(job_changes.undoes)
         notes = list(job_changes.notes)
-        if was_undone:
-            notes.append(PARTLY_UNDONE_NOTE if changed else WHOLLY_UNDONE_NOTE)
+        if was_undone and with_undo_note:
+            notes.append("A part of the job was undone" if changed else "The job was undone")
     if mixed := [path for path, file in changed.items() if file.is_mixed]:
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary)

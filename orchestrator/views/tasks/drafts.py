@@ -9,7 +9,8 @@ from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
-from codeconvoy.schemas.proposals import GIT_HEAD, IGNORED, LeftOut, Proposed
+from codeconvoy.schemas.proposals import GIT_HEAD, LeftOut, Proposed
+from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.size_limits import excess_of
@@ -143,7 +144,8 @@ async def command_for_draft(fleet: Fleet, state: TaskState) -> str:
     is_faulty = excess_of(draft) or protected_edits(state.task, draft) or conflicted_paths(draft)
     is_refused = is_faulty or any(file.path == GIT_HEAD for file in left_out)
     # An ignored file is no reason to advise against a rescue, which names the files that it lacks.
-    if is_refused or any(file.patch and not (draft.edits and file.reason == IGNORED) for file in left_out):
+    ignored = draft.result.ignored_files if draft.edits and isinstance(draft.result, Worked) else ()
+    if is_refused or any(file.patch and file.path not in ignored for file in left_out):
         return "convoy task show {task} --diff"
     if draft.edits:
         return "convoy task rescue {task}"

@@ -1,7 +1,7 @@
 """Explains why a task waits, and why a job makes no progress. All front ends show these answers."""
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 from functools import cached_property
@@ -202,11 +202,21 @@ class RoleTrouble:
         return f"{self.role}: {counted(self.tasks, 'task')} {word}: {self.reason}"
 
 
+def further_troubles(job: JobState) -> list[RoleTrouble]:
+    """Return the troubles that neither the job's reason nor the report of a blocked agent quotes."""
+    troubles = _group_troubles(state for state in job.tasks.values() if not state.blocker)
+    return [trouble for trouble in troubles if trouble.reason not in job.reason]
+
+
 def troubles_of(job: JobState) -> list[RoleTrouble]:
+    return _group_troubles(job.tasks.values())
+
+
+def _group_troubles(states: Iterable[TaskState]) -> list[RoleTrouble]:
     """Group the troubles of a job's tasks by cause: those of open tasks first, then the most frequent."""
     counts = Counter[tuple[str, TaskStatus, str]]()
     reasons = dict[tuple[str, TaskStatus, str], str]()
-    for state in job.tasks.values():
+    for state in states:
         if state.status is not TaskStatus.DONE and (reason := trouble_of(state)):
             key = state.task.role, state.status, cause_of(reason)
             counts[key] += 1

@@ -16,7 +16,7 @@ from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
 from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.checkouts.collecting import TOO_LARGE, Collected
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.coding.rounds.agent_check import CheckFailure
 from codeconvoy.workers.coding.rounds.drafts import stored_name
 from codeconvoy.workers.coding.turns.failures import Objection
@@ -146,10 +146,9 @@ def _brief(named: str, count: int) -> str:
 
 def _excess(collected: Collected) -> str:
     """Return how the edits exceed the limits of a proposal; empty if they don't."""
-    unread = [path for path, why in collected.left_out.items() if why == TOO_LARGE]
-    if unread:
+    if collected.unread:
         sizes = {edit.path: len(edit.content) for edit in collected.edits if edit.content}
-        return too_many_bytes(sizes, unread)
+        return too_many_bytes(sizes, collected.unread)
     return too_many_files([edit.path for edit in collected.edits])
 
 

@@ -35,8 +35,9 @@ class UnseenFiles:
     def continue_draft(self, stored: StoredResult) -> None:
         draft = stored.proposal.payload
         self.named = stored.named_files
-        self._earlier_ignored = [file for file in stored.left_out if file.reason == IGNORED]
         if isinstance(draft, Proposed) and isinstance(draft.result, Worked):
+            ignored = draft.result.ignored_files
+            self._earlier_ignored = [file for file in stored.left_out if file.path in ignored]
             self._earlier_new = draft.result.new_files
             self._earlier_dropped = draft.result.dropped_output
 

@@ -23,8 +23,6 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import (
-    PARTLY_UNDONE_NOTE,
-    WHOLLY_UNDONE_NOTE,
     JobChanges,
     read_job_changes,
     writer_of,
@@ -92,22 +90,19 @@ async def read_result(
     wait_seconds = WAIT_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
     may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
     target = await _read_target(visit, job, changes) if may_apply else None
+    undone = {
+        member.job_id: undo for member in changes.jobs if (undo := undone_files(member, changes.changes))
+    }
+    read_diff = partial(_read_diff, changes, with_undo_note=job.job_id not in undone)  # the page has more
     try:
         tips = changes.workspace.published, target and (target.head, target.plan.commit)
         version = own[-1].number, tuple(changes.notes), tips
-        loaded = await visit.session.cached_slowly(
-            ("result", job.job_id), version, partial(_read_diff, changes), wait_seconds
-        )
+        loaded = await visit.session.cached_slowly(("result", job.job_id), version, read_diff, wait_seconds)
     except ConvoyError as error:  # the rest of the page needs only Redis
         unread = str(error)
     files, notes, extras = loaded or ([], changes.notes, ())
     diff = diff_section(visit, "result", files)
     published = changes.workspace.published
-    undone = {
-        member.job_id: undo for member in changes.jobs if (undo := undone_files(member, changes.changes))
-    }
-    if job.job_id in undone:  # the page says more about that
-        notes = [note for note in notes if note not in (PARTLY_UNDONE_NOTE, WHOLLY_UNDONE_NOTE)]
     pull_request = published.pull_request if published else None
     return ShownResult(
         diff=diff,
@@ -148,8 +143,10 @@ async def _read_target(visit: Visit, job: JobState, changes: JobChanges) -> Appl
     return await visit.session.cached(("target", job.job_id), version, plan)
 
 
-async def _read_diff(changes: JobChanges, fleet: Fleet) -> tuple[list[FileDiff], list[str], Sequence[str]]:
-    diff = await read_result_diff(fleet, changes, with_binary=False)
+async def _read_diff(
+    changes: JobChanges, fleet: Fleet, *, with_undo_note: bool
+) -> tuple[list[FileDiff], list[str], Sequence[str]]:
+    diff = await read_result_diff(fleet, changes, with_binary=False, with_undo_note=with_undo_note)
     files = await asyncio.to_thread(split_diff, diff.patch.decode(errors="replace"))
     return files, list(diff.notes), diff.extras
 

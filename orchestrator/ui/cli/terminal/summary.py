@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
+from codeconvoy.orchestrator.views.tasks.waiting import further_troubles
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, reason_of, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
 from codeconvoy.schemas.events import Strategy
@@ -63,12 +64,9 @@ def summary(
         yield "check", view.ci_note
     yield from _words_of_agents(view, goals_now(view, inbox))
     yield from (("warning", plain(warning)) for warning in view.warnings)
-    troubles = [] if campaign is not None and job.status is JobStatus.SUCCEEDED else view.troubles
-    blockers = {state.reason for state in job.tasks.values() if state.blocker}
-    unmentioned = [one for one in troubles if one.reason not in job.reason and one.reason not in blockers]
-    for trouble in unmentioned[:TROUBLES_SHOWN]:
-        yield "problem", short_line(str(trouble))
-    if troubles:
+    if view.troubles and (campaign is None or job.status is not JobStatus.SUCCEEDED):
+        for trouble in further_troubles(job)[:TROUBLES_SHOWN]:
+            yield "problem", short_line(str(trouble))
         yield "tasks", f"`convoy tasks {job.job_id[:SHORT_ID]}` lists what is not done, and why"
     if job.imported and job.imported.skipped:
         first = job.imported.skipped[0]

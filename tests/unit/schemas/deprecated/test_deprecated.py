@@ -108,7 +108,7 @@ def test_old_metrics_follow_their_successors():
 
 def test_the_audit_of_a_job_ignores_other_jobs_and_workspaces():
     report = Report()
-    for where in ("theirs", "theirs:a.py", "job 2", "2", "ours:a.py"):
+    for where in ("theirs", "theirs:a.py", "2", "ours:a.py"):
         report.add(Check.LOST, where, "gone")
     report.ignore({"theirs", "2"})
     assert [one.where for one in report.kept] == ["ours:a.py"]

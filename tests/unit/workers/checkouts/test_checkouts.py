@@ -222,6 +222,7 @@ def test_a_large_file_that_nobody_has_edited_takes_no_room(tmp_path: Path) -> No
     assert move(checkout, 1).updated == ("large",)
     (checkout.path / "large").write_bytes(newer + b"mine\n")
     assert collect(checkout).left_out == {"large": TOO_LARGE}
+    assert collect(checkout).unread == ("large",)
 
 
 def test_a_checkout_is_updated_by_the_safe_rules_only(place: CheckoutWorld) -> None:
@@ -290,7 +291,14 @@ def test_many_left_out_paths_leave_room_for_the_remedy() -> None:
 
 
 def test_files_that_are_too_large_are_named() -> None:
-    made = Collected(1, (FileChange("a.py", None, None, None),), {}, frozenset(), {"core.dump": TOO_LARGE})
+    made = Collected(
+        1,
+        (FileChange("a.py", None, None, None),),
+        {},
+        frozenset(),
+        {"core.dump": TOO_LARGE},
+        unread=["core.dump"],
+    )
     objection = objection_to(replace(contexts.edit().task, path=""), EditWork(), Ended(Progress()), made, ())
     assert objection is not None
     assert objection.reason == "its edits are too large: over the limit of 8 MB: core.dump"

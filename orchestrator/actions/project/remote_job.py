@@ -1,27 +1,23 @@
 """Turns a job on the user's clone into the same job on its remote. Nothing is ever pushed."""
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 import pygit2
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.applying.plan import describe_commits
 from codeconvoy.orchestrator.actions.project.overrides import with_unpushed_settings
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.results.remote_results import RemoteResults
-from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_spec import JobSpec, PullRequestSpec
 from codeconvoy.workers.git.clones import Clone, remotes_of
 from codeconvoy.workers.git.outgoing import is_uncommitted_work
 from codeconvoy.workers.git.remotes import branch_on_server, find_remotes
 from codeconvoy.workers.git.source import Source, open_source, ref_name
-from codeconvoy.workers.git.trailers import text_of
 from codeconvoy.workers.git.trees import has_folder
-
-_COMMITS_SHOWN = 5
 
 
 def choose_remote(source: Source, spec: JobSpec) -> Clone | None:
@@ -77,16 +73,11 @@ def describe_divergence(spec: JobSpec, cache: Path) -> Iterator[str]:
     start = f"{results.clone.remote}/{spec.ref}"
     if ahead := divergence.ahead:
         yield (
-            f"Warning: {start} lacks {counted(len(ahead), 'unpushed commit')}: {_name_commits(ahead)}\n"
+            f"Warning: {start} lacks {describe_commits(ahead, 'unpushed commit')}\n"
             f"Agents see only {start} and their own earlier work. To give them the rest: {divergence.advice}"
         )
     elif behind := divergence.behind:
         yield f"Note: agents see {counted(len(behind), 'commit')} of {start} that you lack: {divergence.pull}"
-
-
-def _name_commits(commits: Sequence[pygit2.Commit]) -> str:
-    names = [f"{commit.short_id} “{short_goal(text_of(commit))}”" for commit in commits]
-    return first_names(names, _COMMITS_SHOWN)
 
 
 def _is_branch(source: Source, ref: str) -> bool:

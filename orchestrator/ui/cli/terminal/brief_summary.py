@@ -9,14 +9,13 @@ from rich.text import Text
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, named_row, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import goal_lines
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows, step_rows
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
 from codeconvoy.orchestrator.ui.cli.terminal.reports import report_lines
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
-from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.job.state import JobState
 
@@ -81,14 +80,11 @@ def _with_costs(goals: Sequence[GoalView], view: JobView) -> list[GoalView]:
 def _last_rows(
     view: JobView, inbox: BranchInbox | None, goals: Sequence[GoalView]
 ) -> Iterable[tuple[str, str]]:
-    if inbox is None:
-        return step_rows(step_of(view, None))
     own = {goal.goal_id for goal in goals}
-    rows = list(next_rows(inbox, own))
-    others = (goal for goal in inbox.goals if goal.goal_id not in own)
-    if any(goal.awaits_apply or goal.state.is_pending for goal in others):
-        rows.insert(0, ("result", f"for {one_line(inbox.branch)}, with other jobs: {inbox.progress}"))
-    return rows
+    others = [goal for goal in inbox.goals if goal.goal_id not in own] if inbox else []
+    if inbox and any(goal.awaits_apply or goal.state.is_pending for goal in others):
+        yield "result", f"for {one_line(inbox.branch)}, with other jobs: {inbox.progress}"
+    yield from next_rows_of_job(view, inbox)
 
 
 def _notable_rows(named: Sequence[tuple[str, str]], console: Console) -> list[_Row]:

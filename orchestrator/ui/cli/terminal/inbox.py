@@ -12,7 +12,9 @@ from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_of_que
 from codeconvoy.orchestrator.ui.cli.terminal.reports import report_lines
 from codeconvoy.orchestrator.views.jobs.cost import spending
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
+from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.results.next_step import NextStep
 from codeconvoy.orchestrator.views.tasks.waiting import job_delays
 from codeconvoy.orchestrator.views.titles import quoted_titles
@@ -84,7 +86,7 @@ def _lost_branch_notes(inbox: BranchInbox) -> Iterator[str]:
         yield f"The branch {inbox.branch} is gone, so no job carries {titles}"
 
 
-def step_rows(step: NextStep) -> Iterator[tuple[str, str]]:
+def _step_rows(step: NextStep) -> Iterator[tuple[str, str]]:
     if step.refusal:
         yield "refused", one_line(step.refusal)
     if step.before:
@@ -96,12 +98,19 @@ def step_rows(step: NextStep) -> Iterator[tuple[str, str]]:
         yield "for", f"“{one_line(step.goal)}”"
 
 
+def next_rows_of_job(view: JobView, inbox: BranchInbox | None) -> Iterator[tuple[str, str]]:
+    """Return the last rows of a job's summary. `inbox` is its result, if that is known."""
+    if inbox is None:
+        return _step_rows(step_of(view, None))
+    return next_rows(inbox, {goal.goal_id for goal in goals_now(view, inbox)})
+
+
 def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Iterator[tuple[str, str]]:
     """Yield the next command, and the command that drops a goal that has stopped or is blocked.
 
     `among` has the ids of the goals on the screen, if not all are. Others only count if they need the user.
     """
-    yield from step_rows(inbox.next_step)
+    yield from _step_rows(inbox.next_step)
     shown = {goal.goal_id for goal in inbox.goals} if among is None else among
     stopped = [
         goal

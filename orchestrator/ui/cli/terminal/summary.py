@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
-from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows, step_rows
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
 from codeconvoy.orchestrator.ui.cli.terminal.reports import report_rows
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
@@ -14,7 +14,6 @@ from codeconvoy.orchestrator.views.jobs.cost import cost_line
 from codeconvoy.orchestrator.views.jobs.goals import GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
-from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.tasks.waiting import further_troubles
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, reason_of, subject_of
@@ -79,10 +78,7 @@ def summary(
         yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
     yield from (("draft", f"{plain(goal)}: {command}") for goal, command in drafts)
     yield from _whereabouts(view, now)
-    if inbox is None:
-        yield from step_rows(step_of(view, None))
-    else:
-        yield from next_rows(inbox, {goal.goal_id for goal in goals_now(view, inbox)})
+    yield from next_rows_of_job(view, inbox)
 
 
 def _words_of_agents(view: JobView, goals: Sequence[GoalView]) -> Iterator[tuple[str, str]]:

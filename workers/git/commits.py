@@ -225,7 +225,7 @@ def _message(workspace: str, change: Change) -> str:
             change=change.number,
             job=change.job_id,
             task=change.task_id,
-            agent=change.agent_id,
+            agent=change.agent_id.partition("/")[0],  # the rest of a worker's id names its machine
             role=change.role,
             merged_by=change.merged_by or "",
             check=check_result,

@@ -33,6 +33,8 @@ _ASK_SECONDS = 60.0
 _PROMISOR = "convoy-promisor"
 """The server's name as a remote. git fetches with a filter only from a remote that has one."""
 _LINK = re.compile(r"(?m)^remote:.*?(https?://[!-~]{1,2000})")
+_RULE = re.compile(r"\bGH0(?:06|13):")
+"""GitHub's codes for a refusal by branch protection, and by a ruleset."""
 _WORKFLOW = re.compile(r"refusing to allow .* to create or update workflow")
 
 
@@ -190,6 +192,8 @@ class GitServer:
                 "Give the token the scope `workflow`, or the right to write workflows. "
                 "If a fork only lags behind, sync it"
             )
+        if _RULE.search(output):
+            return "Meet the repository's rule that is quoted above, or ask an administrator to change it"
         whose = "the token" if self.login else "git's credentials"
         fork = ". Without write access, push to a fork: --pr-fork REMOTE"
         return f"Check the rights of {whose}{self._ignored() or fork}"

@@ -108,14 +108,23 @@ def test_a_push_renews_an_expired_token(source, gitlab, tmp_path):
     assert git(tmp_path / f"{PROJECT}.git", "rev-parse", "new") == source.commit
 
 
-def test_a_refused_workflow_names_the_scope(source, gitlab, tmp_path):
-    said = "refusing to allow a Personal Access Token to create or update workflow `ci.yml` without its scope"
+@pytest.mark.parametrize(
+    ("said", "remedy"),
+    [
+        (
+            "refusing to allow a Personal Access Token to create or update workflow `ci.yml`",
+            "scope `workflow`",
+        ),
+        ("GH013: Repository rule violations found\n- Commits must have verified signatures.", "quoted above"),
+    ],
+)
+def test_a_refused_push_names_the_scope_or_the_rule(source, gitlab, tmp_path, said, remedy):
     (hook := tmp_path / f"{PROJECT}.git" / "hooks" / "pre-receive").parent.mkdir(exist_ok=True)
     hook.write_text(f"#!/bin/sh\necho '{said}'; exit 1\n")
     hook.chmod(0o755)
     with pytest.raises(BadInput) as refused:
         server_on(gitlab, Transport()).push(source, "new", None, source.commit)
-    assert "scope `workflow`" in refused.value.remedy
+    assert remedy in refused.value.remedy
     assert "--pr-fork" not in refused.value.remedy
 
 

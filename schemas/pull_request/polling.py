@@ -12,7 +12,7 @@ QUIET_MS = 600_000
 GREEN_QUIET_MS = 300_000
 """A green one is quiet sooner, since only people will change it."""
 MIN_SECONDS = 2.5
-"""The shortest interval, for each pull request of the host that is not quiet."""
+"""The shortest interval, for each pull request of the host that is not quiet. A forge may need more."""
 MAX_SECONDS = 60.0
 """The interval that polls slow down to, unless the host has too many pull requests for it."""
 _SLOWDOWN = 4
@@ -28,10 +28,10 @@ def may_glance(record: PullRecord, now: int) -> bool:
     return is_quiet(record, now) and record.report.stage.is_with_reviewers and not record.report.unsent
 
 
-def poll_seconds(record: PullRecord, busy: int, now: int) -> float:
-    """Return the least time between two polls. `busy` counts the host's pull requests that are not quiet."""
+def poll_seconds(record: PullRecord, least_seconds: float, now: int) -> float:
+    """Return the time between two polls. Only a user's own interval can be below `least_seconds`."""
     unchanged = (now - record.last_report.at) / 1000
-    return _own_interval(record) or max(MIN_SECONDS * busy, min(unchanged / _SLOWDOWN, MAX_SECONDS))
+    return _own_interval(record) or max(least_seconds, min(unchanged / _SLOWDOWN, MAX_SECONDS))
 
 
 def _own_interval(record: PullRecord) -> float:

@@ -11,6 +11,7 @@ from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import CiOutcome
 from codeconvoy.workers.git.forge.api import SERVICE
+from codeconvoy.workers.git.forge.gitlab import GitLabForge
 from tests.support.extended import rotated
 from tests.support.seeds import seeds
 from tests.support.worlds.pull_world import KilledError, PullWorld
@@ -127,3 +128,12 @@ def test_a_hundred_quiet_pull_requests_use_a_fifth_of_the_rate_limit(outcome):
     print(hourly)
     assert max(hourly) < 5_000
     assert 0 < max(hourly[1:]) <= 1_000
+
+
+@pytest.mark.parametrize("count", [1, 4])
+def test_new_pull_requests_use_half_of_gitlabs_requests_of_a_minute(count):
+    world = PullWorld()
+    for _ in range(count):
+        world.open().look_seconds = GitLabForge.look_seconds
+    world.wait(60, step=1)
+    assert 0 < world.requests <= 50

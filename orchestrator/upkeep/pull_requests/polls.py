@@ -17,6 +17,7 @@ from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.pull_records import PullReport, PullStage
 from codeconvoy.schemas.pull_request.polling import (
     GLANCES_PER_LOOK,
+    MIN_SECONDS,
     REQUEST_MS,
     REQUESTS_PER_LOOK,
     is_quiet,
@@ -69,6 +70,7 @@ class HostPolls:
         self._rate_limit: Unavailable | None = None
         self._limited_until = 0.0
         self._next_quiet_at = 0
+        self._look_seconds = MIN_SECONDS
 
     async def poll(self, records: Sequence[PullRecord]) -> None:
         """Visit the most urgent of the host's open pull requests, if any is due."""
@@ -103,7 +105,8 @@ class HostPolls:
     def _is_due(self, record: PullRecord, busy: int) -> bool:
         last = self._last[record.workspace]
         now = self._now()
-        return last.revision != record.revision or now >= last.at + 1000 * poll_seconds(record, busy, now)
+        seconds = poll_seconds(record, busy * self._look_seconds, now)
+        return last.revision != record.revision or now >= last.at + 1000 * seconds
 
     def _urgency(self, record: PullRecord) -> tuple[bool, int, int]:
         is_awaited = record.upkeep is not None and not record.is_reported
@@ -117,6 +120,7 @@ class HostPolls:
             return self._unknown(visit, self._rate_limit)
         try:
             async with asyncio.timeout(VISIT_SECONDS), self._fleet.forge_of(record) as forge:
+                self._look_seconds = forge.look_seconds
                 pull = await forge.pull_request(record.link.number)
                 if pull == last.pull and last.glances < GLANCES_PER_LOOK and may_glance(record, self._now()):
                     last.glances += 1

@@ -15,7 +15,7 @@ from codeconvoy.schemas.job_facts import JobStatus, PullReported
 from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, SentFeedback
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewState, Upkeep
-from codeconvoy.schemas.pull_request.polling import REQUESTS_PER_LOOK
+from codeconvoy.schemas.pull_request.polling import MIN_SECONDS, REQUESTS_PER_LOOK
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeCheck, ForgeComment, PullRequest, Reviews
@@ -39,6 +39,7 @@ class ModelPull:
     base: str = "base"
     base_name: str = "main"
     fork_point: str = ""
+    look_seconds: float = MIN_SECONDS
     lacks_base: bool = False
     conflicts: bool = False
     must_be_current: bool = False

@@ -182,6 +182,9 @@ class _File(msgspec.Struct):
 class GitLabForge(Forge):
     """A project on GitLab."""
 
+    look_seconds = 15.0
+    """The limit announced for gitlab.com's free plan is 100 requests a minute, including the browser's."""
+
     def __init__(self, api: ForgeApi, repository: RepositoryName) -> None:
         self.repository = repository
         self._api = api

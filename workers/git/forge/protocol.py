@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import NamedTuple, Protocol
 
 from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewState
+from codeconvoy.schemas.pull_request.polling import MIN_SECONDS
 
 MERGE_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
 """The seconds between looks while a forge tests a merge, as it does after each commit of the base."""
@@ -149,6 +150,8 @@ class Forge(Protocol):
 
     url: str
     """The repository's page."""
+    look_seconds: float = MIN_SECONDS
+    """The least time between two looks at its pull requests, as its rate limit demands."""
 
     async def check_access(self, base: str) -> None:
         """Check that the token may write pull requests into a branch."""

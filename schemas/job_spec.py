@@ -283,6 +283,8 @@ class SentFeedback(_Spec, frozen=True, kw_only=True):
     """The number under which the agent answers it; 0 for a CI result."""
     objector: str = ""
     """The login of its author, if that reviewer had requested changes."""
+    missing_log: str = ""
+    """The reason why the agent got no log of the failed check."""
 
 
 class CiSpec(_Spec, frozen=True, kw_only=True):

@@ -140,6 +140,7 @@ class PullSituation:
         """The feedback that no agent has finished with: red checks, and then comments."""
         red = dict.fromkeys(request_for(check.name, self.seen.head) for check in self.to_fix)
         done = {*self.record.handled, *self.seen.answered}
+        done.update(request.key for request in red if request.title in self.record.tried_without_log)
         return [request for request in (*red, *self.seen.comments) if request.key not in done]
 
 
@@ -297,6 +298,20 @@ def _has_new_title(situation: PullSituation) -> PullStep | None:
     return PullStep(PullStage.PERSON, f"{names} has not passed since the title was changed. {advice}")
 
 
+def _lacks_log(situation: PullSituation) -> PullStep | None:
+    record = situation.record
+    for check in situation.to_fix:
+        request = request_for(check.name, situation.seen.head)
+        if sent := record.tried_without_log.get(request.title):
+            problem = f"{check.name} still fails, and its log can't be read: {sent.missing_log}"
+            command = f'convoy tell {sent.task_id[:8]} "Fix this failure" --attach FILE'
+            job = record.attempts[sent.key]
+            if job.status is not JobStatus.SUCCEEDED:
+                problem += f". Its fix ended {job.status}: {job.reason}"
+            return PullStep(PullStage.PERSON, f"{problem}. Save the log from your CI, and run: {command}")
+    return None
+
+
 def _is_red(situation: PullSituation) -> PullStep | None:
     record = situation.record
     if not situation.verdict.failed:
@@ -414,6 +429,7 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _has_feedback,  # → fix, or person if the rounds or the money are used up
     _lacks_goals,  # → person. CI may well pass without the goals that a merge has displaced
     _has_new_title,  # → ci, and then person. Without a push, the failed run is shown until CI repeats it
+    _lacks_log,  # → person. A second turn without the log would only be another guess
     _is_red,  # → person if the fix has changed nothing; ci while the base is red too
     _has_no_verdict,  # → ci, and person after the deadline. Nobody is paid
     _has_not_run,  # → person. The forge would accept that, but nothing was tested

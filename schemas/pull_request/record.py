@@ -74,7 +74,10 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def detail(self) -> str:
-        return f"job {self.job_id[:8]} is working on it"
+        working = f"job {self.job_id[:8]} is working on it"
+        if sent := next((sent for sent in self.feedback if sent.missing_log), None):
+            return f"{working}, without the log of the {sent.title}: {sent.missing_log}"
+        return working
 
     @property
     def needs_polls(self) -> bool:
@@ -347,6 +350,13 @@ class PullRecord:
     def handled(self) -> list[str]:
         """The keys of the feedback that an agent has finished with."""
         return [key for key, job in self.attempts.items() if job.status.ended and not job.is_stopped]
+
+    @cached_property
+    def tried_without_log(self) -> Mapping[str, SentFeedback]:
+        """The failed checks on which an agent has had its turn without a log in this upkeep, by title."""
+        jobs = self.jobs_of(self.upkeep) if self.upkeep else self.jobs
+        without_log = (sent for job in jobs for sent in job.feedback if sent.missing_log)
+        return {sent.title: sent for sent in without_log if sent.key in self.handled}
 
     def receivers_of(self, report: PullReport) -> list[PullJob]:
         """Return the jobs whose logs get a report: the first, and those whose submitters listen.

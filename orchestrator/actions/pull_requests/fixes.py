@@ -13,12 +13,15 @@ from codeconvoy.orchestrator.actions.continuing.comments import CommentBatch
 from codeconvoy.orchestrator.actions.continuing.successor import plan_successor
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.continuing.update import plan_update
+from codeconvoy.orchestrator.actions.pull_requests.failures import logs_for
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
+from codeconvoy.orchestrator.actions.uploads import store_uploads
 from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.history.branches import change_on_branch
 from codeconvoy.orchestrator.views.history.history import causes_of
+from codeconvoy.schemas.attachments import without_contents
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -173,12 +176,18 @@ async def plan_fix(
         if number is not None:
             sent.append(
                 SentFeedback(
-                    key=item.key, task_id=task_id, title=item.title, number=number, objector=item.objector
+                    key=item.key,
+                    task_id=task_id,
+                    title=item.title,
+                    number=number,
+                    objector=item.objector,
+                    missing_log=item.missing_log,
                 )
             )
-    spec = plan_follow_up(
-        await jobs_around(fleet.jobs(), workspaces=[work.view.name]), batch.messages, by, usd
-    )
+    logs = logs_for([fleet.roles.get(latest[task_id][1].task.role) for task_id in batch.messages], items)
+    jobs = await jobs_around(fleet.jobs(), workspaces=[work.view.name])
+    spec = plan_follow_up(jobs, batch.messages, by, usd, without_contents(logs))
+    await store_uploads(fleet, logs)
     wanted = work.link.settings
     spec = redirect(spec, work.view.base)
     spec = replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))

@@ -12,7 +12,8 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, read_failure
+from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
+from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.observing import ObservedPull, ServerTips, as_seen, observe
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, reply_for
 from codeconvoy.orchestrator.actions.pull_requests.threads import key_of
@@ -192,7 +193,8 @@ class PullVisit:
             if isinstance(action, StartUpdate):
                 await self._work.start_update(self._record, action.cause, action.usd)
             else:
-                items = [await self._feedback(forge, observed, request) for request in action.requests]
+                among = len(action.requests)
+                items = [await self._feedback(forge, observed, request, among) for request in action.requests]
                 await self._work.start_fix(self._record, items, action.usd)
         except BadInput as error:
             reason = f"no agent could start: {error.reason}. {error.remedy}"
@@ -201,14 +203,17 @@ class PullVisit:
             return dataclasses.replace(step, detail=f"{full.reason}. {full.remedy}")
         return step
 
-    async def _feedback(self, forge: Forge, observed: ObservedPull, request: OpenRequest) -> Feedback:
+    async def _feedback(
+        self, forge: Forge, observed: ObservedPull, request: OpenRequest, among: int
+    ) -> Feedback:
         failed = [
             check
             for check in observed.checks
             if check.outcome is CiOutcome.FAILED and request_for(check.name, observed.seen.head) == request
         ]
         if failed:
-            return dataclasses.replace(await read_failure(forge, failed, self._redact), key=request.key)
+            failure = await read_failure(forge, failed, self._redact, among)
+            return dataclasses.replace(failure, key=request.key)
         item = next(item for item in observed.feedback.items if item.key == request.key)
         if item.comment and item.comment.author in observed.seen.objectors:
             return dataclasses.replace(item, objector=item.comment.author)

@@ -137,7 +137,7 @@ class GitWorld:
             terms=terms,
             result=Worked(),
             role="generator",
-            agent_id="generator-1",
+            agent_id="generator/anns-laptop-1",
             summary=f"edit {', '.join(files)}" if summary is None else summary,
         )
         verdict = self.log.add(self.record(made, f"edit-{self.tasks}", job))

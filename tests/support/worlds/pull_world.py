@@ -18,7 +18,15 @@ from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewS
 from codeconvoy.schemas.pull_request.polling import MIN_SECONDS, REQUESTS_PER_LOOK
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import PullRequestLink
-from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeCheck, ForgeComment, PullRequest, Reviews
+from codeconvoy.workers.git.forge.protocol import (
+    NO_LOG,
+    CheckOutput,
+    CommentKind,
+    ForgeCheck,
+    ForgeComment,
+    PullRequest,
+    Reviews,
+)
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 TESTS = CiSpec(checks=("tests",))
@@ -171,7 +179,7 @@ class ModelPull:
         return ""
 
     async def output_of(self, check):
-        return self.log
+        return CheckOutput(self.log[-100:], self.log) if self.log else NO_LOG
 
     async def check_access(self, base):
         self.world.answer((self.name, "access"), None)
@@ -270,7 +278,16 @@ class PullWorld:
 
     async def start_fix(self, record, items, usd):
         self.pulls[record.workspace].told += items
-        sent = tuple(SentFeedback(key=item.key, task_id="", objector=item.objector) for item in items)
+        sent = tuple(
+            SentFeedback(
+                key=item.key,
+                task_id="author",
+                title=item.title,
+                missing_log=item.missing_log,
+                objector=item.objector,
+            )
+            for item in items
+        )
         self._start(record, usd, feedback=sent)
 
     async def start_update(self, record, cause, usd):

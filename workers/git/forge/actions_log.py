@@ -4,13 +4,14 @@ import re
 
 from codeconvoy.schemas.excerpts import last_lines, without_colours
 from codeconvoy.workers.git.forge.api import LOG_CHARS
+from codeconvoy.workers.git.forge.protocol import CheckOutput
 
 _TIMESTAMP = re.compile(r"(?m)^\ufeff?\d{4}-\d\d-\d\dT[\d:.]+Z ")
 _ERROR = re.compile(r"(?:##\[error\]|\N{CROSS MARK} +Failure - Main ).*")
 
 
-def up_to_last_error(log: str) -> str:
-    """Return the lines before the last error of a job. Its clean-up follows them."""
+def job_output(log: str) -> CheckOutput:
+    """Return a job's log, with the lines before its last error. Its clean-up follows them."""
     log = without_colours(_TIMESTAMP.sub("", log))
     end = max((error.end() for error in _ERROR.finditer(log)), default=len(log))
-    return last_lines(log[:end], LOG_CHARS)
+    return CheckOutput(last_lines(log[:end], LOG_CHARS), log)

@@ -4,7 +4,7 @@ import asyncio
 import json
 import logging
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from http import HTTPStatus
 from typing import Any, TypeVar
@@ -29,6 +29,7 @@ from codeconvoy.schemas.errors import (
 )
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.workers.git.forge.hosts import ForgeHost, ForgeKind
+from codeconvoy.workers.git.forge.protocol import CheckOutput
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 SERVICE = "git forge"
@@ -40,9 +41,9 @@ MAX_ITEMS = 20_000
 """The most items that are read of one paginated list. A longer list is an error."""
 PAGE_SIZE = 100
 LOG_CHARS = 12_000
-"""The most characters of a CI job's log that an agent gets."""
+"""The most characters of a CI job's log that a message quotes."""
 TRIES = 3
-_LOG_BYTES = 1_000_000
+_LOG_BYTES = 10_000_000
 _LOG_SECONDS = 120.0
 _DOWNLOAD_SECONDS = 120.0
 _RETRY_SECONDS = 1.0
@@ -131,13 +132,13 @@ class ForgeApi(GitHubAPI):
             reply, _, _ = await self._make_request(method, path, {}, b"" if data is None else data, _JSON)
             return decoding.convert(reply, kind)
 
-    async def read_log(self, path: str) -> str:
-        """Get the end of a job's log, or else why it is missing.
+    async def read_log(self, path: str, parse: Callable[[str], CheckOutput]) -> CheckOutput:
+        """Get a job's log, or else why it is missing.
 
         Logs expire, need a right of their own, and are often on another host, which a firewall may block.
         """
         headers = {**self._authorization(await self._token()), "user-agent": self.requester}
-        tail = b""
+        tail = bytearray()
         url = f"{self.base_url}{path}"
         try:
             # The client drops the token if it is redirected to another host.
@@ -146,14 +147,21 @@ class ForgeApi(GitHubAPI):
                 self._client.stream("GET", url, headers=headers, follow_redirects=True) as response,
             ):
                 if not response.is_success:
-                    return missing_log(f"{response.url.host} has answered with HTTP {response.status_code}")
+                    return CheckOutput(
+                        why_missing=f"{response.url.host} has answered with HTTP {response.status_code}"
+                    )
                 async for part in response.aiter_bytes():
-                    tail = (tail + part)[-_LOG_BYTES:]
+                    tail += part
+                    del tail[: -_LOG_BYTES - 1]
         except httpx2.RequestError as error:
-            return missing_log(f"{error.request.url.host} can't be reached ({type(error).__name__})")
+            return CheckOutput(
+                why_missing=f"{error.request.url.host} can't be reached ({type(error).__name__})"
+            )
         except TimeoutError:
-            return missing_log(f"it has not arrived within {_LOG_SECONDS:.0f} s")
-        return tail.decode(errors="replace")
+            return CheckOutput(why_missing=f"it has not arrived within {_LOG_SECONDS:.0f} s")
+        if len(tail) > _LOG_BYTES:
+            tail[: tail.find(b"\n") + 1] = b"[The log is too long, so its beginning is left out.]\n"
+        return await asyncio.to_thread(parse, tail.decode(errors="replace"))
 
     async def download(self, url: str, limit: int) -> bytes:
         """Get an uploaded file, and stop once it has more than `limit` bytes."""
@@ -275,12 +283,6 @@ _REMEDIES: Mapping[int, str] = {
     HTTPStatus.FORBIDDEN: "Give the token in {} the rights to write pull requests and to read issues",
     HTTPStatus.NOT_FOUND: "Check that it exists, and that the token in {} has access to it",
 }
-
-
-def missing_log(reason: str) -> str:
-    """Warn that a log is missing, and return the text that takes its place."""
-    logger.warning("continuing without the log of a failed check: %s", reason)
-    return f"The log can't be read: {reason}"
 
 
 def _with_message(response: httpx2.Response) -> bytes:

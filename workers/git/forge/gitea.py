@@ -13,8 +13,8 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import ReviewState
-from codeconvoy.workers.git.forge.actions_log import up_to_last_error
-from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal, missing_log, skipping
+from codeconvoy.workers.git.forge.actions_log import job_output
+from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal, skipping
 from codeconvoy.workers.git.forge.gitea_checks import (
     StatusJson,
     job_page,
@@ -32,6 +32,8 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
 )
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
+    NO_LOG,
+    CheckOutput,
     CodeLocation,
     CommentKind,
     ForgeCheck,
@@ -323,12 +325,14 @@ class GiteaForge(RestForge):
         return []
 
     @override
-    async def output_of(self, check: ForgeCheck) -> str:
+    async def output_of(self, check: ForgeCheck) -> CheckOutput:
         with skipping("runs of Actions", []):
             if log := (await self._with_job(check)).log:
-                return up_to_last_error(await self._api.read_log(log))
-            return ""
-        return missing_log("the token may not list the runs of Actions; Gitea 1.25 lets only owners do that")
+                return await self._api.read_log(log, job_output)
+            return NO_LOG
+        return CheckOutput(
+            why_missing="the token may not list the runs of Actions; Gitea 1.25 lets only owners do that"
+        )
 
     @override
     async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:

@@ -32,6 +32,7 @@ from codeconvoy.workers.git.forge.github_checks import GitHubChecks
 from codeconvoy.workers.git.forge.github_rules import GitHubRules
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
+    CheckOutput,
     CodeLocation,
     CommentKind,
     ForgeCheck,
@@ -270,7 +271,7 @@ class GitHubForge(RestForge):
         return await repeat_failed(self._api, checks)
 
     @override
-    async def output_of(self, check: ForgeCheck) -> str:
+    async def output_of(self, check: ForgeCheck) -> CheckOutput:
         return await self._checks.output_of(check)
 
     @override

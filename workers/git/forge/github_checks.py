@@ -2,16 +2,16 @@
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from http import HTTPStatus
 
 import msgspec
 
 from codeconvoy.schemas.pull_records import CiOutcome
-from codeconvoy.workers.git.forge.actions_log import up_to_last_error
+from codeconvoy.workers.git.forge.actions_log import job_output
 from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal, skipping
-from codeconvoy.workers.git.forge.protocol import ForgeCheck
+from codeconvoy.workers.git.forge.protocol import NO_LOG, CheckOutput, ForgeCheck
 
 _ACTIONS = "github-actions"
 _STATES = {"success": CiOutcome.SUCCEEDED, "failure": CiOutcome.FAILED, "error": CiOutcome.FAILED}
@@ -177,19 +177,20 @@ class GitHubChecks:
                 )
         return checks
 
-    async def output_of(self, check: ForgeCheck) -> str:
-        """Return the annotations of a check run, and the end of a job's log."""
+    async def output_of(self, check: ForgeCheck) -> CheckOutput:
+        """Return the annotations of a check run, and a job's log."""
         lines: list[str] = []
         if check.run:
-            with skipping("annotations", lines):
+            with skipping("annotations", []):
                 lines += [
                     f"{annotation.path}:{annotation.start_line}: {annotation.message}"
                     for annotation in await self._annotations(check.run)
                     if annotation.annotation_level == "failure"
                 ]
-        if check.log:
-            lines.append(up_to_last_error(await self.api.read_log(check.log)))
-        return "\n".join(lines).strip()
+        if not check.log:  # a linter's annotations are its whole output
+            return CheckOutput("\n".join(lines)) if lines else NO_LOG
+        output = await self.api.read_log(check.log, job_output)
+        return replace(output, excerpt="\n".join((*lines, output.excerpt)).strip())
 
     async def _workflow_runs(self, commit: str) -> Sequence[_WorkflowRun]:
         path = f"{self.path}/actions/runs?head_sha={commit}"

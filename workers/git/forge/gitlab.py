@@ -21,6 +21,8 @@ from codeconvoy.workers.git.forge.gitlab_pipelines import (
 )
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
+    NO_LOG,
+    CheckOutput,
     CodeLocation,
     CommentKind,
     Forge,
@@ -506,10 +508,10 @@ class GitLabForge(Forge):
         return await repeat_failed(self._api, checks)
 
     @override
-    async def output_of(self, check: ForgeCheck) -> str:
+    async def output_of(self, check: ForgeCheck) -> CheckOutput:
         if check.log:
-            return script_output(await self._api.read_log(check.log))
-        return ""
+            return await self._api.read_log(check.log, script_output)
+        return NO_LOG
 
     @override
     async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:

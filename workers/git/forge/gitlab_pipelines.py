@@ -8,7 +8,7 @@ import msgspec
 from codeconvoy.schemas.excerpts import last_lines, without_colours
 from codeconvoy.schemas.pull_records import CiOutcome
 from codeconvoy.workers.git.forge.api import LOG_CHARS, ForgeApi, skipping
-from codeconvoy.workers.git.forge.protocol import ForgeCheck
+from codeconvoy.workers.git.forge.protocol import CheckOutput, ForgeCheck
 
 PIPELINE = "pipeline"
 """The name of the check that stands for a whole pipeline."""
@@ -162,10 +162,14 @@ class PipelineReader:
         )
 
 
-def script_output(log: str) -> str:
-    """Return the end of the script's output in a job's log, and the runner's verdict."""
+def script_output(log: str) -> CheckOutput:
+    """Return a job's log, with the end of the script's output and the runner's verdict."""
     log = _TIMESTAMP.sub(lambda match: "" if match[2] == "+" else match[1], log)  # `+` continues a line
     script, *clean_up = _SCRIPT_END.split(log, maxsplit=1)
     text = "\n".join((script.rstrip(), *_VERDICT.findall("".join(clean_up))))
+    return CheckOutput(last_lines(_plain(text), LOG_CHARS), _plain(log))
+
+
+def _plain(text: str) -> str:
     lines = without_colours(_SECTION.sub("", text)).replace("\r\n", "\n").split("\n")
-    return last_lines("\n".join(filter(str.strip, lines)), LOG_CHARS)
+    return "\n".join(filter(str.strip, lines))

@@ -145,6 +145,20 @@ class ForgeCheck:
     """The reason why the forge has refused to start it, such as a spending limit."""
 
 
+@dataclass(frozen=True, slots=True)
+class CheckOutput:
+    """What a forge has of the output of a check. It is not redacted."""
+
+    excerpt: str = ""
+    """Its annotations, and the part of its log that most likely has the failure."""
+    log: str = ""
+    why_missing: str = ""
+    """The reason why the log can't be read."""
+
+
+NO_LOG = CheckOutput(why_missing="the forge has none")
+
+
 class Forge(Protocol):
     """One repository on a forge. Each call may raise `BadInput` if it is refused, or `Unavailable`."""
 
@@ -261,9 +275,7 @@ class Forge(Protocol):
         """Run failed checks again. Return those for which the forge and the token allow that."""
         ...
 
-    async def output_of(self, check: ForgeCheck) -> str:
-        """Return what the forge has of a check's output, such as annotations and the end of its log."""
-        ...
+    async def output_of(self, check: ForgeCheck) -> CheckOutput: ...
 
     async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:
         """Write a comment: in the thread of a comment that is in one, else in the conversation."""

@@ -1,12 +1,13 @@
 """What a real Gitea shows only by chance. tests/integration/test_pull_requests.py has the rest."""
 
 import asyncio
+from unittest.mock import AsyncMock, Mock
 
 import httpx2
 import pytest
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.git.forge.api import ForgeApi
+from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal
 from codeconvoy.workers.git.forge.connect import require_host
 from codeconvoy.workers.git.forge.gitea import GiteaForge
 from codeconvoy.workers.git.forge.protocol import ForgeCheck, RepositoryName
@@ -108,8 +109,9 @@ def test_a_job_is_read_and_repeated_through_the_api():
         "/actions/runs/7/jobs": {"jobs": [{"id": 9, "html_url": URL + check.url}]},
         "/actions/jobs/9/logs": f"2026-01-01T00:00:00.1Z {failing}\nClean-up\n",
     }
-    assert ask(replies, lambda forge: forge.output_of(check)) == failing
-    assert "only owners" in ask({}, lambda forge: forge.output_of(check))
+    output = ask(replies, lambda forge: forge.output_of(check))
+    assert (output.excerpt, output.log) == (failing, f"{failing}\nClean-up\n")
+    assert "only owners" in ask({}, lambda forge: forge.output_of(check)).why_missing
     assert ask(replies, lambda forge: forge.repeat([check])) == []
     replies["/actions/runs/7/rerun-failed-jobs"] = ""
     assert ask(replies, lambda forge: forge.repeat([check])) == [check]
@@ -136,3 +138,18 @@ def test_the_last_verdict_of_a_reviewer_counts(states, required, expected):
     }
     shown = ask(replies, lambda forge: forge.pull_request(1))
     assert ask(replies, lambda forge: forge.reviews(shown)).state == expected
+
+
+@pytest.mark.parametrize(
+    ("status", "message", "is_demanded"),
+    [
+        (405, "not allowed to merge [reason: The head branch is behind the base branch]", True),
+        (409, "head out of date", False),
+        (405, "Please try again later", None),
+    ],
+)
+def test_a_writer_learns_from_an_impossible_merge_whether_the_base_is_demanded(status, message, is_demanded):
+    api = AsyncMock(**{"write.side_effect": ForgeRefusal(status, message, "")})
+    forge = GiteaForge(api, RepositoryName("ann", "shop"))
+    assert asyncio.run(forge.demands_base(Mock(is_draft=False, base="main"))) is is_demanded
+    assert api.write.call_args.args[2] == {"Do": "fast-forward-only", "head_commit_id": "0" * 40}

@@ -9,7 +9,8 @@ from uuid import UUID
 import pytest
 from jsonschema import ValidationError
 
-from codeconvoy.orchestrator.actions.pull_requests.feedback import read_failure, read_feedback
+from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
+from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.forge.api import ForgeApi
@@ -402,7 +403,7 @@ def test_a_failed_check_goes_without_its_log_if_that_host_is_down(stub):
         deaf.bind(("127.0.0.1", 0))
         stub.log_url = f"http://127.0.0.1:{deaf.getsockname()[1]}/log?signature=private"
         text = failure(stub, pull)
-    assert text.endswith("The log can't be read: 127.0.0.1 can't be reached (ConnectError)")
+    assert "Its log can't be read: 127.0.0.1 can't be reached (ConnectError). " in text
 
 
 def test_a_watch_sees_the_comments_after_a_full_page(stub):

@@ -6,7 +6,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from codeconvoy.orchestrator.actions.pull_requests.feedback import read_failure, read_feedback
+from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
+from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.pull_records import PullRequestState

@@ -341,7 +341,7 @@ def test_a_commit_for_each_change_with_author_date_and_trailers(repo: Path, worl
         "Convoy-Change: 2",
         "Convoy-Job: job",
         f"Convoy-Task: {world.log.landed[1].task_id}",
-        "Convoy-Agent: generator-1",
+        "Convoy-Agent: generator",
         "Convoy-Role: generator",
     ]
     git(repo, "fsck", "--strict")

@@ -274,7 +274,7 @@ class PullWorld:
         )
 
     async def outcomes_of(self, fix):
-        return {"": FixOutcome("Done.")}
+        return {"author": FixOutcome("Done.")}
 
     async def start_fix(self, record, items, usd):
         self.pulls[record.workspace].told += items

@@ -82,6 +82,7 @@ nav:
       - reference/models.md
       - reference/roles.md
       - reference/checkouts.md
+      - reference/ci-checks.md
       - reference/metrics.md
       - reference/compatibility.md
       - reference/glossary.md

@@ -88,7 +88,7 @@ class CiVerdict:
     def is_running(self) -> bool:
         """Whether more failures may follow. Besides, GitHub repeats a job only after its whole run."""
         is_recent = self.now < self.memory.checks_at + STATUS_MS
-        return _is_any_running([check for check in self.counted if check.workflow or is_recent])
+        return any(workflow or is_recent for workflow in _running_workflows(self.counted))
 
     @property
     def grace(self) -> str:
@@ -129,6 +129,8 @@ class CiVerdict:
         """Yield what the verdict leaves out, for the person who merges."""
         if self.optional_failures:
             yield f"{first_names(self.optional_failures, _NAMED)} failed (not required)"
+        if skipped := set(self.skipped) & {*self._named, *self.memory.usual_checks}:
+            yield f"CI has skipped {first_names(sorted(skipped), _NAMED)}"
         if self._absent:
             yield f"{self._absent} did not report, unlike on recent pull requests"
         if not self._named:
@@ -228,7 +230,7 @@ def remember(
         )
     if before is None or before.checks != seen.checks:
         memory = replace(memory, checks_at=now)
-    if before is not None and _is_any_running(seen.checks) and not _is_any_running(before.checks):
+    if before is not None and _running_workflows(seen.checks) - _running_workflows(before.checks):
         memory = replace(memory, head_at=now)  # a run that begins late gets the whole deadline
     if before is not None and before.is_draft and not seen.is_draft:
         memory = replace(memory, ready_at=now)
@@ -239,8 +241,8 @@ def remember(
     )
 
 
-def _is_any_running(checks: Sequence[SeenCheck]) -> bool:
-    return any(check.outcome is CiOutcome.RUNNING for check in checks)
+def _running_workflows(checks: Sequence[SeenCheck]) -> set[str]:
+    return {check.workflow for check in checks if check.outcome is CiOutcome.RUNNING}
 
 
 def _with_failed(names: Sequence[str], checks: Sequence[SeenCheck]) -> tuple[str, ...]:

@@ -1,6 +1,9 @@
 """Finds the checks to expect on a pull request whose base requires none."""
 
+from contextlib import suppress
+
 from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState
+from codeconvoy.workers.git.forge.api import ForgeRefusal
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 
 _COMPARED = 3
@@ -19,6 +22,7 @@ async def read_usual_checks(forge: Forge, pull: PullRequest) -> tuple[str, ...]:
     merged = [other for other in others if other.state is PullRequestState.MERGED]
     found: list[set[str]] = []
     for other in (merged or others)[:_COMPARED]:
-        if names := {check.name for check in await forge.checks(other, []) if check.outcome in _VERDICTS}:
-            found.append(names)
+        with suppress(ForgeRefusal):  # its commit may be gone
+            if names := {check.name for check in await forge.checks(other, []) if check.outcome in _VERDICTS}:
+                found.append(names)
     return tuple(sorted(set.intersection(*found))) if found else ()

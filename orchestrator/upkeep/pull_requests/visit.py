@@ -177,7 +177,7 @@ class PullVisit:
         self.memory = replace(
             self.memory,
             head_at=self._now() if repeated else self.memory.head_at,
-            checks_at=self._now(),
+            checks_at=self._now() if repeated else self.memory.checks_at,
             repeated=(*self.memory.repeated, *map(as_seen, repeated)),
             unrepeatable=(
                 *self.memory.unrepeatable,

@@ -100,7 +100,9 @@ def test_a_skipped_job_has_no_verdict_until_its_run_has_succeeded(world, outcome
 def test_the_checks_of_recent_pull_requests_get_ten_minutes(world):
     pull = world.open(CiSpec())
     for number, commit in enumerate(("older", "newer"), start=2):
-        pull.recent.append(PullRequest(number, "", PullRequestState.MERGED, "", "", False, "ann", commit, base="main"))
+        pull.recent.append(
+            PullRequest(number, "", PullRequestState.MERGED, "", "", False, "ann", commit, base="main")
+        )
         pull.ci(commit, lint="succeeded", jenkins="succeeded", deploy="skipped")
     pull.ci("older", docs="succeeded")
     pull.ci(lint="succeeded")

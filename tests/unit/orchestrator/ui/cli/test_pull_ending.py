@@ -77,3 +77,11 @@ def test_the_last_report_does_not_decide_a_merge(pull, end, happen, reason):
 def test_the_state_of_the_target_counts(pull, end, wanted, state, target, is_ended):
     end(wanted, state, target)
     assert pull.state is (wanted if is_ended else PullRequestState.OPEN)
+
+
+def test_a_merge_follows_the_verdict_on_the_required_checks(pull, end, capsys):
+    pull.required = ("tests", "docs")
+    pull.ci(workflow="ci", tests="succeeded", docs="skipped")
+    pull.ci(audit="failed", approval="running")
+    assert (end(MERGED), pull.state) == ("", MERGED)
+    assert "audit failed (not required)" in " ".join("".join(capsys.readouterr()).split())

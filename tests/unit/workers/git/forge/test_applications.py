@@ -51,7 +51,7 @@ class Actions:
                 self.jobs.append(job | {"kind": kind, "app": {"slug": "github-actions"}, "check_suite": run})
 
     def documented_verdict(self, required):
-        """A required check must be successful, skipped or neutral. Without any, the runs' conclusions show."""
+        """A required check must be successful, skipped or neutral. Without any, the runs decide."""
         deciding = [job for job in self.jobs if job["name"] in required] if required else self.runs
         if any(one["conclusion"] not in ("success", "skipped", "neutral") for one in deciding):
             return "red"
@@ -82,7 +82,9 @@ class Actions:
 
         async def run():
             host = require_host(f"{URL}/ann/shop.git", {"GH_HOST": URL, "GH_ENTERPRISE_TOKEN": "made-up"})
-            async with httpx2.AsyncClient(transport=httpx2.MockTransport(self.answer), trust_env=False) as client:
+            async with httpx2.AsyncClient(
+                transport=httpx2.MockTransport(self.answer), trust_env=False
+            ) as client:
                 forge = GitHubForge(ForgeApi(client, host), RepositoryName("ann", "shop"))
                 pull.checks = forge.checks
                 pull.output_of = forge.output_of
@@ -113,7 +115,9 @@ class TestApplication:
         assert githubs_verdict(SOUND) == "green"
         assert (pull.outcome, pull.is_draft, pull.told) == (PullOutcome.GREEN, False, [])
 
-    def test_the_agent_of_a_broken_change_gets_each_failed_test(self, pull, githubs_verdict, name, is_protected):
+    def test_the_agent_of_a_broken_change_gets_each_failed_test(
+        self, pull, githubs_verdict, name, is_protected
+    ):
         application = APPLICATIONS[name]
         is_stricter = githubs_verdict(BROKEN) != "red"
         assert is_stricter == (is_protected and "stricter" in application)
@@ -140,7 +144,9 @@ def test_an_earlier_summary_does_not_speak_for_a_run_that_has_none_yet(pull):
 
 @pytest.mark.parametrize(("is_fine_grained", "reason"), [(False, "spending limit"), (True, "billing")])
 def test_spent_minutes_are_for_a_person_at_once(pull, is_fine_grained, reason):
-    actions = Actions({"ci": {"follows": ["pack"], "tests": ["test"]}}, BROKEN, is_fine_grained=is_fine_grained)
+    actions = Actions(
+        {"ci": {"follows": ["pack"], "tests": ["test"]}}, BROKEN, is_fine_grained=is_fine_grained
+    )
     message = "The job was not started because your spending limit needs to be increased."
     actions.annotations = [{"path": ".github", "start_line": 1, "message": message}]
     actions.jobs[1] |= {"started_at": "2026-01-01T00:00:00Z", "completed_at": "2026-01-01T00:00:03Z"}

@@ -10,6 +10,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal
 from codeconvoy.workers.git.forge.connect import require_host
 from codeconvoy.workers.git.forge.gitea import GiteaForge
+from codeconvoy.workers.git.forge.gitea_checks import StatusJson
 from codeconvoy.workers.git.forge.protocol import ForgeCheck, RepositoryName
 from tests.support.servers.ports import CLOSED
 
@@ -153,3 +154,12 @@ def test_a_writer_learns_from_an_impossible_merge_whether_the_base_is_demanded(s
     forge = GiteaForge(api, RepositoryName("ann", "shop"))
     assert asyncio.run(forge.demands_base(Mock(is_draft=False, base="main"))) is is_demanded
     assert api.write.call_args.args[2] == {"Do": "fast-forward-only", "head_commit_id": "0" * 40}
+
+
+def test_the_jobs_of_one_run_are_known_by_their_pages():
+    pages = [f"/ann/shop/actions/runs/{job}" for job in ("4/jobs/0", "4/jobs/1", "5/jobs/0")]
+    first, second, other, external = (
+        StatusJson(1, "success", "test", target_url=page).convert("").workflow for page in (*pages, "/job/4")
+    )
+    assert first == second != other
+    assert external == ""

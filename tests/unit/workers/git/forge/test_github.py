@@ -114,6 +114,7 @@ def test_a_draft_from_a_fork_is_opened_found_and_marked_ready(stub):
     assert pull.is_draft
     [found] = ask(stub, lambda forge: forge.pull_requests_of(FORK, "convoy/x"))
     assert replace(found, version=pull.version) == pull
+    assert {one.number for one in ask(stub, lambda forge: forge.recent_pull_requests())} == {1, 2}
     ask(stub, lambda forge: forge.set_draft(pull, is_draft=False))
     ask(stub, lambda forge: forge.set_body(pull, "New"))
     now = ask(stub, lambda forge: forge.pull_request(pull.number))

@@ -376,3 +376,15 @@ def test_a_merge_is_pinned_and_follows_the_project(stub):
         ask(stub, lambda forge: forge.merge(dataclasses.replace(pull, commit=BASE)))
     ask(stub, lambda forge: forge.merge(pull))
     assert (request["state"], request["squash"]) == ("merged", True)
+
+
+def test_jobs_have_their_pipeline_their_leave_to_fail_and_their_obstacle(stub):
+    pull, pipeline = with_pipeline(stub)
+    stub.job(pipeline, "audit", allow_failure=True)
+    stub.job(pipeline, "deploy", allow_failure=True, status="manual")
+    stub.job(pipeline, "tests", failure_reason="ci_quota_exceeded")
+    audit, tests, whole = checks(stub, pull)
+    assert audit.workflow == tests.workflow != ""
+    assert (audit.may_fail, tests.may_fail, whole.outcome) == (True, False, "cancelled")
+    assert "minutes" in tests.obstacle
+    assert [one.number for one in ask(stub, lambda forge: forge.recent_pull_requests())] == [pull.number]

@@ -204,7 +204,7 @@ def _is_form(code: Sequence[str]) -> bool:
 
 def _is_of_template(heading: Heading, earlier: Sequence[_Passage]) -> bool:
     """Return whether a heading is a part of the description of a pull request."""
-    if earlier[-1].section is not Section.PR_DESCRIPTION:
+    if earlier[-1].section is not Section.PR_DESCRIPTION or heading.section is Section.ANSWER:
         return False
     is_repeated = any(passage.section is heading.section for passage in earlier)
     return is_repeated or heading.section in _TEMPLATE_SECTIONS

@@ -115,9 +115,9 @@ class WorkspaceReport:
 
     def _how_to_ask(self) -> str:
         jobs = list(filter(None, map(pull_job_of, self.jobs)))
-        upkeep = PullRecord(jobs).upkeep if jobs else None
+        upkeeps = PullRecord(jobs).open_upkeeps if jobs else ()
         when = "when the person who started this work runs `convoy pr fix`"
-        if upkeep and upkeep.is_lasting:
+        if any(upkeep.is_lasting for upkeep in upkeeps):
             when = "while codeconvoy looks after this pull request"
         return (
             "To ask for a change, comment on a line, or begin a comment with `/convoy`. "

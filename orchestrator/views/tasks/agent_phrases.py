@@ -19,7 +19,8 @@ _VERBS = {tool: verb for verb, tools in _TOOLS.items() for tool in tools}
 
 def describe_answer(answer: str) -> str:
     """Return the first line of an agent's answer, without the word that marks it as one."""
-    return first_line(read_last_message(answer).text(Section.ANSWER) or without_mark(answer))
+    message = read_last_message(answer)
+    return first_line(message.text(Section.ANSWER) or message.text(Section.PR_TITLE) or without_mark(answer))
 
 
 def without_mark(answer: str) -> str:

@@ -40,8 +40,9 @@ def revision_request(report: AgentReport | None, templates: Sequence[str]) -> st
     """Return the addition to a later request, such as a reviewer's comment or a failed check."""
     request = (
         "If the pull request's title is at fault, or becomes wrong, write a new one under "
-        f"'{Section.PR_TITLE}'. That needs no edit. It must fit the whole pull request, which may also hold "
-        "the work of others. If its description is at fault, or becomes untrue, end your message with a "
+        f"'{Section.PR_TITLE}'. That needs no edit, but mention it under '{Section.ANSWER}'. "
+        "It must fit the whole pull request, which may also hold the work of others. "
+        "If its description is at fault, or becomes untrue, end your message with a "
         f"new one under '{Section.PR_DESCRIPTION}'. It replaces the former one, so describe all of your "
         "work, and not only this step."
     )

@@ -243,6 +243,13 @@ class Trouble(Shape, source=waiting.RoleTrouble):
     reason = "The cause."
 
 
+class CommentAnswer(Shape):
+    """An agent's answer to one comment of a review."""
+
+    number: int = "The comment's number in the message to the agent."
+    text: str = "The answer, in Markdown."
+
+
 class Report(Shape):
     """What a coding agent has [reported](../guides/reports.md) on its goal, in all of its turns and jobs."""
 
@@ -252,6 +259,7 @@ class Report(Shape):
     pr_description: str = "The description that it has written for the pull request, if any."
     caveats: list[str] = "What it guessed or left undone, and has not resolved since."
     notes: list[str] = "Its last messages that have no section for caveats. Any sentence may be one."
+    answers: list[CommentAnswer] = "Its answers to the comments of the latest review."
 
 
 class GoalWithReport(Report):

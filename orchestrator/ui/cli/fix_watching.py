@@ -174,6 +174,8 @@ def _skipped(report: PullReport) -> tuple[str, ...]:
 def _notes_on(report: PullReport) -> Iterator[str]:
     for line in report.seen.ignored if report.seen else ():
         yield f"Ignoring the {line}. --trust LOGIN overrides that"
+    for title in report.seen.remarks if report.seen else ():
+        yield f"Ignoring the {title}: it does not ask with /convoy"
     yield from (f"Skipping the {line}" for line in _skipped(report))
     yield from report.unsent.values()
 

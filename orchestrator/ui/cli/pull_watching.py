@@ -77,6 +77,8 @@ async def wait_for_ci(fleet: Fleet, job_id: str, first: CiState, show: ShowJob) 
             f"End it: convoy cancel {short}"
         )
         raise
+    for line in status_of(state.record).not_followed:
+        print_note(line)
     return state
 
 

@@ -194,6 +194,7 @@ class GitHubStub(ForgeStub):
         return {
             **pull,
             "labels": [{"name": name} for name in self.labels],
+            "requested_reviewers": [{"login": name} for name in self.requested if "/" not in name],
             "updated_at": str(len([*self.comments, *self.line_comments, *self.reviews])),
             "head": {**head, "sha": git(bare, "rev-parse", head["ref"]) if bare.exists() else "1" * 40},
         }
@@ -219,7 +220,9 @@ class GitHubStub(ForgeStub):
             return {"node": {**state, "repository": {"viewerDefaultMergeMethod": "SQUASH", **methods}}}
         if "reviewDecision" in query:
             opinions = [one for one in self.reviews if one["state"] in ("APPROVED", "CHANGES_REQUESTED")]
-            latest = {one["user"]["login"]: {"state": one["state"]} for one in opinions}
+            latest = {
+                one["user"]["login"]: {"state": one["state"], "author": one["user"]} for one in opinions
+            }
             node = {
                 "reviewDecision": self.review_decision,
                 "reviewRequests": {"totalCount": self.review_requests},

@@ -193,6 +193,10 @@ class GitLabStub(ForgeStub):
         return {**request, "sha": sha, "draft": is_draft, "user_notes_count": notes}
 
     def _comment(self, asked: Json) -> Reply:
+        if action := re.fullmatch(r"/request_review @(\w+)", asked["body"]):
+            [reviewer] = [one for one in self.reviewers if one["user"]["username"] == action[1]]
+            reviewer["state"] = "unreviewed"
+            return Reply(202, {"commands_changes": {}, "summary": []})
         _refuse_quick_actions(asked["body"])
         if "discussion_id" not in asked:
             return Reply(201, self.discuss(LOGIN, asked["body"])["notes"][0])

@@ -39,6 +39,7 @@ from codeconvoy.workers.tasks.git_work.enter_workspace import (
     enter_workspace,
     open_workspace,
 )
+from codeconvoy.workers.tasks.git_work.joining import why_not_joined
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge
 from codeconvoy.workers.tasks.git_work.ownership import (
     owned_by,
@@ -115,9 +116,8 @@ async def enter_last_or_next(
             await access.record(access.writer.ownerless(last.name, "", WorkspaceAdopted(owner=owner)))
             continue  # another owner may have been first
         reason = why_foreign or f"no earlier job has work pending on {work.branch or ref}"
-        is_stranger = not (owner or work.is_again or work.earlier_workspace)
-        if last is not None and is_stranger and (red := await why_red(access, last.name, asked, work.branch)):
-            reason = red
+        if last is not None and (apart := await _why_apart(access, task, work, last, asked, owner, remote)):
+            reason = apart
             last = None
         carries_from = ""
         if last is not None and remote is not None and (over := await remote.why_over(last)):
@@ -155,6 +155,27 @@ async def enter_last_or_next(
     raise GitUnavailable(
         "git", f"other jobs keep opening workspaces on {asked.ref!a}", "Submit the job again"
     )
+
+
+async def _why_apart(
+    access: WorkspaceAccess,
+    task: Task,
+    work: ImportWork,
+    last: WorkspaceView,
+    asked: Base,
+    owner: str | None,
+    remote: PullRequestRemote | None,
+) -> str:
+    """Return why a job gets a workspace beside the last one, which keeps its work; else empty."""
+    is_stranger = not (owner or work.is_again or work.earlier_workspace)
+    if is_stranger and (red := await why_red(access, last.name, asked, work.branch)):
+        return red
+    is_named = bool(work.branch or task.terms.group)
+    if is_named or work.is_again or work.is_update or not last.has_pull_request:
+        return ""
+    if await _inherits(access, last, work.earlier_workspace):
+        return ""
+    return await why_not_joined(access, last, remote)
 
 
 async def _with_needed_gate(
@@ -312,7 +333,10 @@ async def _find_candidates(
         following = task.workspace
     # A job without an owner stays with the result that it continues, which may have been adopted since.
     origin = task.workspace if work.is_again else work.earlier_workspace
-    earlier = await access.workspaces.view(origin) if origin and not task.owner else None
+    continued = await access.workspaces.view(origin) if origin else None
+    earlier = None if task.owner else continued
+    # One owner can have two results on a branch: after `git branch -M`, or beside an open pull request.
+    stays = work.is_update or (continued is not None and continued.has_pull_request)
     owner = task.owner if earlier is None else owner_of(earlier, known)
     for first, series in shared.items():
         await series.read_last_of(owner or "", work.branch)
@@ -328,9 +352,9 @@ async def _find_candidates(
         if private[stem].next_name != workspace_of_owner(stem, owner) or is_taken:
             following = private[stem].next_name
         every = (*shared.values(), *private.values())
-        known = await _read_successors(origin, every) if work.is_update else oldest_first(every)
+        known = await _read_successors(origin, every) if stays else oldest_first(every)
     own = owned_by(owner or "", known, may_adopt=work.may_adopt)
-    if not owner or work.is_update:  # after `git branch -M`, one owner can have two results on a branch
+    if not owner or stays:
         own = with_successors(origin, own) or own
     if earlier is not None and owner == "" and not work.check:
         # A stranger's job may have carried the result away and failed, which must not fail this job.

@@ -82,6 +82,10 @@ def run(
         if options.is_dry_run:
             _show_preview(terminal_control().preview(spec, is_dry_run=True), options.output)
             return
+        if spec.pull_request and options.output is Output.TEXT and is_interactive():
+            from codeconvoy.orchestrator.ui.cli.pull_joining import ask_before_joining  # slow to import
+
+            spec = ask_before_joining(spec)
         if options.is_detached:
             submit_detached(spec, options.output)
             return

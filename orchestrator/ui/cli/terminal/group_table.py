@@ -32,6 +32,8 @@ def group_lines(view: GroupView, now: int) -> Iterator[str]:
     for row in view.targets:
         if row.pull_status and row.pull_status.note:
             yield plain(f"Warning: {row.name}: {row.pull_status.note}")
+        if row.pull_status:
+            yield from (plain(f"{row.name}: {line}") for line in row.pull_status.not_followed)
     if view.warning:
         yield plain(f"Warning: {view.warning}")
     if view.next:

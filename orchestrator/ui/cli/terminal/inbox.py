@@ -74,6 +74,7 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
     for pull in inbox.pulls:
         yield "pr", one_line(pull.url)
         yield "", one_line(pull.describe(now))
+        yield from (("", one_line(line)) for line in pull.not_followed)
     if inbox.pull_request is not None and all(pull.url != inbox.pull_request.url for pull in inbox.pulls):
         yield "pr", one_line(inbox.pull_request.url)
     yield from (("note", one_line(note)) for note in (*inbox.presumptions, *_lost_branch_notes(inbox)))
@@ -139,6 +140,8 @@ def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, now: int, wid
         parts = (name, owner, inbox.progress, inbox.next_step.before or inbox.next_step.command)
         yield named_row("also", " · ".join(filter(None, parts)))
         yield from (named_row("", one_line(note)) for note in _lost_branch_notes(inbox))
-        yield from (named_row("", one_line(f"{pull.url} {pull.describe(now)}")) for pull in inbox.open_pulls)
+        for pull in inbox.open_pulls:
+            yield named_row("", one_line(f"{pull.url} {pull.describe(now)}"))
+            yield from (named_row("", one_line(line)) for line in pull.not_followed)
     if (more := len(pending) - OTHERS_SHOWN) > 0:
         yield named_row("also", f"{counted(more, 'more result')}: convoy jobs")

@@ -123,6 +123,7 @@ def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:
         yield "pr", plain(view.pull.link.url)
     if (pull := view.pull_status) and (pull.reported_at or pull.ci):
         yield "", plain(pull.describe(now))
+        yield from (("", plain(line)) for line in pull.not_followed)
     if published is not None:
         yield "diff", f"convoy diff {short}"
 

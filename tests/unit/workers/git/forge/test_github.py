@@ -578,6 +578,24 @@ def test_the_state_of_reviews(stub, decision, requests, required, review, expect
     assert ask(stub, lambda forge: forge.reviews(pull)).state == "awaited"
 
 
+def test_a_reviewer_who_is_asked_again_no_longer_objects(stub):
+    pull = opened(stub)
+    stub.reviews = [stub.post("ann", "", state="CHANGES_REQUESTED")]
+    assert ask(stub, lambda forge: forge.reviews(pull)).objectors == ("ann",)
+    ask(stub, lambda forge: forge.request_review_again(pull, "ann"))
+    assert ask(stub, lambda forge: forge.reviews(pull)) == ("changes_requested", False, ())
+
+
+def test_the_remarks_of_an_approval_need_the_command(stub):
+    pull = opened(stub)
+    stub.reviews = [stub.post("ann", "Fine, but /convoy add a test", state="APPROVED")]
+    for line, text in enumerate(("A nit", "/convoy Rename it"), 1):
+        stub.comment_on_line("ann", text, "a.py", line, pull_request_review_id=stub.reviews[0]["id"])
+    found = feedback(stub, pull)
+    assert [item.title for item in found.items] == ["review of ann", "comment of ann on a.py:2"]
+    assert found.remarks == ["comment of ann on a.py:1"]
+
+
 def test_a_full_look_takes_at_most_twelve_requests(stub):
     opened(stub)
     stub.page_size = 100

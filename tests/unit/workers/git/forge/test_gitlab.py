@@ -323,6 +323,24 @@ def test_a_pipeline_that_must_succeed_requires_the_jobs_that_run(stub):
     assert ask(stub, lambda forge: forge.required_checks("main", [], [])) == ["pipeline"]
 
 
+def test_a_reviewer_who_is_asked_again_no_longer_objects(stub):
+    pull = opened(stub)
+    stub.reviewers = [{"state": "requested_changes", "user": {"username": "ann"}}]
+    assert ask(stub, lambda forge: forge.reviews(pull)).objectors == ("ann",)
+    ask(stub, lambda forge: forge.request_review_again(pull, "ann"))
+    assert ask(stub, lambda forge: forge.reviews(pull)) == ("awaited", False, ())
+
+
+def test_the_comments_before_an_approval_are_remarks(stub):
+    pull = opened(stub)
+    stub.discuss("ann", "A nit", new_path="a.py", new_line=1)
+    stub.discuss("ann", "approved this merge request")["notes"][0]["system"] = True
+    stub.discuss("ann", "Wait, this is wrong", new_path="a.py", new_line=2)
+    found = feedback(stub, pull)
+    assert [item.title for item in found.items] == ["comment of ann on a.py:2"]
+    assert found.remarks == ["comment of ann on a.py:1"]
+
+
 def test_the_checks_of_the_base_are_those_of_its_push(stub):
     stub.job(stub.pipeline(BASE, ref="main", source="push"), "tests")
     stub.job(stub.pipeline(BASE, ref="main", source="schedule"), "nightly")

@@ -98,6 +98,27 @@ def test_what_people_push_to_the_pull_request_is_kept(jobs, github, server, amen
     assert jobs.audit().clean
 
 
+@pytest.mark.parametrize("owner", ["", "ann"])
+def test_new_goals_stay_out_of_an_approved_pull_request_unless_it_is_named(jobs, github, server, owner):
+    first = jobs.end_of(jobs.submit("a.txt", "one", owner=owner, **PR))
+    github.review_decision = "REVIEW_REQUIRED"  # one of two approvals
+    github.reviews = [github.post("ann", "", state="APPROVED")]
+    branch, start = jobs.run("b.txt", "two", owner=owner, **PR)
+    assert f"is approved (to add to it: --workspace {first.spec.workspace})" in start
+    assert texts_of(server, branch) == {"a.txt": "a", "b.txt": "two"}
+
+    [author] = [task_id for task_id, state in first.tasks.items() if state.task.role == "writer"]
+    told = run_spec(jobs, "tell", plan_follow_up([first], {author: "Again"}, "ann"))
+    assert told.spec.workspace == first.spec.workspace
+    jobs.run("c.txt", "three", owner=owner, workspace=first.spec.workspace, **PR)
+    assert texts_of(server, first.published.branch).items() > {"b.txt": "b", "c.txt": "three"}.items()
+
+    github.reviews = []
+    assert jobs.run("d.txt", "four", owner=owner, **PR)[0] == branch
+    jobs.run("e.txt", "five", owner=owner, pull_request=PullRequestSpec(joins=False))
+    assert len(github.pulls) == 3
+
+
 def test_a_commit_that_a_person_has_dropped_is_not_pushed_again(jobs, server):
     branch, _ = jobs.run("a.txt", "one", **PR)
     jobs.run("b.txt", "unwanted", **PR)

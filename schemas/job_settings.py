@@ -10,6 +10,9 @@ from codeconvoy.schemas.job_spec import GivenSettings, JobSpec, TaskSpec
 from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.services import ServiceSpec
 
+UNKNOWN_ROLE = ""
+"""Stands for the agents of a job's `goals` until its settings have been read."""
+
 
 class _Fields(msgspec.Struct, frozen=True, kw_only=True):
     """Base of records whose fields are those of a job."""
@@ -85,10 +88,38 @@ def with_settings(spec: JobSpec, settings: JobSettings) -> JobSpec:
 
 
 def _with_tasks(spec: JobSpec, settings: GoalSettings, given: GivenSettings) -> JobSpec:
-    """Give each goal an agent."""
+    """Give each goal an agent. The agents of a plan or of a campaign share the tasks that it will make."""
     if "budget" not in given.names:
         spec = replace(spec, budget=replace(spec.budget, usd=settings.usd))
     if settings.model:
         spec = replace(spec, models=dict.fromkeys(settings.agents, settings.model) | spec.models)
-    tasks = tuple(TaskSpec(role=role, goal=goal) for goal, role in zip(spec.goals, cycle(settings.agents)))
-    return replace(spec, goals=(), tasks=tasks, **settings.limits.without(given))
+    if spec.plans_goals or spec.until:
+        pipeline = replace(spec.pipeline, generate=tuple(dict.fromkeys(settings.agents)))
+        spec = replace(spec, pipeline=pipeline, planner=settings.agents[0] if spec.plans_goals else "")
+    else:
+        spec = replace(spec, tasks=_tasks_of_goals(spec, settings.agents))
+    given = replace(given, is_from_command=False, goal_details=())
+    return replace(spec, goals=(), given=given, **settings.limits.without(given))
+
+
+def listed_tasks(spec: JobSpec) -> tuple[TaskSpec, ...]:
+    """Return a job's tasks, or those that its `goals` will become."""
+    if not spec.goals or spec.plans_goals or spec.until:
+        return spec.tasks
+    return _tasks_of_goals(spec, spec.agent or (UNKNOWN_ROLE,))
+
+
+def _tasks_of_goals(spec: JobSpec, agents: tuple[str, ...]) -> tuple[TaskSpec, ...]:
+    return tuple(
+        TaskSpec(role=role, goal=goal, id=details.id, attachments=details.attachments)
+        for goal, details, role in zip(spec.goals, spec.goal_details, cycle(agents))
+    )
+
+
+def with_budget(spec: JobSpec, usd: float) -> JobSpec:
+    """Return a job with a budget that convoy.toml does not replace."""
+    given = spec.given
+    if given and (spec.goals or given.is_from_command):
+        names = tuple(name for name in OVERRIDABLE if name in (*given.names, "budget"))
+        given = replace(given, names=names)
+    return replace(spec, given=given, budget=replace(spec.budget, usd=usd))

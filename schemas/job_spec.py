@@ -360,6 +360,13 @@ class UncommittedSettings(_Spec, frozen=True, kw_only=True):
     remedy: str = ""
 
 
+class GoalDetails(_Spec, frozen=True, kw_only=True):
+    """What the task of one of a job's `goals` gets besides its text."""
+
+    id: str = ""
+    attachments: tuple[Attachment, ...] = ()
+
+
 class GivenSettings(_Spec, frozen=True, kw_only=True):
     """The settings that come from a job's options or its job file, and not from convoy.toml."""
 
@@ -369,6 +376,11 @@ class GivenSettings(_Spec, frozen=True, kw_only=True):
     """These are all overrides, so the git worker reads the other settings from the job's commit."""
     fleet_agents: dict[str, bool] = {}
     """The coding agents that may get a job's `goals`, and whether each takes a model. Set by the fleet."""
+    is_from_command: bool = False
+    """The goals come from `convoy run` or the like, so they need neither a check nor a budget. It is cleared
+    when the settings have been read."""
+    goal_details: tuple[GoalDetails, ...] = ()
+    """One for each of the job's `goals`, or none. They move to the tasks."""
 
 
 class JobMode(Flag):
@@ -509,7 +521,15 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     @property
     def all_attachments(self) -> tuple[Attachment, ...]:
         """The attachments of the job and of its goals."""
-        return joined(self.attachments, *(task.attachments for task in self.tasks))
+        of_goals = (details.attachments for details in self.goal_details)
+        return joined(self.attachments, *(task.attachments for task in self.tasks), *of_goals)
+
+    @property
+    def goal_details(self) -> tuple[GoalDetails, ...]:
+        """The details of each of `goals`."""
+        if self.given and self.given.goal_details:
+            return self.given.goal_details
+        return (GoalDetails(),) * len(self.goals)
 
     @property
     def first_agent(self) -> str:

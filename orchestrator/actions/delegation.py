@@ -14,6 +14,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
+from codeconvoy.schemas.job_settings import with_budget
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.project_settings.defaults import FILE_NAME
 
@@ -38,12 +39,9 @@ def delegated_job(spec: JobSpec, usd: float | None, *, is_sandboxed: bool) -> Jo
         remedy = "Ask the user to start the campaign: convoy run --until"
         raise BadInput("until", "CONVOY_UNSANDBOXED is set, so the command may run outside a sandbox", remedy)
     pilot_tasks = PILOT_TASKS if spec.until else 0
-    return replace(
-        spec,
-        budget=replace(spec.budget, usd=usd or limit),
-        pilot=pilot_tasks,
-        human=replace(spec.human, wait_for_answers=True),
-    )
+    if usd or limit:  # the caller could commit a higher one before the git worker reads the file
+        spec = with_budget(spec, usd or limit)
+    return replace(spec, pilot=pilot_tasks, human=replace(spec.human, wait_for_answers=True))
 
 
 def key_of_job(spec: JobSpec, head: str) -> str:
@@ -52,7 +50,7 @@ def key_of_job(spec: JobSpec, head: str) -> str:
     It matters whether uncommitted changes are included, but not which: the caller goes on editing.
     """
     start = head if spec.ref == "HEAD" else f"{head} with changes"
-    work = replace(spec, ref=start, budget=replace(spec.budget, usd=0))
+    work = replace(with_budget(spec, 0), ref=start)
     return ids.derived("delegated", msgspec.json.encode(work).decode())
 
 
@@ -78,8 +76,8 @@ def delegated_successor(successor: JobSpec, job: JobState, jobs: Sequence[JobSta
     if (left := limit - sum(job_cost(member, member.usd) for member in family)) < LEAST_USD:
         reason = f"job {short} has spent its {dollars(limit)}, with its retries and follow-ups"
         raise BadInput("budget", reason, "Only the user can allow more, with `convoy retry` or `convoy tell`")
-    budget = replace(successor.budget, usd=min(left, successor.budget.usd or left))
-    return replace(successor, budget=budget, retry=replace(successor.retry, account_usd=limit))
+    successor = with_budget(successor, min(left, successor.budget.usd or left))
+    return replace(successor, retry=replace(successor.retry, account_usd=limit))
 
 
 def job_with_text(job: JobState, task: TaskState | None, text: str, jobs: Sequence[JobState]) -> str:

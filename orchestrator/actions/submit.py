@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.goals import resolve_goals
 from codeconvoy.orchestrator.job_file.loading import check
 from codeconvoy.orchestrator.job_file.plans import resolve_planner
+from codeconvoy.orchestrator.job_file.short_form import short_form
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.life_cycle.beginning import (
@@ -66,13 +67,14 @@ class Preview:
     """The tasks of the first stage; empty if a planner or a finder makes them."""
     names_workspace: bool = True
     """If false, the fleet chooses the workspace, and `spec` has only the name of the first one."""
+    short: JobSpec | None = None
+    """The job with `goals`. If there is one, `spec` only has the settings that the client expects."""
 
     @property
     def submitted(self) -> JobSpec:
         """The job as it is submitted."""
-        if self.names_workspace:
-            return self.spec
-        return msgspec.structs.replace(self.spec, workspace="")
+        workspace = self.spec.workspace if self.names_workspace else ""
+        return msgspec.structs.replace(self.short or self.spec, workspace=workspace, ref=self.spec.ref)
 
 
 def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
@@ -85,9 +87,12 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     spec = complete(resolve_goals(resolve_planner(job, roles), roles))
     check(spec, roles)
     source = open_source(spec.repository, spec.ref, cache)
+    spec = short_form(spec, roles)
+    short = spec if spec.goals else None
     if spec.goals and spec.given:  # a local fleet has to know which workers to start
         settings_files = SettingsFiles.at(source.repo, source.commit).with_edits(spec.given.uncommitted)
-        spec = choose_settings(settings_files, spec).spec
+        spec = choose_settings(settings_files, resolve_goals(spec, roles)).spec
+        check(spec, roles)
     check_free(source, spec.branch or f"convoy/{spec.workspace}")
     selection = _select(spec, lambda paths: select(source, globs_of(spec), spec.exclude, paths))
     files = tuple(file.path for file in selection.files)
@@ -107,6 +112,7 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
         skipped=selection.skipped,
         tasks=tasks,
         names_workspace=bool(job.workspace),
+        short=short,
     )
 
 
@@ -162,16 +168,20 @@ async def workspace_of(fleet: Fleet, job_preview: Preview, job_id: str) -> str:
     """Return the workspace of a job that was just submitted; empty if the fleet's choice is not known yet."""
     if job_preview.names_workspace:
         return job_preview.spec.workspace
-    try:
-        async with asyncio.timeout(CHOICE_SECONDS):
-            imported = await wait_for(lambda: fleet.jobs().imported(job_id), CHOICE_SECONDS)
-    except (Unavailable, RedisError, TimeoutError):  # the job is submitted all the same
-        return ""
-    if imported is None:
+    if (imported := await wait_for_import(fleet, job_id)) is None:
         return ""
     if imported.choice:
         return imported.choice.workspace
     return job_preview.spec.workspace
+
+
+async def wait_for_import(fleet: Fleet, job_id: str) -> Imported | None:
+    """Return the git worker's answer for a job that was just submitted; None if it is not known yet."""
+    try:
+        async with asyncio.timeout(CHOICE_SECONDS):
+            return await wait_for(lambda: fleet.jobs().imported(job_id), CHOICE_SECONDS)
+    except (Unavailable, RedisError, TimeoutError):  # the job is submitted all the same
+        return None
 
 
 async def _find_key_holder(fleet: Fleet, job_id: str) -> tuple[str, bool]:

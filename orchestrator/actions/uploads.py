@@ -43,5 +43,8 @@ def without_uploads(spec: JobSpec) -> JobSpec:
     """Return a job that only names its attachments."""
     if not spec.all_attachments:
         return spec
+    if given := spec.given:
+        details = (replace(one, attachments=without_contents(one.attachments)) for one in given.goal_details)
+        spec = replace(spec, given=replace(given, goal_details=tuple(details)))
     tasks = tuple(replace(task, attachments=without_contents(task.attachments)) for task in spec.tasks)
     return replace(spec, tasks=tasks, attachments=without_contents(spec.attachments))

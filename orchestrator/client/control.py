@@ -11,6 +11,7 @@ from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
     AsyncExitStack,
+    ExitStack,
     asynccontextmanager,
     contextmanager,
 )
@@ -25,14 +26,22 @@ from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, submission_key, workspace_of
 from codeconvoy.orchestrator.client.git_outage import GitHostWait
 from codeconvoy.orchestrator.client.placement import place_job
+from codeconvoy.orchestrator.client.recorded_settings import describe_differences, read_recorded
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.client.threads import in_thread
-from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.orchestrator.fleet.client_records import current_owner, write_fact
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, fleet_for_job, preview_here, submit_job
+from codeconvoy.orchestrator.hosting.local.job_fleet import (
+    FleetKind,
+    fleet_for_job,
+    further_worker,
+    preview_here,
+    report_costs,
+    submit_job,
+)
 from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, printing_outages, read_through_outage
 from codeconvoy.orchestrator.hosting.local.reservations import (
     FleetGrant,
@@ -45,7 +54,9 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
     reserve_stored,
 )
 from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
+from codeconvoy.schemas.job_facts import RoleUnavailable
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.git.user_directory import working_in
 
@@ -150,18 +161,39 @@ class JobControl:
         They get the environment and the working directory of this process.
         """
         preview = None if job_id else self.preview(spec)
-        spec = preview.spec if preview else spec
+        expected = spec
         if preview is not None:
+            expected = preview.spec
             key = submission_key(preview.submitted, key)
+        short = preview.submitted if preview else spec
+        attends = [job_id or key]
 
         async def begin(fleet: Fleet) -> str:
-            if preview is None:
-                return job_id
+            begun = job_id
             is_starting = kind is not FleetKind.STANDING
-            return await submit_job(fleet, preview, self.on_note, is_starting=is_starting, key=key)
+            if preview is not None:
+                begun = await submit_job(fleet, preview, self.on_note, is_starting=is_starting, key=key)
+            if short.goals and not short.group and (recorded := await read_recorded(fleet, begun, short)):
+                if not spec.goals and (note := describe_differences(spec, recorded)):
+                    self.on_note(note)
+                new_roles = sorted({*roles_asked(recorded)} - {*roles_asked(expected)})
+                if new_roles or recorded.budget != expected.budget:
+                    await report_costs(fleet, recorded, self.on_note, is_own_fleet=is_starting)
+                for role in new_roles:
+                    await self._add_worker(fleet, begun, role, recorded.parallel, added)
+            return begun
 
-        with self._provide(roles_asked(spec), spec.parallel, [job_id or key]) as kind:
+        with self._provide(roles_asked(expected), expected.parallel, attends) as kind, ExitStack() as added:
             yield AttendedJob(kind, preview, begin)
+
+    async def _add_worker(self, fleet: Fleet, job_id: str, role: str, agents: int, held: ExitStack) -> None:
+        """Provide a role that only a job's recorded settings name. If it can't run, its tasks fail."""
+        worker = further_worker(self.settings, role, agents, self.on_note, lingers=self.lingers)
+        try:
+            await asyncio.to_thread(held.enter_context, worker)
+        except (BadInput, Unavailable) as error:
+            self.on_note(f"Warning: role {role} can't run: {error}")
+            await write_fact(fleet, job_id, RoleUnavailable(role=role, reason=str(error)), role)
 
     def attend_group(self, specs: Sequence[JobSpec]) -> AbstractContextManager[FleetKind]:
         """Provide the workers of a group's jobs until the block ends."""

@@ -68,6 +68,8 @@ def make_job(
     `project` is its convoy.toml, if the caller has read that already. `confirm_issue` gets each issue of a
     stranger, and raises unless an agent may read it. If the user has written the goals, `typed` has them
     again. Only then are the pictures attached that they name.
+
+    The job has the values of that file, so that it can be checked here. Only its `short_form` is submitted.
     """
     _check_names(options)
     until = options.get("until")
@@ -108,7 +110,8 @@ def make_job(
     spec = job_of_goals(
         start, chosen, (*goals, *issues.values()), workspace=workspace, plan=plan, until=until
     )
-    spec = replace(spec, pull_request=pull_request, given=_given_settings(options))
+    given = replace(_given_settings(options), is_from_command=True)
+    spec = _with_typed_settings(replace(spec, pull_request=pull_request, given=given), chosen, options)
     spec = _with_attachments(spec, attached, pictures)
     spec = with_uncommitted_settings(spec, cache, Path(start.repository))
     return _over_job(_with_issues(spec, tuple(issues)), options)
@@ -188,12 +191,12 @@ def _given_settings(options: Mapping[str, object]) -> GivenSettings:
 
 
 def _with_typed_settings(spec: JobSpec, chosen: JobDefaults, options: Mapping[str, object]) -> JobSpec:
-    """Add the options to the overrides of a job file with `goals`."""
+    """Add the options to the overrides of a job of goals."""
     typed = [OPTIONS[key] for key in FILE_KEYS if OPTIONS[key].is_given(options.get(key))]
     fields = {option.field.partition(".")[0] or option.name for option in typed}
-    fields.update(spec.given.names if spec.given else ())
-    given = GivenSettings(names=tuple(name for name in OVERRIDABLE if name in fields))
-    if chosen.agents not in ((), spec.agent):  # another agent does not know this one's model
+    given = spec.given or GivenSettings()
+    given = replace(given, names=tuple(name for name in OVERRIDABLE if name in (*fields, *given.names)))
+    if "agent" in fields and chosen.agents != spec.agent:  # another agent does not know this one's model
         spec = replace(spec, agent=chosen.agents, model="")
     return replace(spec, given=given, model=chosen.model if options.get("model") is not None else spec.model)
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from codeconvoy.orchestrator.job_file.model_checks import preset_of_role
 from codeconvoy.schemas.attachments import Attachment, check_attachments, joined
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 
@@ -14,7 +15,7 @@ def attachment_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[Ba
         return
     generators = spec.pipeline.generate if spec.files or spec.planner or spec.until else ()
     given = [(name, spec.attachments) for name in (spec.planner, *generators)]
-    given += [(task.role, joined(spec.attachments, task.attachments)) for task in spec.tasks]
+    given += [(task.role, joined(spec.attachments, task.attachments)) for task in listed_tasks(spec)]
     for name, attachments in dict.fromkeys(given):
         try:
             check_recipient(roles.get(name), attachments)

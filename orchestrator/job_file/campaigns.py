@@ -36,7 +36,7 @@ def campaign_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadI
         yield BadInput("pilot", f"{spec.pilot} is out of range", f"Use 0 to {MAX_PILOT}")
     coding = ", ".join(sorted(role.name for role in roles.values() if not role.needs_path))
     remedy = f"Name a coding agent: {coding or 'none yet'}"
-    if not spec.pipeline.generate:
+    if not (spec.pipeline.generate or spec.goals):
         yield BadInput("pipeline.generate", "no role fixes the problems", remedy)
     for i, name in enumerate(spec.pipeline.generate):
         if name in roles and roles[name].needs_path:

@@ -22,16 +22,20 @@ def resolve_goals(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
         spec,
         goal=spec.goal or "\n".join(spec.goals),
         pipeline=Pipeline(generate=(), review=(), test=(), merge=spec.pipeline.merge),
-        given=replace(given, is_complete=True, fleet_agents=_coding_agents(roles)),
+        given=replace(given, is_complete=True, fleet_agents=coding_agents(roles)),
     )
 
 
 def goal_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     if not spec.goals:
         return
-    for name in ("files", "tasks", "planner", "until", "setup"):
+    for name in ("files", "tasks", "planner", "setup"):
         if getattr(spec, name):
             yield BadInput("goals", f"`{name}` is set, too", f"Leave out `goals`, or `{name}`")
+    if spec.until and len(spec.goals) > 1:
+        yield BadInput("goals", f"a campaign has one goal, not {len(spec.goals)}", "Join them")
+    if len(spec.goal_details) != len(spec.goals):
+        yield BadInput("given.goal_details", "there is not one for each goal", "Leave it out")
     if len(spec.goals) > MAX_TASKS_PER_JOB:
         reason = f"{len(spec.goals)} are more than {MAX_TASKS_PER_JOB}"
         yield BadInput("goals", reason, "Make several jobs of it")
@@ -40,12 +44,12 @@ def goal_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput
             yield BadInput(f"goals[{i}]", "it is empty", "Write what its agent should do")
     if spec.agent:
         try:
-            check_agents(spec.agent, spec.model, _coding_agents(roles), "the job")
+            check_agents(spec.agent, spec.model, coding_agents(roles), "the job")
         except BadInput as error:
             yield error
 
 
-def _coding_agents(roles: Mapping[str, Role]) -> dict[str, bool]:
+def coding_agents(roles: Mapping[str, Role]) -> dict[str, bool]:
     editors = (role for role in roles.values() if role.kind is RoleKind.EDIT)
     return {role.name: takes_model(role) for role in editors if not role.needs_path}
 

@@ -220,7 +220,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from owner_problems(spec)
     yield from attachment_problems(spec, roles)
     providers = (roles[name].provider for name in roles_asked(spec) if name in roles)
-    if spec.internet and CODING_AGENT not in providers:
+    if spec.internet and not spec.goals and CODING_AGENT not in providers:
         yield BadInput("internet", "only coding agents use the web, and this job has none", "Leave it out")
     yield from group_problems(spec.group) if spec.group else ()
     yield from lock_file_problems(spec.lock_files)

@@ -24,6 +24,8 @@ def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
 
     Such a planner also does the tasks, unless the job names other roles. The default roles need a path.
     """
+    if spec.goals:  # its planner is chosen with its settings
+        return spec
     if spec.planner not in roles or roles[spec.planner].needs_path:
         return replace(spec, plans_goals=False)
     current = spec.pipeline
@@ -43,7 +45,7 @@ def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
 
 
 def planning_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    if spec.plan_only and not spec.planner:
+    if spec.plan_only and not (spec.planner or spec.plans_goals):
         yield BadInput("plan_only", "the job has no planner", "Set planner, or leave out plan_only")
     if not spec.plans_goals:
         return
@@ -75,6 +77,8 @@ def planned_job(job: JobState) -> JobSpec:
         pipeline=replace(job.spec.pipeline, generate=()),
         files=(),
         exclude=(),
+        agent=(),
+        model="",
         planner="",
         plans_goals=False,
         plan_only=False,

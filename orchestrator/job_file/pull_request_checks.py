@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.job_spec import MAX_ISSUE_NUMBER, CiSpec, JobSpec, PullRequestSpec
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Remote, locate
@@ -39,7 +40,7 @@ def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
         yield BadInput("pull_request.closes", f"it has more than {MAX_ISSUES} issues", "Make several jobs")
     # A job that continues another one keeps the links to tasks that it does not repeat.
     is_continued = spec.purpose.is_continuation
-    names = {"", *(task.id for task in spec.tasks)}
+    names = {"", *(task.id for task in listed_tasks(spec))}
     for i, link in enumerate(wanted.closes):
         field = f"pull_request.closes[{i}]"
         if not 0 < link.issue <= MAX_ISSUE_NUMBER:

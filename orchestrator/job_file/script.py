@@ -25,7 +25,8 @@ def script_problems(spec: JobSpec) -> Iterator[BadInput]:
         remedy = "Let the script lay the groundwork, or leave out one of them"
         yield BadInput("script", "both it and groundwork would be the first task", remedy)
     is_continued = spec.purpose.is_continuation  # goals may have been added
-    if JobMode.FILES in spec.mode or spec.planner or (len(spec.tasks) > 1 and not is_continued):
+    has_several = len(spec.goals or spec.tasks) > 1 and not is_continued
+    if any((JobMode.FILES in spec.mode, spec.planner, spec.plans_goals, has_several)):
         remedy = "Give one goal to a coding agent, without a plan or files"
         yield BadInput("script", "it runs once, for one goal", remedy)
 

@@ -15,6 +15,7 @@ import msgspec
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.job.state import NO_TURN, JobState
 from codeconvoy.schemas.job.work_kinds import kind_of, lane_of
+from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
@@ -36,7 +37,7 @@ class TurnCounter:
     def header_for(self, job_id: str, spec: JobSpec, partitions: int) -> Mapping[str, bytes]:
         """Reserve turns for the tasks that a job lists, and return the header with the first ones."""
         first = {}
-        for role, count in Counter(task.role for task in spec.tasks if not task.path).items():
+        for role, count in Counter(task.role for task in listed_tasks(spec) if not task.path).items():
             # If every process began at 0, short-lived ones would use only the first partitions.
             first[role] = self._next.get(role, partition_of(job_id, partitions))
             self._next[role] = first[role] + count

@@ -9,6 +9,7 @@ from codeconvoy.schemas.job.life_cycle.ending import count_carried, count_of_don
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import BRANCH_CHANGE
 from codeconvoy.schemas.results import Overlap, PullRequestLink
@@ -144,7 +145,7 @@ def task_title(state: TaskState) -> str:
 def job_title(job: JobState, title_of: Callable[[str], str] = first_line) -> str:
     if job.spec is None:
         return job.job_id
-    goals = [task.goal for task in job.spec.tasks if task.goal]
+    goals = [task.goal for task in listed_tasks(job.spec) if task.goal]
     others = len(goals) - 1 if job.spec.goal in ("", "\n".join(goals)) else 0
     return _with_others(title_of(goal_of(job.spec)) or job.job_id, others)
 

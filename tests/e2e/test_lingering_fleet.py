@@ -375,10 +375,15 @@ def test_a_fleet_stays_for_ci_and_catches_up_with_a_pull_request_at_its_next_sta
     with github_stub(tmp_path / "github") as github:
         user.environment |= github.environment
         bare = github.root / "acme" / "shop.git"
+        user.roles.write_text(user.script_role + user.script_role.replace("roles.script", "roles.former"))
+        commit(user.repository, {"convoy.toml": b'agent = "former"'})
+        commit(user.repository, {"convoy.toml": b'agent = "script"'})
         git(user.repository, "clone", "--quiet", "--bare", ".", str(bare))
         git(user.repository, "remote", "add", "origin", f"{github.url}/acme/shop.git")
-        options = ("--agent", "script", "--pr", "--ci-check", "test", "--detach")
-        job_id = user.script("run", *options, "RUN echo 1 > one.txt").strip()
+        # The clone is behind, so only the recorded settings name the worker that the job needs.
+        git(user.repository, "reset", "--hard", "HEAD~")
+        job_id = user.script("run", "--pr", "--ci-check", "test", "--detach", "RUN echo 1 > one.txt").strip()
+        git(user.repository, "reset", "--hard", "ORIG_HEAD")
         fleet = user.fleet()
         until(lambda: github.pulls, "the pull request is open")
         report("failure", "It fails\nRUN echo 2 > one.txt")

@@ -1,6 +1,6 @@
 """Chooses the agents and the limits of a job that names only its `goals`.
 
-Nobody may be watching such a job. So it goes without a check or a budget only if somebody has written that.
+Nobody may be watching a producer's job. So it lacks a check or a budget only if somebody has written that.
 """
 
 import tomllib
@@ -32,7 +32,7 @@ def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -
     if spec.directory and not has_folder(files.repo[files.commit].peel(pygit2.Tree), spec.directory):
         reason = f"commit {files.commit[:12]} has no folder {spec.directory!r}"
         raise BadInput("directory", reason, "Check the path")
-    _check_complete(files, spec.directory, given)
+    _check_complete(files, spec.directory, _needed_keys(spec, given))
     path = file_in(files.nearest(spec.directory) or "")
     check_agents(chosen.agents, chosen.model, given.fleet_agents, f"the job or in {path}")
     limits = JobLimits.of(with_options(spec, asdict(chosen)))
@@ -56,10 +56,20 @@ def check_agents(agents: tuple[str, ...], model: str, known: Mapping[str, bool],
         raise BadInput("model", f"{model!r} is not the name of a model", f"Correct it in {place}")
 
 
-def _check_complete(files: SettingsFiles, directory: str, given: GivenSettings) -> None:
+def _needed_keys(spec: JobSpec, given: GivenSettings) -> list[str]:
+    """Return the settings that a job's convoy.toml must have."""
+    settled = set(given.names)
+    if given.is_from_command:
+        settled |= {"check", "budget"}
+    if spec.group and spec.group.usd:
+        settled.add("budget")
+    return [name for name in _REQUIRED if name not in settled]
+
+
+def _check_complete(files: SettingsFiles, directory: str, needed: list[str]) -> None:
     folder = files.nearest(directory)
     written = {} if folder is None else tomllib.loads(files.content(folder).decode("utf-8-sig"))
-    if not (missing := [name for name in _REQUIRED if name not in (*written, *given.names)]):
+    if not (missing := [name for name in needed if name not in written]):
         return
     lack = f"the job has no {', no '.join(missing)}"
     commit = f"commit {files.commit[:12]}"

@@ -38,6 +38,7 @@ from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job.steering.stopping import author_of
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.workers.git.incoming import contains
@@ -76,7 +77,7 @@ async def retry(fleet: Fleet, job_id: str, usd: float | None = None) -> Continua
 
 
 def _only_checks(spec: JobSpec) -> bool:
-    return len([task for task in spec.retry.tasks if task.is_done]) == len(spec.tasks)
+    return len([task for task in spec.retry.tasks if task.is_done]) == len(listed_tasks(spec))
 
 
 async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Continuation:

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.actions.project.overrides import with_uncommitted_s
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_settings import with_budget
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.result.directories import with_given
@@ -20,11 +21,7 @@ async def plan_successor(fleet: Fleet, job: JobState, spec: JobSpec, usd: float 
     """Give a job that continues an earlier one its branch's present name, and the user's overrides."""
     spec = await redirect_successor(fleet.workspaces(), job, spec)
     spec = await asyncio.to_thread(_with_overrides, job, spec, fleet.cache)
-    if usd is None:
-        return spec
-    if spec.goals and spec.given:  # the earlier job has ended before its settings were read
-        spec = replace(spec, given=replace(spec.given, names=(*spec.given.names, "budget")))
-    return replace(spec, budget=replace(spec.budget, usd=usd))
+    return spec if usd is None else with_budget(spec, usd)
 
 
 def _with_overrides(job: JobState, spec: JobSpec, cache: Path) -> JobSpec:

@@ -190,6 +190,21 @@ def fleet_for_job(
         yield FleetKind.MOCK if is_mock else FleetKind.ON_DEMAND
 
 
+@contextmanager
+def further_worker(
+    settings: Settings, role: str, parallel: int, on_note: OnNote, *, lingers: bool
+) -> Iterator[None]:
+    """Add a role within the block of `fleet_for_job`, and raise as that does."""
+    if has_standing_fleet(settings):
+        _report_capacity(settings, [role], parallel, on_note)
+        yield
+        return
+    _check_roles(settings, [role])
+    sized = settings.model_copy(update={"parallel": max(settings.parallel, parallel)})
+    with reserve(sized, (*FOLDS, role), on_note, lingers=lingers, fingerprint=take_fingerprint(sized)):
+        yield
+
+
 def warn_of_outdated(outdated: Collection[str], on_note: OnNote, cause: str, remedy: str) -> None:
     """Name the parts of the fingerprint that a job does not get from this shell, variables last."""
     names = sorted(set(outdated) - {SIZE, TOKENS, DIRECTORY}, key=lambda name: (" " not in name, name))
@@ -209,14 +224,19 @@ async def submit_job(
     await prepare_topics(fleet, [SUBMITTER])
     await check_partitions(fleet.bus, fleet.topics)
     await record_pushed(fleet, job_preview.spec)
-    async for line in server_lines(fleet, job_preview.spec, is_own_fleet=is_starting):
-        on_note(line)
-    ceilings = await FleetCeilings(fleet).ceilings(are_needed=False)
-    for warning in ceilings.warnings_for(job_preview.spec.budget):
-        on_note(f"Warning: {warning}")
+    await report_costs(fleet, job_preview.spec, on_note, is_own_fleet=is_starting)
     if not is_starting:  # a fleet on demand has compared its fingerprint
         await report_outdated_shares(fleet, job_preview.spec, on_note)
     return await submit(fleet, job_preview.submitted, is_starting=is_starting, key=key)
+
+
+async def report_costs(fleet: Fleet, spec: JobSpec, on_note: OnNote, *, is_own_fleet: bool) -> None:
+    """Name the model servers that a job pays, and the ceilings below its budget."""
+    async for line in server_lines(fleet, spec, is_own_fleet=is_own_fleet):
+        on_note(line)
+    ceilings = await FleetCeilings(fleet).ceilings(are_needed=False)
+    for warning in ceilings.warnings_for(spec.budget):
+        on_note(f"Warning: {warning}")
 
 
 async def report_outdated_shares(fleet: Fleet, spec: JobSpec, on_note: OnNote) -> None:

@@ -22,6 +22,7 @@ from codeconvoy.schemas.findings import silenced_label
 from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, Stage, TaskStatus, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_settings import listed_tasks
 from codeconvoy.schemas.reasons import TakenOver, short_form
 from codeconvoy.schemas.reports import AgentReport
 
@@ -339,7 +340,7 @@ def _announced(job: JobState, shown: Collection[str]) -> list[GoalView]:
         standing = _Standing(GoalState.DONE, "planned")
     return [
         standing.view(task.path or first_line(task.goal or job.spec.goal), task.role)
-        for index, task in enumerate(job.planned.tasks if job.planned else job.spec.tasks)
+        for index, task in enumerate(job.planned.tasks if job.planned else listed_tasks(job.spec))
         if index not in carried
     ]
 

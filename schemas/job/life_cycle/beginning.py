@@ -25,7 +25,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, TaskState
 from codeconvoy.schemas.job.state_parts.features import GateUse, PullNotes, Switches
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus, JobSubmitted
-from codeconvoy.schemas.job_settings import JobSettings, with_settings
+from codeconvoy.schemas.job_settings import UNKNOWN_ROLE, JobSettings, with_settings
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, TaskKind, TaskSpec, complete
 from codeconvoy.schemas.results import Checked, Imported, Planned
 from codeconvoy.schemas.tasks import ImportWork, PlanWork
@@ -182,6 +182,8 @@ def _take_settings(step: Step, settings: JobSettings) -> None:
         step.restart_deadline()
     switches = step.job.switches.updated(has_fresh_check=spec.fresh_check, paces_goals=spec.budget.usd > 0)
     step.change(spec=spec, switches=switches)
+    if settings.goals and (turns := step.job.turns) and UNKNOWN_ROLE in turns:
+        step.change(turns={**dict.fromkeys(settings.goals.agents, turns[UNKNOWN_ROLE]), **turns})
 
 
 def on_imported(step: Step, state: TaskState, result: Imported) -> None:

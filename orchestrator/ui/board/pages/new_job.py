@@ -61,7 +61,7 @@ async def show(visit: Visit) -> PageView:
 
 
 def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
-    """Return the job that the form asks for. A field that is not sent has its default.
+    """Return the job that the form asks for. A field that is not sent or not edited overrides nothing.
 
     Raises:
         BadInput: a field is wrong, or there is no repository.
@@ -81,14 +81,15 @@ def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
 
     reviewers = tuple(form.fields.get("reviewer", ()))
     parallel = form.number("parallel") if form.has("parallel") else None
+    budget = form.amount("budget")
     arbiter = PERSON if len(reviewers) > 1 else None
     options = JobOptions(
-        agent=agents,
+        agent=None if agents == defaults.agents else agents,
         plan=form.has("plan"),
         check=edited("check"),
         prepare=edited("prepare"),
-        budget=form.amount("budget"),
-        parallel=parallel,
+        budget=None if budget == defaults.budget else budget,
+        parallel=None if parallel == defaults.parallel else parallel,
         include_uncommitted=form.has("uncommitted"),
         review=reviewers,
         arbiter=arbiter,

@@ -3,18 +3,22 @@
 import json
 from dataclasses import replace
 
+import msgspec
 import pytest
 
 from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
+from codeconvoy.orchestrator.actions.delegation import delegated_job
+from codeconvoy.orchestrator.actions.project.attaching import read_attachments
 from codeconvoy.orchestrator.actions.send_request import request
 from codeconvoy.orchestrator.actions.submit import preview
-from codeconvoy.orchestrator.client.options import read_job
+from codeconvoy.orchestrator.client.options import make_job, read_job
+from codeconvoy.orchestrator.client.recorded_settings import describe_differences, read_recorded
 from codeconvoy.orchestrator.fleet.client_records import write
 from codeconvoy.schemas.budget import Ceilings
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_facts import JobAdmitted, JobStatus
 from codeconvoy.schemas.job_settings import OVERRIDABLE, CheckSettings
-from codeconvoy.schemas.job_spec import Budget, JobSpec
+from codeconvoy.schemas.job_spec import Budget, GroupSpec, JobSpec, complete
 from codeconvoy.schemas.options.table import CHECK_SETTINGS, FILE_KEYS, OPTIONS
 from codeconvoy.workers.git.allowed import AllowedPlaces
 from codeconvoy.workers.llm.provider import Origin
@@ -187,3 +191,74 @@ def test_a_job_file_lies_between_the_working_tree_and_the_options(jobs, tmp_path
     job = jobs.finish(preview(spec, jobs.memory.roles, jobs.fleet.cache).submitted)
     assert texts_of(jobs.repo, job.published.branch)["page"] == "mended"
     assert (job.spec.prepare, job.spec.max_rounds, job.spec.budget.usd) == ("true", 2, 3)
+
+
+def command(jobs, goal="page new", **options):
+    return make_job(jobs.repo, [goal], options, jobs.fleet.cache, print)
+
+
+def sent(jobs, spec):
+    return preview(spec, jobs.memory.roles, jobs.fleet.cache).submitted
+
+
+def test_a_command_sends_only_what_was_typed_and_names_what_differs(jobs):
+    commit(jobs.repo, {"convoy.toml": toml(agent="codex", model="gpt-5", budget=50, check="true")})
+    expected = command(jobs, max_rounds=2)
+    short = preview(expected, load_roles(), jobs.fleet.cache).submitted
+    assert (short.goals, short.given.names) == (("page new",), ("max_rounds",))
+    assert not any((short.tasks, short.agent, short.models, short.check, short.prepare, short.budget.usd))
+    commit(jobs.repo, {"convoy.toml": toml()})
+    job = jobs.finish(short)
+    assert (job.status, job.spec.budget.usd, job.spec.max_rounds) == (JobStatus.SUCCEEDED, 7, 2)
+    recorded = jobs.wait(read_recorded(jobs.fleet, job.job_id, short))
+    assert describe_differences(expected, recorded).endswith("agent coder, no model, budget $7.00, check")
+
+
+@pytest.mark.parametrize("options", [{}, {"plan": True}, {"until": "true"}, {"internet": True}], ids=str)
+def test_the_fleet_restores_the_job_of_a_command_which_needs_no_check_or_budget(jobs, options):
+    (jobs.repo / "convoy.toml").write_bytes(toml(check=None, budget=None, prepare="false"))
+    expected = command(jobs, workspace="work", **options)
+    recorded = jobs.finish(sent(jobs, expected)).spec
+    assert msgspec.structs.replace(recorded, given=expected.given) == complete(expected)
+
+
+def test_a_goal_keeps_its_name_and_its_files(jobs):
+    spec = command(jobs)
+    files = read_attachments([("crash.log", b"Traceback")], jobs.repo)
+    task = msgspec.structs.replace(spec.tasks[0], id="issue-12", attachments=files)
+    short = sent(jobs, msgspec.structs.replace(spec, tasks=(task,)))
+    assert short.all_attachments == files
+    [recorded] = jobs.finish(short).spec.tasks
+    assert (recorded.id, [file.name for file in recorded.attachments]) == ("issue-12", ["crash.log"])
+
+
+def test_a_delegate_gains_no_budget_by_a_commit_after_its_call(jobs):
+    short = sent(jobs, delegated_job(command(jobs), None, is_sandboxed=True))
+    commit(jobs.repo, {"convoy.toml": toml(budget=900)})
+    assert jobs.finish(short).spec.budget.usd == 7
+
+
+def test_consecutive_jobs_take_turns_although_they_name_no_agent(jobs):
+    partitions = jobs.fleet.topics.partitions
+    for number in range(partitions):
+        produce(jobs, f"ticket-{number}", goals=[f"page {number}"], check="", prepare="")
+    queues = [log for at, log in jobs.memory.bus.broker.logs.items() if at.topic.endswith(f".tasks.{ROLE}")]
+    assert [len(log.entries) for log in queues] == [1] * partitions
+
+
+@pytest.mark.parametrize("check", [CHECK, None])
+def test_a_target_of_a_group_reads_the_file_when_its_turn_comes(jobs, check):
+    spec = JobSpec(repository=str(jobs.repo), goals=("page bad",), group=GroupSpec(name="tickets", usd=9))
+    job_id = jobs.submit(sent(jobs, spec))
+    jobs.wait(jobs.memory.settle())
+    commit(jobs.repo, {"convoy.toml": toml(budget=None, check=check, max_rounds=4)})
+    jobs.wait(jobs.memory.tell(job_id, JobAdmitted(usd=9)))
+    job = jobs.wait(jobs.memory.end_of(job_id))
+    if check:
+        assert (job.status, job.spec.max_rounds) == (JobStatus.SUCCEEDED, 4), job.reason
+        assert texts_of(jobs.repo, job.published.branch)["page"] == "mended"
+    else:
+        assert (job.status, jobs.rounds) == (JobStatus.FAILED, [])
+        assert "the job has no check" in job.reason
+        with pytest.raises(BadInput, match="the job has no check"):
+            sent(jobs, spec)

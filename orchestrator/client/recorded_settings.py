@@ -1,0 +1,42 @@
+"""Compares the settings that the git worker has recorded for a job with those that its client expected."""
+
+from collections.abc import Iterator
+
+from codeconvoy.orchestrator.actions.submit import wait_for_import
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.job_settings import CheckSettings, JobLimits, with_settings
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.options.table import option_of
+
+
+async def read_recorded(fleet: Fleet, job_id: str, submitted: JobSpec) -> JobSpec | None:
+    """Return a job that was just submitted with its settings; None if they are not known yet."""
+    imported = await wait_for_import(fleet, job_id)
+    if imported is None or imported.settings is None:
+        return None
+    return with_settings(submitted, imported.settings)
+
+
+def describe_differences(expected: JobSpec, recorded: JobSpec) -> str:
+    """Return a note on the settings that the user's own file does not have; empty if there are none."""
+    if differences := ", ".join(_differences(expected, recorded)):
+        return f"Note: the job's convoy.toml differs from yours: {differences}"
+    return ""
+
+
+def _differences(expected: JobSpec, recorded: JobSpec) -> Iterator[str]:
+    if _agents(recorded) != _agents(expected):
+        yield f"agent {' and '.join(_agents(recorded))}"
+    if (models := set(recorded.models.values())) != set(expected.models.values()):
+        yield f"model {' and '.join(sorted(models))}" if models else "no model"
+    if (usd := recorded.budget.usd) != expected.budget.usd:
+        yield f"budget {dollars(usd)}" if usd else "no budget"
+    for name in (*CheckSettings.__struct_fields__, *JobLimits.__struct_fields__):
+        if getattr(recorded, name) != getattr(expected, name):
+            option = option_of(name)
+            yield option.name if option else name
+
+
+def _agents(spec: JobSpec) -> list[str]:
+    return sorted({*(task.role for task in spec.tasks), *spec.pipeline.generate})

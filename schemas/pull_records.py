@@ -127,6 +127,10 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     are_rules_unknown: bool = False
     """One of the `unreadable` sources names required checks."""
 
+    @property
+    def has_conflict(self) -> bool:
+        return self.needs_base and not self.is_only_behind
+
 
 class PullStage(StrEnum):
     """What a pull request waits for, or how it has ended."""

@@ -231,10 +231,9 @@ def _review_is_due(situation: PullSituation) -> PullStep | None:
 
 def _needs_its_base(situation: PullSituation) -> PullStep | None:
     seen = situation.seen
-    has_conflict = seen.needs_base and not seen.is_only_behind
     is_repaired = any(check.name in situation.memory.red_on_base for check in situation.to_fix)
     lacks_repair = situation.lasting_upkeep and is_repaired and seen.unmerged_base
-    return _merge_base(situation) if has_conflict or lacks_repair else None
+    return _merge_base(situation) if seen.has_conflict or lacks_repair else None
 
 
 def _merge_base(situation: PullSituation) -> PullStep:

@@ -67,6 +67,7 @@ def a_late_red_check_is_fixed(world, pull):
     _, fix = map(prompts_in, world.model.turns)
     assert "page.conf:1: the server wants 50" in fix
     assert CLEAN_UP not in fix
+    assert f"whole log of {CHECK_NAME}.txt -> /" in fix
     assert pull.file("page.conf") == "50"
     assert not pull.is_draft()
     [reply] = pull.replies()

@@ -351,6 +351,10 @@ class PullStatus(Shape, source=pull_status.PullStatus):
     """The fleet's latest report on a pull request."""
 
 
+class PullTurn(Shape, source=pull_status.PullTurn):
+    """Who has to act next on a pull request."""
+
+
 class PullStage(Shape, source=pull_records.PullStage):
     UNKNOWN = "The fleet has not looked yet, or the forge has not answered."
     CI = "It waits for checks."

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from enum import StrEnum
 
 import msgspec
 
@@ -21,7 +22,7 @@ _STAGES = {
     PullStage.UNKNOWN: "state unknown",
     PullStage.CI: "waits for CI",
     PullStage.FIX: "waits for a fix",
-    PullStage.CONFLICT: "has a conflict",
+    PullStage.CONFLICT: "waits for an update",
     PullStage.CHANGES_REQUESTED: "waits for requested changes",
     PullStage.REVIEW: "waits for a review",
     PullStage.MERGE: "waits for the merge",
@@ -36,6 +37,23 @@ _JOB_STATUSES = {
     PullOutcome.MERGED: "merged",
     PullOutcome.CLOSED: "closed",
 }
+
+
+class PullTurn(StrEnum):
+    """Who has to act next on a pull request."""
+
+    USER = "user"
+    """The user, or a colleague who may push and merge."""
+    REVIEWER = "reviewer"
+    """A reviewer."""
+    CI = "ci"
+    """The checks on the forge."""
+    FLEET = "fleet"
+    """The fleet and its agents."""
+
+    @property
+    def phrase(self) -> str:
+        return {PullTurn.USER: "yours", PullTurn.CI: "CI's"}.get(self, f"the {self}'s")
 
 
 class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -57,6 +75,8 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
     """A line for each reason why comments have started no agent. It names them, and the remedy."""
     optional_failures: tuple[str, ...] = ()
     """The names of the red checks that are not required."""
+    turn: PullTurn | None = None
+    """Who has to act next, unless it has ended or its state is unknown."""
 
     @property
     def lacks_ci(self) -> bool:
@@ -81,6 +101,7 @@ def status_of(record: PullRecord) -> PullStatus:
     return PullStatus(
         url=record.link.url,
         stage=report.stage,
+        turn=_turn_of(record),
         detail=report.detail,
         reported_at=report.at,
         optional_failures=report.optional_failures,
@@ -88,6 +109,20 @@ def status_of(record: PullRecord) -> PullStatus:
         note="" if report.stage.has_ended else record.link.note,
         not_followed=tuple(_not_followed(record)),
     )
+
+
+def _turn_of(record: PullRecord) -> PullTurn | None:
+    report = record.report
+    match report.stage:
+        case PullStage.MERGED | PullStage.CLOSED | PullStage.UNKNOWN if not report.is_refused:
+            return None
+        case PullStage.CI:
+            return PullTurn.CI
+        case PullStage.FIX | PullStage.CONFLICT if record.running or record.upkeep:
+            return PullTurn.FLEET
+        case PullStage.REVIEW if not (report.seen and report.seen.is_draft):
+            return PullTurn.REVIEWER
+    return PullTurn.USER
 
 
 def _not_followed(record: PullRecord) -> Iterator[str]:

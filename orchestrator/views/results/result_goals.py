@@ -21,6 +21,8 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.group_records import StartCause
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.result.carrying import carried_files
 from codeconvoy.workers.result.goals import repeated_goals
 from codeconvoy.workers.result.ledger import ChangeState, ResultLedger
@@ -278,13 +280,34 @@ def _on_branch(
         return goal.standing_as(ResultState.DROPPED, "removed with git")
     if ChangeState.UNPUBLISHED in states and attempts[-1][0].job.ended:
         return goal.standing_as(ResultState.STOPPED, NOT_PUBLISHED)
-    if ChangeState.CONFLICTS in states:
+    if pull and _was_closed(workspace, pull):
+        return goal.standing_as(ResultState.DROPPED, f"pull request #{pull.link.number} was closed")
+    if _is_for_forge(attempts[-1][0], pull):  # the user's clone may be behind the base there
+        if pull and pull.report.seen and pull.report.seen.has_conflict:
+            phrase = f"pull request #{pull.link.number} conflicts with {pull.link.settings.base}"
+            return goal.standing_as(ResultState.CONFLICTS, phrase)
+    elif ChangeState.CONFLICTS in states:
         conflicts = workspace.seen.conflicts
         files = first_names(sorted(paths.intersection(conflicts)) or conflicts, _PATHS_SHOWN)
         return goal.standing_as(ResultState.CONFLICTS, f"conflicts with {branch} in {files}")
     if goal.state is GoalState.LANDED:
         return goal
     return goal.standing_as(ResultState.READY, f"{ResultState.READY}, {counted(len(paths), 'file')}")
+
+
+def _was_closed(workspace: ResultLedger, pull: PullRecord) -> bool:
+    """Return whether a pull request was closed with the whole result. Later work keeps a result pending."""
+    published = workspace.view.published
+    has_all = published is not None and published.commit == pull.link.commit
+    return has_all and pull.report.stage is PullStage.CLOSED
+
+
+def _is_for_forge(view: JobView, pull: PullRecord | None) -> bool:
+    """Return whether work is in an open pull request, or its job is about to push it to one."""
+    if pull:
+        return not pull.report.stage.has_ended
+    job = view.job
+    return not job.ended and job.spec is not None and job.spec.pull_request is not None
 
 
 def _was_carried_away(

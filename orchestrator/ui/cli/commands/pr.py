@@ -105,7 +105,7 @@ def merge(group: GroupArgument, yes: YesOption = False, output: OutputOption = O
     """Merge the pull requests of a group that are green and finished, if the forge allows it.
 
     They are listed first, and you are asked. Exactly the listed commits are merged, with your token and each
-    repository's default method. No rule of the forge is bypassed.
+    repository's default method, or one that its rulesets allow. No rule of the forge is bypassed.
 
     The exit code is 1 if one stays open, unless its target is dropped.
 

@@ -75,6 +75,8 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
         yield "pr", one_line(pull.url)
         yield "", one_line(pull.describe(now))
         yield from (("", one_line(line)) for line in pull.not_followed)
+        if pull.turn:
+            yield "turn", pull.turn.phrase
     if inbox.pull_request is not None and all(pull.url != inbox.pull_request.url for pull in inbox.pulls):
         yield "pr", one_line(inbox.pull_request.url)
     yield from (("note", one_line(note)) for note in (*inbox.presumptions, *_lost_branch_notes(inbox)))

@@ -27,10 +27,10 @@ from codeconvoy.schemas.group_records import TargetRequest
 from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job_facts import JobStatus, PullLinked, PullReported
 from codeconvoy.schemas.job_spec import CiSpec, GroupSpec, PullRequestSpec
-from codeconvoy.schemas.pull_records import PullReport, PullStage, Upkeep
+from codeconvoy.schemas.pull_records import PullObservation, PullReport, PullRequestState, PullStage, Upkeep
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import PullRequestLink
-from tests.support.samples.git_repos import repository
+from tests.support.samples.git_repos import commit, repository
 from tests.support.worlds.daily_jobs import daily_jobs
 
 URL = "https://forge.example/shop/pulls/7"
@@ -186,3 +186,18 @@ def test_the_goals_that_a_merged_pull_request_had_are_not_offered(jobs):
     assert inbox.goals[0].detail == "merged in pull request #7"
     assert {dict(summary(view, 0, inbox=inbox))["next"] for view in inbox.views} == {"convoy apply"}
     assert inbox.result_job.job_id == late.job_id
+
+
+def test_the_forge_decides_the_state_of_goals_and_not_the_clone(jobs):
+    job = jobs.end_of(jobs.submit("a.txt"))
+    commit(jobs.repo, {"a.txt": b"only in the clone"})
+    link = replace(LINK, commit=job.published.commit, settings=PullRequestSpec(base="main"))
+    jobs.wait(jobs.fleet.tell(job.job_id, PullLinked(link=link)))
+    conflict = PullObservation(state=PullRequestState.OPEN, needs_base=True)
+    for stage, seen, expected in (
+        ("review", None, ("ready", "reviewer", 0)),
+        ("conflict", conflict, ("conflicts", "user", 1)),
+        ("closed", None, ("dropped", None, 0)),
+    ):
+        inbox = inbox_after(jobs, job, stage, seen=seen)
+        assert (inbox.goals[0].state, inbox.pulls[0].turn, len(inbox.to_update)) == expected

@@ -87,7 +87,7 @@ class WorkspaceReport:
         if results and not results[-1].passed:
             lines.append("The check is not green: see the details below.")
         for goal in self._goals:
-            if goal.detail == PARTLY_UNDONE:
+            if goal.is_partly_undone:
                 lines.append(f"Partly undone since it was described: {_subject_of(goal)}")
             elif not goal.state.is_done and goal.state is not GoalState.UNDONE:
                 lines.append(f"Not done: {_subject_of(goal)}")

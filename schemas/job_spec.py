@@ -512,6 +512,9 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """The coding agents that take turns with `goals`. A single name needs no list."""
     model: str = ""
     """The model of the agent of `goals`."""
+    ticket: str = ""
+    """A key such as `12` or `SHOP-12`. In a group, the jobs with one repository and key are a target of their
+    own, with its own goal, branch and pull request. They share the first one's budget."""
 
     @property
     def changes_nothing(self) -> bool:

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Iterator
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.group.record import NAME
+from codeconvoy.schemas.group.record import NAME, TICKET
 from codeconvoy.schemas.job.user_rules import check_rules
-from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.messages import new_rule
 
 _MAX_NUMBER = 1_000_000
@@ -24,6 +24,16 @@ def group_problems(group: GroupSpec) -> Iterator[BadInput]:
         check_rules(map(new_rule, group.rules))
     except BadInput as error:
         yield BadInput("group.rules", error.reason, error.remedy)
+
+
+def ticket_problems(spec: JobSpec) -> Iterator[BadInput]:
+    if not spec.ticket:
+        return
+    if not TICKET.fullmatch(spec.ticket):
+        remedy = "Use up to 60 letters, digits, - and _, as in SHOP-12"
+        yield BadInput("ticket", f"{spec.ticket[:100]!r} is not a ticket's key", remedy)
+    if spec.group is None:
+        yield BadInput("ticket", "it needs a group", 'Add one, such as "group": {"name": "backlog"}')
 
 
 def check_group(group: GroupSpec) -> None:

@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.job_file.accept_checks import accept_problems, unkn
 from codeconvoy.orchestrator.job_file.attachment_checks import attachment_problems
 from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
 from codeconvoy.orchestrator.job_file.goals import goal_problems
-from codeconvoy.orchestrator.job_file.group_checks import group_problems, lock_file_problems
+from codeconvoy.orchestrator.job_file.group_checks import group_problems, lock_file_problems, ticket_problems
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, parse
 from codeconvoy.orchestrator.job_file.model_checks import model_problems
 from codeconvoy.orchestrator.job_file.owner_checks import owner_problems
@@ -223,6 +223,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     if spec.internet and not spec.goals and CODING_AGENT not in providers:
         yield BadInput("internet", "only coding agents use the web, and this job has none", "Leave it out")
     yield from group_problems(spec.group) if spec.group else ()
+    yield from ticket_problems(spec)
     yield from lock_file_problems(spec.lock_files)
 
 

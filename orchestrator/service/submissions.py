@@ -23,7 +23,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.commands import action_of
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
-from codeconvoy.schemas.group.record import LABEL
+from codeconvoy.schemas.group.record import LABEL, with_ticket_workspace
 from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role
@@ -52,7 +52,7 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
         spec = msgspec.structs.replace(spec, labels=spec.labels | {LABEL: spec.group.name})
     check_absolute(spec)
     check(spec, roles)
-    return spec
+    return with_ticket_workspace(spec)
 
 
 def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) -> JobFact:

@@ -15,7 +15,17 @@ ALLOW_CI_CHANGES = "--allow-ci-changes"
 AGENT_SETUP = "--agent-setup"
 COMMAND_FLAGS = frozenset(("--no-preflight", *(option.flag for option in OPTIONS.values() if option.command)))
 """The options that leave an agent nothing to set up."""
-_IDENTITY = ("repository", "workspace", "branch", "directory", "retry", "group", "owner", "has_default_owner")
+_IDENTITY = (
+    "repository",
+    "ticket",
+    "workspace",
+    "branch",
+    "directory",
+    "retry",
+    "group",
+    "owner",
+    "has_default_owner",
+)
 _WORK = (
     "ref",
     "goals",

@@ -319,8 +319,12 @@ def _may_be_open(pull: MemberPull | None, pulls: Mapping[str, PullRecord]) -> bo
 
 
 def _is_paused(group: JobGroup, steps: Mapping[str, TargetStep]) -> bool:
-    """Only first tries count, or two hopeless targets would hold the others after every retry."""
-    failed = (group.targets[name].current for name, step in steps.items() if step.failure)
+    """Only first tries count, or two hopeless targets would hold the others after every retry.
+
+    Tickets have different goals, so the failure of one predicts nothing about the others.
+    """
+    targets = (group.targets[name] for name, step in steps.items() if step.failure)
+    failed = (target.current for target in targets if not target.ticket)
     counts = Counter(job.failure for job in failed if job.has_work and not job.is_continuation)
     return group.command is not None and max(counts.values(), default=0) >= EQUAL_FAILURES
 

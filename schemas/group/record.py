@@ -14,6 +14,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Ledger, combined
+from codeconvoy.schemas.group.command import goal_of
 from codeconvoy.schemas.group.failures import failure_of
 from codeconvoy.schemas.group_records import StartCause, StatedCommand, TargetRequest, WantedVersion
 from codeconvoy.schemas.job.branch.carrying import has_all_goals, own_units
@@ -27,6 +28,8 @@ from codeconvoy.schemas.results import Worked
 LABEL = "group"
 NAME = re.compile(r"(?![0-9a-f]+\Z)[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 """Matches a group's name. It is never hexadecimal, since commands accept it in place of a job's id."""
+TICKET = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,59}")
+_TITLE_CHARS = 100
 
 
 class MemberPull(msgspec.Struct, frozen=True):
@@ -82,6 +85,10 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     unsettled: str = ""
     """Its revision, until the fleet has found nothing to do for that."""
 
+    ticket: str = ""
+    title: str = ""
+    """The start of a ticket's goal."""
+
     is_setup: bool = False
     has_settings: bool = False
     """It has found the settings with which the target's work can begin."""
@@ -129,7 +136,16 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 def target_of(spec: JobSpec) -> str:
-    return f"{spec.repository.rstrip('/').removesuffix('.git')}/{spec.directory}".rstrip("/")
+    place = f"{spec.repository.rstrip('/').removesuffix('.git')}/{spec.directory}".rstrip("/")
+    return f"{place}#{spec.ticket}" if spec.ticket else place
+
+
+def with_ticket_workspace(spec: JobSpec) -> JobSpec:
+    """Give a ticket that names no workspace one that no other ticket shares."""
+    if spec.workspace or not spec.ticket or spec.group is None:
+        return spec
+    digest = ids.sha256(ascii((spec.owner, spec.group.name, target_of(spec))).encode())[:8]
+    return msgspec.structs.replace(spec, workspace=f"{spec.group.name[:30]}-{spec.ticket[:30]}-{digest}")
 
 
 def member_of(job: JobState) -> GroupMember | None:
@@ -169,6 +185,8 @@ def member_of(job: JobState) -> GroupMember | None:
         has_finder=bool(job.spec.until),
         first_count=job.campaign.start if job.campaign.curve else None,
         unsettled=_unsettled_revision(job),
+        ticket=job.spec.ticket,
+        title=_title_of(job.spec) if job.spec.ticket else "",
         is_setup=job.spec.setup is not None and not membership.only_counts,
         has_settings=job.setup is not None,
         command=membership.command,
@@ -203,6 +221,10 @@ def member_of(job: JobState) -> GroupMember | None:
 
 def rule_digest(text: str) -> str:
     return ids.derived("rule", text)[:12]
+
+
+def _title_of(spec: JobSpec) -> str:
+    return goal_of(spec).lstrip()[:_TITLE_CHARS].partition("\n")[0]
 
 
 def _goal_ids(job: JobState, *, is_done: bool) -> Iterator[str]:
@@ -249,7 +271,7 @@ def _followed_rules(job: JobState) -> tuple[str, ...] | None:
 
 @dataclass(frozen=True)
 class GroupTarget:
-    """The jobs of a group on one repository or folder, the oldest first."""
+    """The jobs of a group on one repository, folder or ticket, the oldest first."""
 
     jobs: list[GroupMember]
 
@@ -257,6 +279,11 @@ class GroupTarget:
     def latest(self) -> GroupMember:
         """The job whose log gets the wishes for the target."""
         return self.jobs[-1]
+
+    @property
+    def ticket(self) -> str:
+        """Its key, if it has a goal of its own."""
+        return self.latest.ticket
 
     @cached_property
     def attempt(self) -> Sequence[GroupMember]:

@@ -150,10 +150,10 @@ class Project(LocalProject):
     def file(self, path, ref):
         return self.ann.request("GET", f"{self.api}/raw/{path}?ref={ref}").text
 
-    def review(self, person, pull, *comments, body=""):
+    def review(self, person, pull, *comments, body="", event="COMMENT"):
         lines = [{"path": path, "new_position": line, "body": text} for path, line, text in comments]
         path = f"{self.api}/pulls/{pull['number']}/reviews"
-        person("POST", path, event="COMMENT", body=body, comments=lines, commit_id=pull["head"]["sha"])
+        person("POST", path, event=event, body=body, comments=lines, commit_id=pull["head"]["sha"])
 
     def replies(self, pull):
         """Return where the fleet has replied, and what."""
@@ -480,8 +480,15 @@ def test_a_job_on_the_topic_gets_a_pull_request_and_a_watch_has_its_limits(world
     watch = project.start("pr", "fix", "--watch", "--rounds", "1", "--interval", "1")
     try:
         until(lambda: "up to $10.00, 1 round" in watch.errors(), watch.errors)
-        project.review(world.ann, project.pull(job), ("one.txt", 1, "RUN echo 2 > one.txt"))
-        until(lambda: project.replies(project.pull(job)), lambda: watch.output() + watch.errors(), 300)
+        comment = ("one.txt", 1, "RUN echo 2 > one.txt; echo 'ANSWER: Comment 2: It is **2** now.'")
+        project.review(world.ann, project.pull(job), comment, body="See below", event="REQUEST_CHANGES")
+        reviews = f"{project.api}/pulls/{job['pull_request']['number']}/reviews"
+        until(
+            lambda: any("REQUEST_REVIEW" in str(world.ann("GET", f"{reviews}?page={n}")) for n in (1, 2, 3)),
+            lambda: watch.output() + watch.errors(),
+            300,
+        )
+        assert dict(project.replies(project.pull(job)))[1].startswith("It is **2** now.")
         project.review(world.ann, project.pull(job), ("one.txt", 1, "RUN echo 3 > one.txt"))
         ended = watch.end()
     finally:

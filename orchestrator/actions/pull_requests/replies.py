@@ -32,7 +32,7 @@ class FixOutcome:
     """Replaces the facts below an answer. Empty after a failure, which the answer may contradict."""
 
 
-class Reply(NamedTuple):
+class FixReply(NamedTuple):
     """A comment to write, and the keys of the feedback that it answers."""
 
     keys: tuple[str, ...]
@@ -66,7 +66,7 @@ def outcome_of(work: PullRequestWork, job_id: str, task_id: str) -> FixOutcome:
 
 def reply_for(
     key: str, sent: Sequence[SentFeedback], outcomes: Mapping[str, FixOutcome], in_threads: Collection[str]
-) -> Reply:
+) -> FixReply:
     """Return the reply that covers the feedback with this key.
 
     Args:
@@ -92,7 +92,7 @@ def reply_for(
             parts.append(f"**On the {first_names([_title(item) for item in items], _NAMED)}**")
         parts += _paragraphs(items[0], ordered, outcomes[items[0].task_id], limit)
     keys = tuple(item.key for item in covered)
-    return Reply(keys, "\n\n".join((*filter(None, parts), marker("reply", *keys))))
+    return FixReply(keys, "\n\n".join((*filter(None, parts), marker("reply", *keys))))
 
 
 def _paragraphs(

@@ -12,6 +12,7 @@ import pytest
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.actions.continuing.update import plan_update
 from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
+from codeconvoy.orchestrator.actions.pull_requests.joining import last_open_pull
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
 from codeconvoy.orchestrator.upkeep.pull_requests.ending import PullEnding
 from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
@@ -117,6 +118,9 @@ def test_new_goals_stay_out_of_an_approved_pull_request_unless_it_is_named(jobs,
     assert jobs.run("d.txt", "four", owner=owner, **PR)[0] == branch
     jobs.run("e.txt", "five", owner=owner, pull_request=PullRequestSpec(joins=False))
     assert len(github.pulls) == 3
+    fleet = jobs.fleet.connect()
+    assert jobs.wait(last_open_pull(fleet, first.spec, owner)).link.number == 3
+    assert jobs.wait(last_open_pull(fleet, first.spec, "bob")) is None
 
 
 def test_a_commit_that_a_person_has_dropped_is_not_pushed_again(jobs, server):

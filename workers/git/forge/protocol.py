@@ -66,6 +66,19 @@ class ForgeIssue:
     author: str
     is_open: bool
     is_pull_request: bool
+    labels: tuple[str, ...] = ()
+    version: str = ""
+    """Changes with its text, state, labels and comments, to the second. A list of issues gives the same."""
+    is_by_bot: bool = False
+
+
+class LabelEvent(NamedTuple):
+    """The addition of a label to an issue."""
+
+    id: int
+    """A later event has a higher one."""
+    actor: str
+    is_bot: bool = False
 
 
 class CommentKind(StrEnum):
@@ -185,6 +198,30 @@ class Forge(Protocol):
 
     async def issue_comments(self, issue: ForgeIssue, skipped: list[str]) -> Sequence[ForgeComment]:
         """List an issue's comments, the oldest first. Those that must stay private are added to `skipped`."""
+        ...
+
+    async def has_label(self, label: str) -> bool:
+        """Return whether the repository, or its organisation, defines a label. Case is ignored."""
+        ...
+
+    async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:
+        """List all open issues that have a label, the oldest first, without pull requests."""
+        ...
+
+    async def label_event(self, issue: ForgeIssue, label: str) -> LabelEvent | None:
+        """Return the latest addition of a label; None if the forge shows none."""
+        ...
+
+    async def has_merged_work(self, issue: ForgeIssue) -> bool:
+        """Return whether a commit or a merged pull request has closed an issue."""
+        ...
+
+    async def add_issue_comment(self, issue: ForgeIssue, body: str) -> None: ...
+
+    async def edit_issue_comment(self, issue: ForgeIssue, comment_id: int, body: str) -> None: ...
+
+    async def delete_issue_comment(self, issue: ForgeIssue, comment_id: int) -> None:
+        """Delete a comment, unless it is gone already."""
         ...
 
     def upload_url(self, link: str) -> str:

@@ -56,12 +56,13 @@ def outcome_of(work: PullRequestWork, job_id: str, task_id: str) -> FixOutcome:
         return FixOutcome(_failure(f"{role} could not finish this", state.reason or unit.reason), answers)
     own = [change for change in work.changes if change.task_id == state.task.task_id]
     if not own:
-        return FixOutcome(f"{role} has changed no file.", answers, f"{role}, without a commit")
+        return FixOutcome(f"{role} has changed nothing in the code.", answers, f"{role}, without a commit")
     if own[-1].number > (work.view.published.change if work.view.published else 0):
         return FixOutcome(_failure(f"{role} has made a change that is not pushed", job.reason), answers)
     titles = first_names([inline(change.summary, _LINE_CHARS) for change in own], _NAMED)
     commit = work.link.commit
-    return FixOutcome(f"{role} has made a change in {commit}: {titles}", answers, f"{role}, as of {commit}")
+    facts = f"{role} has made a change, which is pushed with {commit}: {titles}"
+    return FixOutcome(facts, answers, f"{role}, as of {commit}")
 
 
 def reply_for(

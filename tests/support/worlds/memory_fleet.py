@@ -21,7 +21,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState
 from codeconvoy.schemas.job_facts import FactPayload, JobFact
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role, RoleKind
-from codeconvoy.schemas.topics import Topics
+from codeconvoy.schemas.topics import Topics, partition_of
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
@@ -40,6 +40,7 @@ from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.contents import Contents
+from codeconvoy.workers.runtime.projection.job_layout import header_in, job_field
 from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import (
@@ -284,12 +285,13 @@ class MemoryFleet:
         return await self.end_of(job_id)
 
     async def end_of(self, job_id: str) -> JobState:
-        """Wait for a job's end."""
+        """Wait for a job's end. Each look reads only its header, since a whole state is costly to decode."""
+        partition = partition_of(job_id, self.topics.partitions)
 
         async def ended() -> JobState | None:
-            job = await self.jobs().job(job_id)
-            if job is not None and job.ended:
-                return job
+            (header,) = await self.projection(JOBS).read(partition, [job_field(job_id)], key=job_id)
+            if header is not None and header_in(header).status.ended:
+                return await self.jobs().job(job_id)
             return None
 
         state: JobState = await self.until(ended)

@@ -42,9 +42,6 @@ _VENDORS_NAME = re.compile(r"(?:^|(?<=[/.:]))(claude|gpt(?!-oss)|gemini|o(?=\d))
 """Finds a vendor's model name, also after a gateway's prefix as in `bedrock/us.anthropic.claude-opus-5`."""
 _CLOUDS_VERSION = re.compile(r"-v\d+(:\d+)?(?=@|$)")
 _NOT_A_FAMILY = frozenset(("latest", "preview", "exp", "v"))
-_PRICED_AS = {"claude-opus-5-6": "claude-opus-5-5"}
-"""Default models of the supported agents that the table lacks, each with a listed model of the same prices.
-The source is the agent's own report of its cost."""
 _DATE_OR_WINDOW = re.compile(r"(-\d{8})?(\[1m\])?$")
 _SAMPLE = Tokens(into=10_000, cached=0, out=1_000)
 """The call by which prices are compared."""
@@ -177,7 +174,7 @@ def _price_by_name(model: str) -> ListPrice | None:
         return None
     name = match[0]
     vendor = _VENDORS[match[1]]
-    for listed in (name, _PRICED_AS.get(_DATE_OR_WINDOW.sub("", name), name)):
+    for listed in (name, _DATE_OR_WINDOW.sub("", name)):
         with suppress(LookupError):
             return ListPrice(calc_price(Usage(), listed, provider_id=vendor).model_price)
     family = [entry for entry in _models_of(vendor) if _family(entry.id) == _family(name)]

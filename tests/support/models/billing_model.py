@@ -15,6 +15,7 @@ PRICES = {
     "claude-opus-5-5": (4, 0.20, 5, 20),
     "claude-opus-5-6": (4, 0.20, 5, 20),
     "claude-sonnet-4-5": (3, 0.30, 3.75, 15),
+    "claude-sonnet-5-6": (2, 0.10, 2.5, 10),
     # https://developers.openai.com/api/docs/models/gpt-6.3-astra
     "gpt-6.3-astra": (8, 0.40, 10, 40),
 }

@@ -621,6 +621,30 @@ def test_commands_wait_for_ci_until_it_is_green_or_cancelled(world, project):
         assert "has passed CI" in green.stdout
 
 
+def test_asking_gitea_about_an_outdated_branch_merges_nothing(world, tmp_path):
+    project = Project(world, tmp_path)
+    url = f"{world.ann.url}/{project.name}.git"
+
+    async def ask():
+        async with open_forge(require_host(url, world.fleet.environment), url) as forge:
+            return await forge.demands_base(await forge.pull_request(1))
+
+    def expect(answer):
+        before = project.tip("main")
+        until(lambda: asyncio.run(ask()) is answer, "Gitea has tested the merge")
+        assert (project.tip("main"), project.pulls()[0]["state"]) == (before, "open")
+
+    world.ann("PATCH", project.api, has_pull_requests=True, allow_fast_forward_only_merge=True)
+    world.ann("POST", f"{project.api}/contents/work", content="MQ==", new_branch="work")
+    world.ann("POST", f"{project.api}/pulls", title="Work", head="work", base="main")
+    world.ann("POST", f"{project.api}/branch_protections", rule_name="main", enable_push=True)
+    expect(False)  # only the commit's id prevents this fast-forward
+    world.ann("POST", f"{project.api}/contents/news", content="MQ==")
+    expect(False)
+    world.ann("PATCH", f"{project.api}/branch_protections/main", block_on_outdated_branch=True)
+    expect(True)
+
+
 def test_gitlab_from_an_issue_to_a_fixed_merge_request(world, tmp_path):
     project = LocalProject(world, tmp_path)
     gitlab = world.gitlab

@@ -81,9 +81,9 @@ async def read_result(
 ) -> ShownResult | None:
     read = partial(read_job_changes, visit.fleet, job, inbox)
     changes = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
+    changes = replace(changes, inbox=inbox)  # a commit of the user outdates the cached one
     if changes.workspace is None or not changes.own:
         return None
-    changes = replace(changes, inbox=inbox)  # a commit of the user outdates the cached one
     unread = ""
     loaded = None
     own = changes.own

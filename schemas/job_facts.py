@@ -18,6 +18,7 @@ from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.pull_records import PullReport, Upkeep
 from codeconvoy.schemas.results import PullRequestLink, Result
+from codeconvoy.schemas.ticket_records import IssueProgress
 
 
 class JobStatus(StrEnum):
@@ -446,6 +447,9 @@ class TargetChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     """The reason why the fleet can't plan the target's next job. It tries again after the next wish."""
     settled: str = ""
     """The revision of the job for which the fleet has found nothing to do in its group."""
+    progress: IssueProgress = IssueProgress()
+    shown_state: str = ""
+    """The state in which a ticket has finished, once its issue shows that."""
 
 
 class RefMoved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RefMoved"):

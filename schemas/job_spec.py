@@ -22,6 +22,7 @@ from codeconvoy.schemas.named_checks import ProjectCheck
 from codeconvoy.schemas.project_setup import SetupRequest
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.schemas.ticket_records import TicketIssue
 from codeconvoy.schemas.votes import PERSON
 
 TASK_SECONDS = 600
@@ -515,6 +516,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     ticket: str = ""
     """A key such as `12` or `SHOP-12`. In a group, the jobs with one repository and key are a target of their
     own, with its own goal, branch and pull request. They share the first one's budget."""
+    issue: TicketIssue | None = None
+    """The issue of a ticket. Filled in by `convoy tickets`."""
 
     @property
     def changes_nothing(self) -> bool:

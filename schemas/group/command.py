@@ -18,6 +18,7 @@ COMMAND_FLAGS = frozenset(("--no-preflight", *(option.flag for option in OPTIONS
 _IDENTITY = (
     "repository",
     "ticket",
+    "issue",
     "workspace",
     "branch",
     "directory",

@@ -40,6 +40,7 @@ class Limit(StrEnum):
     PULL_REQUESTS = "pull_requests"
     BUDGET = "budget"
     FAILURES = "failures"
+    HELD = "held"
 
 
 class WhoseTurn(StrEnum):
@@ -165,7 +166,7 @@ def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecor
             is_unwanted = target.is_dropped or (target.is_stopped and job.cause is not None)
             if is_unwanted and not job.is_cancel_requested:
                 return replace(_WORKING, action=CancelJob(job.job_id))
-        return _WORKING if any(job.is_working for job in open_jobs) else _DUE
+        return _WORKING if any(job.is_working for job in open_jobs) else _waiting(target)
     outcome = _outcome_of(target, pulls)
     if target.is_dropped:
         if plan_resumption(target, pulls) is None:  # its base has the change, so nothing is left out
@@ -186,6 +187,15 @@ def _step_of(group: JobGroup, target: GroupTarget, pulls: Mapping[str, PullRecor
         reason = "its base has had new problems after each merge"
         return TargetStep(outcome.state, WhoseTurn.USER, reason, needs_retry=True)
     return replace(_DUE, action=StartJob(cause))
+
+
+def _waiting(target: GroupTarget) -> TargetStep:
+    if target.needs_approval:
+        return TargetStep("waiting", WhoseTurn.USER, "for `/convoy go` on its issue", limit=Limit.HELD)
+    if target.blockers:
+        reason = f"for the merge of {', '.join(target.blockers)}"
+        return TargetStep("waiting", WhoseTurn.REVIEWERS, reason, limit=Limit.HELD)
+    return _DUE
 
 
 def _outcome_of(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> TargetStep:

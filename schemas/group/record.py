@@ -6,7 +6,7 @@ A group has no log of its own. Its state follows from its jobs, so it is rebuilt
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, reduce
 from itertools import pairwise, takewhile
 from statistics import mean
 
@@ -24,6 +24,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.pull_request.record import REASON_CHARS
 from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
 
 LABEL = "group"
 NAME = re.compile(r"(?![0-9a-f]+\Z)[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
@@ -88,6 +89,7 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     ticket: str = ""
     title: str = ""
     """The start of a ticket's goal."""
+    issue: TicketIssue | None = None
 
     is_setup: bool = False
     has_settings: bool = False
@@ -103,6 +105,8 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     wanted: WantedVersion = WantedVersion()
     is_applied: bool = False
     problem: str = ""
+    progress: IssueProgress = IssueProgress()
+    shown_state: str = ""
 
     unfinished_goals: tuple[str, ...] = ()
     """The ids of the goals that it has left, if follow-ups of these can complete its work."""
@@ -198,6 +202,9 @@ def member_of(job: JobState) -> GroupMember | None:
         wanted=membership.wanted,
         is_applied=membership.is_applied,
         problem=membership.problem,
+        issue=job.spec.issue,
+        progress=membership.progress,
+        shown_state=membership.shown_state,
     )
     if not job.ended:  # the rest reads all tasks, and this runs for each fact
         return member
@@ -284,6 +291,28 @@ class GroupTarget:
     def ticket(self) -> str:
         """Its key, if it has a goal of its own."""
         return self.latest.ticket
+
+    @property
+    def issue(self) -> TicketIssue | None:
+        return self.attempt[0].issue
+
+    @cached_property
+    def progress(self) -> IssueProgress:
+        """How far the intake has followed its issue."""
+        of_jobs = (job.progress.joined(job.issue.progress) for job in self.jobs if job.issue)
+        return reduce(IssueProgress.joined, of_jobs, IssueProgress())
+
+    @property
+    def needs_approval(self) -> bool:
+        """Whether its goal is an outsider's text that no writer has accepted."""
+        return self.issue is not None and bool(self.issue.doubt) and self.progress.approved < self.issue.event
+
+    @property
+    def blockers(self) -> tuple[str, ...]:
+        """The work that it depends on, until all of that is merged."""
+        if self.issue is None or self.progress.unblocked >= self.issue.event:
+            return ()
+        return self.issue.depends_on
 
     @cached_property
     def attempt(self) -> Sequence[GroupMember]:

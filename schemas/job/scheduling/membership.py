@@ -10,6 +10,7 @@ from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_facts import GroupChanged, JobAdmitted, JobStatus, JobSubmitted, TargetChanged
 from codeconvoy.schemas.messages import new_rule
+from codeconvoy.schemas.ticket_records import IssueProgress
 
 
 def join_group(step: Step, fact: JobSubmitted) -> None:
@@ -61,6 +62,10 @@ def on_target_changed(step: Step, fact: TargetChanged) -> None:
         return
     if fact.settled:
         step.change(membership=membership.updated(settled=fact.settled))
+        return
+    if fact.shown_state or fact.progress != IssueProgress():
+        progress = membership.progress.joined(fact.progress)
+        _note_change(step, progress=progress, shown_state=fact.shown_state or membership.shown_state)
         return
     if fact.wanted_spec is not None and fact.wanted.number > membership.wanted.number:
         _note_change(step, wanted=fact.wanted, wanted_spec=fact.wanted_spec)

@@ -17,6 +17,7 @@ from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.pull_records import PullReport, Upkeep
 from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.schemas.ticket_records import IssueProgress
 from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
 
 NEVER = 2**63 - 1
@@ -175,6 +176,8 @@ class Membership(Part, frozen=True, kw_only=True):
     settled: str = ""
     has_new_check: bool = False
     """Finished work has to pass a changed check, even if its base does not."""
+    progress: IssueProgress = IssueProgress()
+    shown_state: str = ""
 
     @property
     def only_counts(self) -> bool:

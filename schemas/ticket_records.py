@@ -1,0 +1,42 @@
+"""The issue behind a ticket, as the logs of its jobs hold it."""
+
+import msgspec
+
+
+class IssueProgress(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """How far the intake has followed an issue. Each number only rises, so the order of facts is free."""
+
+    event: int = 0
+    """The id of the last addition of the label that has had its effect."""
+    comment: int = 0
+    """The id of the last comment that has had its effect."""
+    approved: int = 0
+    """The `TicketIssue.event` whose text may reach an agent."""
+    unblocked: int = 0
+    """The `TicketIssue.event` that waits for no other work any more."""
+
+    def joined(self, other: "IssueProgress") -> "IssueProgress":
+        return IssueProgress(
+            event=max(self.event, other.event),
+            comment=max(self.comment, other.comment),
+            approved=max(self.approved, other.approved),
+            unblocked=max(self.unblocked, other.unblocked),
+        )
+
+
+class TicketIssue(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The issue from which a job has its goal."""
+
+    name: str
+    """Its repository and number in lower case, as in `acme/shop#12`."""
+    event: int
+    """The id of the addition of the label that has started the work."""
+    labelled_by: str = ""
+    digest: str = ""
+    """Identifies the title and the text that the goal has."""
+    doubt: str = ""
+    """The reason why a writer has to approve the text; empty if its author is trusted."""
+    depends_on: tuple[str, ...] = ()
+    """The names of the issues whose work has to be merged first. A pull request may have `!` for `#`."""
+    progress: IssueProgress = IssueProgress()
+    """The event or the comment that has caused this job. One record holds both, so no crash parts them."""

@@ -12,7 +12,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, StartFollowUp, Step
 from codeconvoy.schemas.job_facts import JobSubmitted, Submission
-from codeconvoy.schemas.job_settings import with_settings
+from codeconvoy.schemas.job_settings import in_long_form, with_settings
 from codeconvoy.schemas.job_spec import JobSpec, complete
 from codeconvoy.schemas.tasks import ImportWork
 
@@ -63,6 +63,8 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
 
 def _is_same(again: JobSpec, first: JobSpec) -> bool:
     """Compare two jobs, ignoring a default owner: the same key may be submitted from another login."""
+    if again.goals and again.given and again.given.is_from_command:
+        again = in_long_form(again, first)
     if again.has_default_owner:
         again = msgspec.structs.replace(again, owner=first.owner, has_default_owner=first.has_default_owner)
     if first.given is None:  # it may be from before that was recorded

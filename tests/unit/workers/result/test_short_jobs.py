@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
 from codeconvoy.orchestrator.actions.delegation import delegated_job
 from codeconvoy.orchestrator.actions.project.attaching import read_attachments
 from codeconvoy.orchestrator.actions.send_request import request
-from codeconvoy.orchestrator.actions.submit import preview
+from codeconvoy.orchestrator.actions.submit import preview, submit
 from codeconvoy.orchestrator.client.options import make_job, read_job
 from codeconvoy.orchestrator.client.recorded_settings import describe_differences, read_recorded
 from codeconvoy.orchestrator.fleet.client_records import write
@@ -220,6 +220,18 @@ def test_the_fleet_restores_the_job_of_a_command_which_needs_no_check_or_budget(
     expected = command(jobs, workspace="work", **options)
     recorded = jobs.finish(sent(jobs, expected)).spec
     assert msgspec.structs.replace(recorded, given=expected.given) == complete(expected)
+
+
+def test_a_key_from_before_the_short_form_still_names_its_job(jobs):
+    def send(spec):
+        return jobs.wait(submit(jobs.fleet, sent(jobs, spec), key="nightly"))
+
+    spec = command(jobs, agent=[ROLE], budget=3)
+    job_id = send(msgspec.structs.replace(spec, agent=(), given=None))
+    assert send(spec) == send(command(jobs, budget=3)) == job_id
+    for other in (command(jobs, "page other", budget=3), command(jobs, budget=4)):
+        with pytest.raises(BadInput, match="another content"):
+            send(other)
 
 
 def test_a_goal_keeps_its_name_and_its_files(jobs):

@@ -4,6 +4,9 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.job_spec import GroupSpec
+
 
 class TargetRequest(StrEnum):
     """A user's request for a target. The next job serves it, unless it is `STOP` or `DROP`."""
@@ -56,3 +59,31 @@ class StatedCommand(msgspec.Struct, frozen=True, kw_only=True):
     number: int = 0
     options: dict[str, str] = {}
     """The values as JSON, by flag. The goal is under `GOAL`."""
+
+
+class FinishMark(msgspec.Struct, frozen=True, kw_only=True):
+    """Marks a job of a finished ticket, whose cost is in the history of its group."""
+
+    number: int
+    """The `GroupHistory.number` that has listed the job."""
+    state: str
+    """The state under which its ticket is counted."""
+    revision: str
+    """The job is outside the group's working set while it has this revision."""
+
+
+class GroupHistory(msgspec.Struct, frozen=True, kw_only=True):
+    """What a group keeps of the tickets that have left its working set. The highest number applies."""
+
+    number: int = 0
+    counts: dict[str, int] = {}
+    """The number of those tickets, by state."""
+    spent: Amounts = Amounts()
+    marks: dict[str, FinishMark] = {}
+    """The marks of the jobs that leave with this number, by job."""
+    group: GroupSpec | None = None
+    """The group's limits at this time. Like the fields below, they may have come from a job that has left."""
+    stated_at: int = 0
+    command: StatedCommand | None = None
+    told: tuple[str, ...] = ()
+    is_approved: bool = False

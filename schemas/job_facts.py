@@ -13,7 +13,14 @@ from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.events import Strategy, Tried, Usage
-from codeconvoy.schemas.group_records import StartCause, StatedCommand, TargetRequest, WantedVersion
+from codeconvoy.schemas.group_records import (
+    FinishMark,
+    GroupHistory,
+    StartCause,
+    StatedCommand,
+    TargetRequest,
+    WantedVersion,
+)
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.pull_records import PullReport, Upkeep
@@ -432,6 +439,8 @@ class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     command: StatedCommand | None = None
     told: tuple[str, ...] = ()
     """Further rules, which finished work has to follow, too. `at` does not apply to them."""
+    history: GroupHistory | None = None
+    """The new totals of the finished tickets. The fleet writes them."""
 
 
 class TargetChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TargetChanged"):
@@ -450,6 +459,7 @@ class TargetChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     progress: IssueProgress = IssueProgress()
     shown_state: str = ""
     """The state in which a ticket has finished, once its issue shows that."""
+    finished: FinishMark | None = None
 
 
 class RefMoved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RefMoved"):

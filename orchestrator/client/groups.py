@@ -2,7 +2,7 @@
 
 import dataclasses
 import uuid
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -41,19 +41,21 @@ from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 class GroupSteering:
     """One group on a connected fleet. A target that refuses an action stops no other."""
 
-    def __init__(self, fleet: Fleet, owner: str, name: str) -> None:
+    def __init__(self, fleet: Fleet, owner: str, name: str, tickets: Collection[str] = ()) -> None:
+        """The `tickets` with these keys are read even if they have left the group's working set."""
         self.fleet = fleet
         self.problems: dict[str, str] = {}
         """The reasons of the refusals, by target."""
         self._owner = owner
         self._name = name
+        self._tickets = tickets
         self._jobs = fleet.jobs()
         self._reader = fleet.bus.reader()
         self._ends = fleet.job_log_ends(self._reader)
 
     async def find(self) -> JobGroup | None:
         """Return the group with all facts that are on the log by now."""
-        return await self._jobs.group(self._owner, self._name, await self._ends.of_all())
+        return await self._jobs.group(self._owner, self._name, await self._ends.of_all(), self._tickets)
 
     async def read(self) -> JobGroup:
         if (group := await self.find()) is None:
@@ -154,7 +156,7 @@ class GroupSteering:
         check_group(changed)
         if changed != group.spec:
             latest = max(group.members, key=lambda member: member.stated_at)
-            fact = GroupChanged(group=changed, at=latest.stated_at + 1)
+            fact = GroupChanged(group=changed, at=group.stated_at + 1)
             await write_fact(self.fleet, latest.job_id, fact, uuid.uuid4().hex)
         return changed
 

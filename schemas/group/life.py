@@ -372,13 +372,14 @@ class _Room:
         group = self._group
         is_new = job.target not in self.begun and not job.only_counts
         adds_pull = self._wants_pull(job) and job.target not in self._with_pull
-        has_to_follow = job.is_by_fleet and any(other.target == job.target for other in self._working)
+        works_alone = job.is_by_fleet or bool(job.ticket)
+        has_to_follow = works_alone and any(other.target == job.target for other in self._working)
         reserved = self._due if is_new else 0  # work that has begun comes first
         if is_new and 0 < group.pilot <= len(self.begun):
             return Limit.PILOT
         if len(self._working) + reserved >= group.spec.max_targets or has_to_follow:
             return Limit.TARGETS
-        if is_new and not self._can_afford_another():
+        if is_new and not self._can_afford(job):
             return Limit.BUDGET
         if is_new and self._is_paused:
             return Limit.FAILURES
@@ -389,15 +390,15 @@ class _Room:
     def _wants_pull(self, job: GroupMember) -> bool:
         return not job.only_counts and (job.wants_pull or self._group.targets[job.target].wanted.wants_pull)
 
-    def _can_afford_another(self) -> bool:
-        """Until the cost of a target is known, only one runs at a time."""
+    def _can_afford(self, another: GroupMember) -> bool:
+        """Until the cost of a target is known, only one runs at a time. Tickets don't wait for that."""
         group = self._group
         if not group.spec.usd:
             return True
         rest = group.spec.usd - group.ledger.total.usd
         paid = [job for job in self._working if not job.only_counts]
-        if not paid:
-            return rest > (group.usd_per_target or 0)
+        if not paid or another.ticket:
+            return rest > (group.usd_per_target or 0) * (len(paid) + 1)
         if group.usd_per_target is None:
             return False
         expected = max(group.usd_per_target, *(job.ledger.spent.usd for job in paid))

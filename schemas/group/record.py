@@ -4,8 +4,9 @@ A group has no log of its own. Its state follows from its jobs, so it is rebuilt
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property, reduce
 from itertools import pairwise, takewhile
 from statistics import mean
@@ -16,7 +17,14 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Ledger, combined
 from codeconvoy.schemas.group.command import goal_of
 from codeconvoy.schemas.group.failures import failure_of
-from codeconvoy.schemas.group_records import StartCause, StatedCommand, TargetRequest, WantedVersion
+from codeconvoy.schemas.group_records import (
+    FinishMark,
+    GroupHistory,
+    StartCause,
+    StatedCommand,
+    TargetRequest,
+    WantedVersion,
+)
 from codeconvoy.schemas.job.branch.carrying import has_all_goals, own_units
 from codeconvoy.schemas.job.state import JobState, Stage
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -90,6 +98,11 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     title: str = ""
     """The start of a ticket's goal."""
     issue: TicketIssue | None = None
+    budget_usd: float | None = None
+    """The budget of a ticket's job; None while convoy.toml may still set it."""
+    revision: str = ""
+    """For a ticket's job, a text that changes with each fact that its group has to see."""
+    finished: FinishMark | None = None
 
     is_setup: bool = False
     has_settings: bool = False
@@ -112,6 +125,11 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """The ids of the goals that it has left, if follow-ups of these can complete its work."""
     finished_goals: tuple[str, ...] = ()
     """The ids of the goals that it has finished as a follow-up."""
+
+    @property
+    def has_left(self) -> bool:
+        """Whether it is outside its group's working set."""
+        return self.finished is not None and self.finished.revision == self.revision
 
     @property
     def has_succeeded(self) -> bool:
@@ -189,8 +207,6 @@ def member_of(job: JobState) -> GroupMember | None:
         has_finder=bool(job.spec.until),
         first_count=job.campaign.start if job.campaign.curve else None,
         unsettled=_unsettled_revision(job),
-        ticket=job.spec.ticket,
-        title=_title_of(job.spec) if job.spec.ticket else "",
         is_setup=job.spec.setup is not None and not membership.only_counts,
         has_settings=job.setup is not None,
         command=membership.command,
@@ -206,6 +222,15 @@ def member_of(job: JobState) -> GroupMember | None:
         progress=membership.progress,
         shown_state=membership.shown_state,
     )
+    if job.spec.ticket:
+        member = msgspec.structs.replace(
+            member,
+            ticket=job.spec.ticket,
+            title=_title_of(job.spec),
+            budget_usd=None if job.spec.goals and not job.spec.budget.usd else job.spec.budget.usd,
+            revision=f"{_revision(job)} {membership.stated_at}",
+            finished=membership.finished,
+        )
     if not job.ended:  # the rest reads all tasks, and this runs for each fact
         return member
     own_link = job.published.pull_request if job.published else None
@@ -241,9 +266,13 @@ def _goal_ids(job: JobState, *, is_done: bool) -> Iterator[str]:
                 yield job.tasks[task_id].task.goal_id if task_id in job.tasks else task_id
 
 
-def _unsettled_revision(job: JobState) -> str:
+def _revision(job: JobState) -> str:
     stage = job.pull.report.stage if job.pull.report else None
-    revision = f"{job.membership.changes} {job.ended} {stage} {job.pull.linked_at}"
+    return f"{job.membership.changes} {job.ended} {stage} {job.pull.linked_at}"
+
+
+def _unsettled_revision(job: JobState) -> str:
+    revision = _revision(job)
     return revision if job.membership.changes and revision != job.membership.settled else ""
 
 
@@ -492,6 +521,12 @@ class GroupTarget:
         return sum(job.ledger.total.usd for job in self.jobs)
 
     @property
+    def budget_usd(self) -> float:
+        """The amount for a ticket's whole life; 0: none. Only a job with a higher budget raises it."""
+        budgets = [job.budget_usd for job in self.jobs if job.budget_usd is not None and not job.is_upkeep]
+        return max(budgets) if budgets and budgets[0] else 0.0
+
+    @property
     def has_work(self) -> bool:
         return any(job.has_work for job in self.jobs)
 
@@ -502,18 +537,35 @@ class GroupTarget:
 
 @dataclass(frozen=True)
 class JobGroup:
-    """The jobs of one owner with one group name, the oldest first. There is at least one."""
+    """The jobs of one owner with one group name, the oldest first. There is at least one.
+
+    Finished tickets may be only in its `history`.
+    """
 
     members: Sequence[GroupMember]
+    history: GroupHistory = field(default_factory=GroupHistory)
 
     @property
     def owner(self) -> str:
         return self.members[0].owner
 
+    @property
+    def _holders(self) -> Sequence[GroupHistory | GroupMember]:
+        """The records that hold what users want of the whole group."""
+        return (*self.members, self.history)
+
+    @property
+    def stated_at(self) -> int:
+        return max(holder.stated_at for holder in self._holders)
+
+    @property
+    def is_approved(self) -> bool:
+        return any(holder.is_approved for holder in self._holders)
+
     @cached_property
     def spec(self) -> GroupSpec:
         """The limits that were stated last. Leaving out the budget or a rule does not lift it."""
-        stated = [member.group for member in sorted(self.members, key=lambda member: member.stated_at)]
+        stated = [one.group for one in sorted(self._holders, key=lambda one: one.stated_at) if one.group]
         usd = next((group.usd for group in reversed(stated) if group.usd), 0.0)
         rules = dict.fromkeys((*(rule for group in stated for rule in group.rules), *self.told))
         return msgspec.structs.replace(stated[-1], usd=usd, rules=tuple(rules))
@@ -521,12 +573,12 @@ class JobGroup:
     @cached_property
     def told(self) -> Sequence[str]:
         """The rules that finished work has to follow, too."""
-        return [*dict.fromkeys(rule for member in self.members for rule in member.told)]
+        return [*dict.fromkeys(rule for holder in self._holders for rule in holder.told)]
 
     @cached_property
     def command(self) -> StatedCommand | None:
         """The latest command; None if a producer or an earlier version has made the group."""
-        stated = (member.command for member in self.members if member.command)
+        stated = (holder.command for holder in self._holders if holder.command)
         return max(stated, key=lambda command: command.number, default=None)
 
     @cached_property
@@ -544,7 +596,22 @@ class JobGroup:
 
     @cached_property
     def ledger(self) -> Ledger:
-        return combined([member.ledger for member in self.members])
+        uncounted = (member.ledger for member in self.members if self.mark_of(member) is None)
+        return combined([Ledger(spent=self.history.spent), *uncounted])
+
+    def mark_of(self, member: GroupMember) -> FinishMark | None:
+        """Return the mark of a job that the history includes, also if the job's own log still lacks it."""
+        return self.history.marks.get(member.job_id, member.finished)
+
+    def counted_state(self, target: GroupTarget) -> str:
+        """Return the state under which the history counts a target; empty if it does not."""
+        mark = self.mark_of(target.jobs[0])
+        return mark.state if mark else ""
+
+    @property
+    def earlier_tickets(self) -> dict[str, int]:
+        """The number of finished tickets that are not among `targets`, by state."""
+        return dict(Counter(self.history.counts) - Counter(map(self.counted_state, self.targets.values())))
 
     @property
     def pulls(self) -> list[MemberPull]:
@@ -553,7 +620,7 @@ class JobGroup:
     @cached_property
     def pilot(self) -> int:
         """The number of targets that may have work before a person approves; 0: all."""
-        if any(member.is_approved for member in self.members):
+        if self.is_approved:
             return 0
         return self.spec.pilot
 

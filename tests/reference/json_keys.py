@@ -1227,10 +1227,11 @@ class Group(Shape, source=GroupView):
     is_finished = "Whether the fleet has done all that was asked for. People may still have to merge."
     merged = "The number of merged targets."
     problems = "The problems on the bases that were counted, without dropped targets; null if none was."
+    earlier_tickets = "The number of finished tickets that are no longer in `targets`, by state."
 
 
 class GroupTarget(Shape, source=TargetRow):
-    """A repository or folder of a group."""
+    """A repository, folder or ticket of a group."""
 
     target = CommonKeys.target
     name = "The part of `target` that differs from the other targets."
@@ -1238,6 +1239,9 @@ class GroupTarget(Shape, source=TargetRow):
     reason = "What it waits for, or why it has not succeeded."
     job_id = "Its current job; empty if it has none."
     problems = "The number that the finder has last listed on its base; null if that has not run."
+    ticket = "Its key, if it is a ticket."
+    title = "The start of a ticket's goal."
+    budget_usd = "The amount for all jobs of a ticket; 0 if it has none, or has not read its settings."
     branch_problems = "The same number with its changes."
     turn = "The party that has to act next."
     failure = "Equal for targets that have failed in the same way; empty if it has not failed."

@@ -84,7 +84,8 @@ def checks_all_folders(spec: JobSpec, *, is_update: bool) -> bool:
     update, which `convoy apply` advises if one of them fails.
     """
     is_unchecked = not spec.check and "check" in _given_names(spec)
-    if is_unchecked or spec.group or spec.changes_nothing:
+    has_other_targets = spec.group is not None and not spec.ticket
+    if is_unchecked or has_other_targets or spec.changes_nothing:
         return False
     return not _ignores_file(spec) or (is_update and spec.pull_request is None)
 

@@ -23,6 +23,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.pull_requests.pull_status import ended_urls, read_group_pulls
+from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.group.life import plan_resumption
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup, target_of
@@ -53,7 +54,11 @@ async def retry_target(
 ) -> Continuation:
     """Continue the target of a group's job, also if it was dropped or its pull request was closed."""
     group, target = await _find_target(fleet, job)
-    is_one_of_several = group.command is None and not target.is_dropped and target.has_several_submissions
+    if target.budget_usd and usd is not None and usd <= target.usd:
+        reason = f"it is the total for the ticket, which has cost {dollars(target.usd)} already"
+        raise BadInput("--budget", reason, "Give a higher amount")
+    has_one_goal = group.command is not None or bool(target.ticket)
+    is_one_of_several = not (has_one_goal or target.is_dropped) and target.has_several_submissions
     if is_one_of_several:  # a producer's jobs on one repository may have different goals
         return await retry(fleet, job.job_id, usd)
     if target.present_pull:
@@ -116,6 +121,6 @@ async def _find_target(fleet: Fleet, job: JobState) -> tuple[JobGroup, GroupTarg
         ends = await fleet.job_log_ends(reader).of_all()
     finally:
         await reader.close()
-    if (group := await fleet.jobs().group(job.owner, job.spec.group.name, ends)) is None:
+    if (group := await fleet.jobs().group(job.owner, job.spec.group.name, ends, [job.spec.ticket])) is None:
         raise BadInput("job", f"{job.job_id} was erased", "`convoy jobs` lists the others")
     return group, group.targets[target_of(job.spec)]

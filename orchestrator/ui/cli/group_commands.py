@@ -1,7 +1,7 @@
 """What the commands do if they are given a group. Each ends with the group's table."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import cache
 from itertools import count
 from typing import TypeVar
@@ -43,11 +43,12 @@ T = TypeVar("T")
 class GroupCommands:
     """One command's work on a group."""
 
-    def __init__(self, owner: str, name: str, output: Output) -> None:
+    def __init__(self, owner: str, name: str, output: Output, tickets: Collection[str] = ()) -> None:
         self.problems: dict[str, str] = {}
         """The targets for which this command has failed, with the reasons."""
         self._owner = owner
         self._name = name
+        self._tickets = tickets
         self._output = output
         self._control = terminal_control()
 
@@ -183,7 +184,7 @@ class GroupCommands:
 
     def steer(self, work: Callable[[GroupSteering], Awaitable[T]]) -> T:
         async def run(fleet: Fleet) -> T:
-            group = GroupSteering(fleet, self._owner, self._name)
+            group = GroupSteering(fleet, self._owner, self._name, self._tickets)
             result = await work(group)
             self.problems |= group.problems
             return result

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import ALLOW_CI_CHANGES, as_wanted
+from codeconvoy.schemas.group.history import plan_history
 from codeconvoy.schemas.group.life import AdmitJob, CancelJob, StartJob, TargetStep, plan_group
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup
 from codeconvoy.schemas.group_records import StartCause, TargetRequest
@@ -59,15 +60,16 @@ async def advance_group(fleet: GroupFleet) -> bool:
     if (seen := await fleet.read(is_current=False)) is None:
         return False
     steps = plan_group(*seen)
-    if any(step.action for step in steps.values()) or _settlements(seen[0], steps):
+    if any(step.action for step in steps.values()) or _bookkeeping(*seen, steps):
         async with fleet.locked() as has_lock:
             if has_lock and (seen := await fleet.read(is_current=True)):
-                await _take_steps(fleet, seen[0], plan_group(*seen))
+                await _take_steps(fleet, *seen)
     return any(step.is_busy for step in steps.values())
 
 
-async def _take_steps(fleet: GroupFleet, group: JobGroup, steps: Mapping[str, TargetStep]) -> None:
-    facts = _settlements(group, steps)
+async def _take_steps(fleet: GroupFleet, group: JobGroup, pulls: Mapping[str, PullRecord]) -> None:
+    steps = plan_group(group, pulls)
+    facts = _bookkeeping(group, pulls, steps)
     starts = []
     for name, step in steps.items():
         target = group.targets[name]
@@ -90,7 +92,12 @@ async def _take_steps(fleet: GroupFleet, group: JobGroup, steps: Mapping[str, Ta
             await fleet.write([(target.latest.job_id, TargetChanged(problem=str(error)[:REASON_CHARS]))])
 
 
-def _settlements(group: JobGroup, steps: Mapping[str, TargetStep]) -> list[AddressedFact]:
+def _bookkeeping(
+    group: JobGroup, pulls: Mapping[str, PullRecord], steps: Mapping[str, TargetStep]
+) -> list[AddressedFact]:
+    """Return the facts that take finished tickets out of a group, and then an idle group out of the index."""
+    if facts := plan_history(group, pulls, steps):
+        return list(facts.items())
     if any(step.is_busy for step in steps.values()):
         return []
     return [(job.job_id, TargetChanged(settled=job.unsettled)) for job in group.members if job.unsettled]
@@ -105,4 +112,12 @@ async def _admission(fleet: GroupFleet, group: JobGroup, target: GroupTarget, jo
         spec = spec or await fleet.spec(job_id)
         if spec.pull_request is not None:
             spec = replace(spec, pull_request=replace(spec.pull_request, allow_ci_changes=True))
+    if target.ticket and job is not target.jobs[0]:
+        spec = _on_account_of(target, spec or await fleet.spec(job_id))
     return JobAdmitted(usd=group.spec.usd, rules=group.spec.rules, version=target.wanted.number, spec=spec)
+
+
+def _on_account_of(ticket: GroupTarget, spec: JobSpec) -> JobSpec:
+    """Return a job that shares one amount with its ticket's earlier jobs, whoever has planned it."""
+    usd = min(filter(None, (ticket.budget_usd, spec.retry.account_usd)), default=0.0)
+    return replace(spec, retry=replace(spec.retry, account=ticket.jobs[0].job_id, account_usd=usd))

@@ -1,5 +1,6 @@
 """The table of a group, for the terminal, JSON and the board."""
 
+import math
 import os
 import shlex
 from collections import Counter
@@ -15,7 +16,7 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, 
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn, plan_group
-from codeconvoy.schemas.group.record import GroupTarget, JobGroup
+from codeconvoy.schemas.group.record import TICKET, GroupTarget, JobGroup
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_updates import PullOutcome
@@ -42,6 +43,9 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
     branch_problems: int | None = None
     turn: WhoseTurn = WhoseTurn.USER
     failure: str = ""
+    ticket: str = ""
+    title: str = ""
+    budget_usd: float = 0.0
 
 
 class GroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,10 +64,13 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
     """All is done that was asked for. With a pilot, the other targets are meant to wait."""
     merged: int = 0
     problems: int | None = None
+    earlier_tickets: dict[str, int] = {}
+    """The number of finished tickets that have no row, by state."""
 
     @property
     def summary(self) -> str:
-        counts = ", ".join(f"{n} {state}" for state, n in Counter(row.state for row in self.targets).items())
+        states = Counter(row.state for row in self.targets) + Counter(self.earlier_tickets)
+        counts = ", ".join(f"{n:,} {state}" for state, n in states.items())
         budget = f" of {dollars(self.budget_usd)}" if self.budget_usd else ""
         left = "" if self.problems is None else f"; {counted(self.problems, 'problem')} left on the bases"
         return f"{counts}{left}; {dollars(self.spent_usd)}{budget} spent"
@@ -116,11 +123,15 @@ def view_group(
             branch=next((job.branch for job in reversed(target.jobs) if job.branch), ""),
             pull_request=pull_url,
             pull_status=statuses.get(pull_url),
+            ticket=target.ticket,
+            title=target.attempt[0].title,
+            budget_usd=target.budget_usd,
         )
     is_working = any(step.is_busy for step in steps.values())
     next_command = "" if is_working else _next_command(group, steps, names)
     counts = [row.problems for row in rows.values() if row.problems is not None and row.state != "dropped"]
     unread = (pull for pull in statuses.values() if pull.stage is PullStage.UNKNOWN and pull.reported_at)
+    merged = [step for step in steps.values() if step.state == "merged"]
     return GroupView(
         group=group.spec.name,
         owner=group.owner,
@@ -129,11 +140,17 @@ def view_group(
         is_working=is_working,
         next=next_command,
         warning=next((f"the state of {pull.url} can't be read: {pull.detail}" for pull in unread), ""),
-        targets=[rows[name] for name in sorted(rows)],
+        targets=sorted(rows.values(), key=_position),
         is_finished=rows.keys() == steps.keys() and all(step.is_success for step in steps.values()),
-        merged=len([step for step in steps.values() if step.state == "merged"]),
+        merged=len(merged) + group.earlier_tickets.get("merged", 0),
+        earlier_tickets=group.earlier_tickets,
         problems=sum(counts) if counts else None,
     )
+
+
+def _position(row: TargetRow) -> tuple[str, int, str]:
+    """Sort by name, but ticket 9 before ticket 10."""
+    return row.target.removesuffix(row.ticket), len(row.ticket), row.ticket
 
 
 def _untested(target: GroupTarget, step: TargetStep) -> str:
@@ -192,7 +209,14 @@ def _delay_of(job: JobState, running_roles: Collection[str], now: int) -> str:
 
 
 def short_names(targets: Collection[str]) -> dict[str, str]:
-    """Return each target without the folders that it shares with the others of its kind: paths or URLs."""
+    """Return each target without the folders that it shares with the others of its kind: paths or URLs.
+
+    If all are tickets of one repository, their keys are enough.
+    """
+    places = {target.rpartition("#")[0] for target in targets}
+    keys = {target: target.rpartition("#")[2] for target in targets}
+    if len(places) == 1 and all(map(TICKET.fullmatch, keys.values())):
+        return keys
     names: dict[str, str] = {}
     for is_path in (True, False):
         alike = [target for target in targets if target.startswith("/") is is_path]
@@ -206,14 +230,22 @@ def _next_command(group: JobGroup, steps: Mapping[str, TargetStep], names: Mappi
     limits = {step.limit for step in steps.values()}
     if Limit.PILOT in limits:
         return f"convoy approve {name}"
-    # A retry does not renew the budget of a group.
-    has_run_out = any(step.state == JobStatus.BUDGET_EXHAUSTED for step in steps.values())
-    if Limit.BUDGET in limits or (has_run_out and group.spec.usd):
+    # A retry renews neither the budget of a ticket nor that of a group.
+    run_out = [target for target, step in steps.items() if step.state == JobStatus.BUDGET_EXHAUSTED]
+    for target in run_out:
+        if _has_less_than_group(group, group.targets[target]):
+            return f"{_retry_command(group, names[target])} --budget DOLLARS"
+    if Limit.BUDGET in limits or (run_out and group.spec.usd):
         return f"convoy retry {name} --budget DOLLARS"
     if any(step.needs_retry for step in steps.values()):
         return f"convoy retry {name}"
     closed = (target for target, step in steps.items() if step.state == "closed")
     return next((_retry_command(group, names[target]) for target in closed), "")
+
+
+def _has_less_than_group(group: JobGroup, ticket: GroupTarget) -> bool:
+    group_rest = (group.spec.usd or math.inf) - group.ledger.total.usd
+    return ticket.budget_usd > 0 and ticket.budget_usd - ticket.usd < group_rest
 
 
 def _retry_command(group: JobGroup, row: str) -> str:

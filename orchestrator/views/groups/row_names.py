@@ -21,7 +21,8 @@ async def resolve_row(jobs: Jobs, wanted: str) -> str:
     if (parts := _GROUP_ROW.fullmatch(wanted)) is None:
         return wanted
     owner = current_owner() if parts["owner"] is None else parts["owner"]
-    if (group := await jobs.group(owner, parts["name"])) is None:
+    key = parts["row"].rpartition("#")[2]
+    if (group := await jobs.group(owner, parts["name"], tickets=[key])) is None:
         return wanted
     from codeconvoy.orchestrator.views.groups.group import short_names  # that module needs `lookup`
 
@@ -33,13 +34,14 @@ async def resolve_row(jobs: Jobs, wanted: str) -> str:
 
 
 def choose_target(names: Mapping[str, str], group: str, row: str) -> str:
-    """Return the target whose row has a name, or else the only one whose path or URL ends with it.
+    """Return the target whose row has a name, or else the only one whose path, URL or key ends with it.
 
     The names in the table grow when targets from other folders join, and the earlier ones keep working.
     """
     end = row.rstrip("/").removesuffix(".git")
     matches = [target for target, name in names.items() if end in (name, target)]
-    matches = matches or [target for target in names if target.endswith((f"/{end}", f":{end}"))]
+    endings = (f"/{end}", f":{end}", f"#{end.removeprefix('#')}")
+    matches = matches or [target for target in names if target.endswith(endings)]
     if len(matches) == 1:
         return matches[0]
     if matches:

@@ -267,7 +267,7 @@ def on_preflight(step: Step, result: Checked) -> None:
     needs_pass = step.spec.group and not (step.spec.purpose.is_follow_up or repairs_check(step.spec))
     if not result.executed:
         step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
-    elif result.is_red and needs_pass:
+    elif result.is_red and needs_pass and not step.spec.ticket:
         # Nobody watches each target, and its pull request would be red.
         cause = result.cause or f"exit status {result.exit_code}"
         reason = f"no agent was started, because the check fails already: {cause}"

@@ -52,6 +52,8 @@ def on_group_changed(step: Step, fact: GroupChanged) -> None:
         step.change(membership=step.job.membership.updated(pull_request=fact.pull_request))
     if membership.group and fact.command is not None:
         _note_change(step, command=fact.command)
+    if membership.group and fact.history and fact.history.number > membership.history.number:
+        step.change(membership=step.job.membership.updated(history=fact.history))
     if membership.group and fact.told:
         _note_change(step, told=tuple(dict.fromkeys((*membership.told, *fact.told))))
 
@@ -59,6 +61,9 @@ def on_group_changed(step: Step, fact: GroupChanged) -> None:
 def on_target_changed(step: Step, fact: TargetChanged) -> None:
     membership = step.job.membership
     if membership.group is None:
+        return
+    if fact.finished is not None:
+        step.change(membership=membership.updated(finished=fact.finished))
         return
     if fact.settled:
         step.change(membership=membership.updated(settled=fact.settled))

@@ -11,7 +11,14 @@ import msgspec
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.group_records import StartCause, StatedCommand, TargetRequest, WantedVersion
+from codeconvoy.schemas.group_records import (
+    FinishMark,
+    GroupHistory,
+    StartCause,
+    StatedCommand,
+    TargetRequest,
+    WantedVersion,
+)
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
@@ -178,6 +185,8 @@ class Membership(Part, frozen=True, kw_only=True):
     """Finished work has to pass a changed check, even if its base does not."""
     progress: IssueProgress = IssueProgress()
     shown_state: str = ""
+    history: GroupHistory = GroupHistory()
+    finished: FinishMark | None = None
 
     @property
     def only_counts(self) -> bool:

@@ -8,7 +8,9 @@
     ~w:WORKSPACE JOB        it works in the workspace, or has carried changes into it or out of it
     ~c:ID JOB               it continues this job or task
     ~m:ACCOUNT JOB          it shares the ceiling of this earlier job
-    ~g:NAME OWNER JOB       it is in this group; holds its `GroupMember`
+    ~g:NAME OWNER JOB       it is in the working set of this group; holds its `GroupMember`
+    ~k:OWNER KEY NAME JOB   it is for a ticket with this key, finished or not; holds its `GroupMember`
+    ~e:NAME OWNER RANK JOB  it holds a `GroupHistory` of this group
     ~q:NAME OWNER JOB       it waits for its turn in this group, or the fleet has yet to look at its change
     ~r:OWNER JOB            it is open, and does not wait in a group
     ~s:KEY RANK JOB         it has an agent's settings for this owner and project
@@ -26,6 +28,7 @@ import msgspec
 from codeconvoy.schemas import decoding, ids
 from codeconvoy.schemas.git_hosts import host_part
 from codeconvoy.schemas.group.record import GroupMember, member_of
+from codeconvoy.schemas.group_records import GroupHistory
 from codeconvoy.schemas.job.life_cycle.project_setup import setup_key
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.pull_request.record import PullJob, pull_job_of
@@ -100,6 +103,16 @@ def by_group(owner: str, name: str) -> str:
     return f"{INDEX}g:{name}{_END}{owner}{_END}"
 
 
+def by_ticket(owner: str, key: str, group: str = "") -> str:
+    """Return the index prefix of an owner's tickets with a key: in one group, or else in all."""
+    in_all_groups = f"{INDEX}k:{owner}{_END}{key}{_END}"
+    return f"{in_all_groups}{group}{_END}" if group else in_all_groups
+
+
+def history_of(owner: str, name: str) -> str:
+    return f"{INDEX}e:{name}{_END}{owner}{_END}"
+
+
 def by_setup(key: str) -> str:
     return f"{INDEX}s:{key}{_END}"
 
@@ -122,6 +135,10 @@ def workspace_of(open_pull_entry: str) -> str:
 
 def member_in(raw: bytes) -> GroupMember:
     return decoding.from_msgpack(raw, type=GroupMember)
+
+
+def history_in(raw: bytes) -> GroupHistory:
+    return decoding.from_msgpack(raw, type=GroupHistory)
 
 
 def group_of(waiting_entry: str) -> tuple[str, str]:
@@ -211,9 +228,21 @@ def _of_setup(job: JobState) -> dict[str, bytes]:
 def _of_member(job: JobState) -> dict[str, bytes]:
     if (member := member_of(job)) is None:
         return {}
-    entries = {by_group(job.owner, member.group.name) + job.job_id: msgspec.msgpack.encode(member)}
-    if member.is_waiting or member.unsettled:
-        entries[WAITING + _END.join((member.group.name, job.owner, job.job_id))] = b""
+    name = member.group.name
+    encoded = msgspec.msgpack.encode(member)
+    entries = {}
+    if member.ticket:
+        entries[by_ticket(job.owner, member.ticket, name) + job.job_id] = encoded
+    history = job.membership.history
+    if history.number:
+        rank = f"{_LAST_MS - history.number:011x}{_END}"
+        entries[history_of(job.owner, name) + rank + job.job_id] = msgspec.msgpack.encode(history)
+    if member.has_left:
+        return entries
+    entries[by_group(job.owner, name) + job.job_id] = encoded
+    awaits_mark = history.number > (member.finished.number if member.finished else 0)
+    if member.is_waiting or member.unsettled or awaits_mark:
+        entries[WAITING + _END.join((name, job.owner, job.job_id))] = b""
     return entries
 
 

@@ -1,14 +1,15 @@
 """Reads jobs from the projection."""
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from heapq import nlargest
 
 from typing_extensions import override
 
 from codeconvoy.schemas.budget import Ledger
-from codeconvoy.schemas.group.record import JobGroup
+from codeconvoy.schemas.group.record import GroupMember, JobGroup
+from codeconvoy.schemas.group_records import GroupHistory
 from codeconvoy.schemas.job.cost import account_ledger
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
@@ -70,14 +71,27 @@ class StoredJobs(Jobs):
         return list(dict.fromkeys(map(job_index.job_of, sorted(entries))))
 
     @override
-    async def group(self, owner: str, name: str, ends: Sequence[int] = ()) -> JobGroup | None:
+    async def group(
+        self, owner: str, name: str, ends: Sequence[int] = (), tickets: Collection[str] = ()
+    ) -> JobGroup | None:
         await self._reach(ends)
-        entries = await self.fields.find(self.partitions, [job_index.by_group(owner, name)])
-        members = [job_index.member_in(raw) for raw in entries.values()]
-        members.sort(key=lambda member: (member.submitted_at, member.job_id))
-        if members:
-            return JobGroup(members)
-        return None
+        members = await self._members([job_index.by_group(owner, name)])
+        targets = {member.target for member in members.values()}
+        keys = {*tickets, *(member.ticket for member in members.values())} - {""}
+        of_tickets = await self._members([job_index.by_ticket(owner, key, name) for key in keys])
+        for member in of_tickets.values():
+            if member.target in targets or member.ticket in tickets:
+                members[member.job_id] = member
+        if not members:
+            return None
+        # Read last, so that it includes each job that was seen with a mark.
+        latest = await self.fields.find(self.partitions, [job_index.history_of(owner, name)], limit=1)
+        history = job_index.history_in(latest[min(latest)]) if latest else GroupHistory()
+        return JobGroup(sorted(members.values(), key=lambda job: (job.submitted_at, job.job_id)), history)
+
+    async def _members(self, prefixes: Sequence[str]) -> dict[str, GroupMember]:
+        entries = await self.fields.find(self.partitions, prefixes) if prefixes else {}
+        return {member.job_id: member for member in map(job_index.member_in, entries.values())}
 
     @override
     async def open_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:

@@ -4,7 +4,7 @@ A snapshot is read at one moment and names its contents, which never change. The
 behind `proposals`; a reader that must see a change names it, and waits.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -276,8 +276,13 @@ class Jobs(Protocol):
         """
         ...
 
-    async def group(self, owner: str, name: str, ends: Sequence[int] = ()) -> JobGroup | None:
-        """Return a group from the index, once that has reached these offsets of the partitions of `jobs`."""
+    async def group(
+        self, owner: str, name: str, ends: Sequence[int] = (), tickets: Collection[str] = ()
+    ) -> JobGroup | None:
+        """Return a group from the index, once that has reached these offsets of the partitions of `jobs`.
+
+        It has its working set, and the `tickets` with these keys even if they have left that.
+        """
         ...
 
     async def open_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:

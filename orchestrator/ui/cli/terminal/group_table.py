@@ -9,22 +9,28 @@ from codeconvoy.orchestrator.views.groups.group import GroupView, TargetRow
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.group.life import WhoseTurn
 
+_GOAL_CHARS = 32
+
 
 def group_lines(view: GroupView, now: int) -> Iterator[str]:
     shared = view.shared_failures
+    has_tickets = any(row.ticket for row in view.targets)
     rows = (
         (
             row.name,
             row.job_id[:SHORT_ID],
             row.state,
-            count_cell(row.problems),
+            _goal_cell(row.title) if has_tickets else count_cell(row.problems),
             dollars(row.spent_usd),
             "-" if row.turn is WhoseTurn.NOBODY else row.turn,
             result_cell(replace(row, reason="see below") if row.failure in shared else row, now),
         )
         for row in view.targets
     )
-    yield from aligned([("target", "job", "state", "left", "cost", "turn", "result"), *rows])
+    subject, detail = ("ticket", "goal") if has_tickets else ("target", "left")
+    yield from aligned([(subject, "job", "state", detail, "cost", "turn", "result"), *rows])
+    if earlier := sum(view.earlier_tickets.values()):
+        yield f"… and {earlier:,} finished earlier. To see one: convoy status {view.group}:TICKET"
     for first, *others in shared.values():
         names = ", ".join(row.name for row in others)
         yield from aligned([(f"{first.name}, and likewise {names}: {first.reason}",)])
@@ -38,6 +44,10 @@ def group_lines(view: GroupView, now: int) -> Iterator[str]:
         yield plain(f"Warning: {view.warning}")
     if view.next:
         yield f"Read a diff: convoy diff JOB. Next: {view.next}"
+
+
+def _goal_cell(title: str) -> str:
+    return title if len(title) <= _GOAL_CHARS else f"{title[: _GOAL_CHARS - 1]}…"
 
 
 def count_cell(problems: int | None) -> str:

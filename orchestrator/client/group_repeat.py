@@ -84,6 +84,8 @@ async def read_repeat(steering: GroupSteering, options: Mapping[str, str]) -> Re
     if await steering.find() is None:
         return None
     group, pulls = await steering.read_with_pulls()
+    if any(member.ticket for member in group.members):
+        raise BadInput("--name", f"group {group.spec.name} has a goal for each ticket", "Choose another name")
     wanted = await steering.wanted_specs(group)
     before = (
         group.command.options if group.command else infer_options(wanted[group.members[-1].target], options)

@@ -82,6 +82,8 @@ class TargetPlanner:
     """An agent may write the settings of a target that has none."""
     attachments: tuple[Attachment, ...] = ()
     """The files for the agents of all targets."""
+    turn: int = 0
+    """The position of the goal among several, which decides its agent."""
 
     def plan(self, targets: Collection[str]) -> tuple[dict[str, Preview], dict[str, str]]:
         """Return the jobs, and the reasons why the other targets have none; both by target."""
@@ -184,7 +186,7 @@ class TargetPlanner:
         if not (defaults.agents or self.options.get("agent")):
             defaults = replace(defaults, agent=self._default_agent)
         spec = replace(
-            make_job_at(start, defaults, self.goal, self.options),
+            make_job_at(start, defaults, self.goal, self.options, self.turn),
             pull_request=wanted,
             setup=setup,
             attachments=self.attachments,

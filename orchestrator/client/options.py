@@ -1,6 +1,6 @@
 """Makes a job of the options of `convoy run`: of goals with the project's defaults, or of a job file."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -90,23 +90,9 @@ def make_job(
     is_committed = committed_in(Path(start.repository), start.ref, cache)
     pictures = [attach_pictures(own, attached, is_committed, warn) for own in typed] or [() for _ in goals]
     issues: dict[int, str] = {}
-    if numbers:
-        from codeconvoy.orchestrator.actions.pull_requests.issues import read_issue_goals  # slow to import
-
-        remote = options.get("pr_remote", "")
-        trusted = options.get("trust") or ()
-        for goal in read_issue_goals(start.repository, numbers, remote, trusted, cache):
-            if goal.doubt:
-                warn(_quoted(goal))
-                confirm_issue(goal)
-            else:
-                warn(f"Issue {goal.number}: {goal.text.partition(chr(10))[0]}")
-                for part in goal.left_out:
-                    warn(f"Warning: issue {goal.number} comes without {part}")
-            for picture in goal.pictures:
-                warn(f"Attaching {picture.name}")
-            issues[goal.number] = goal.text
-            pictures.append(goal.pictures)
+    for goal in accepted_issues(start.repository, options, cache, warn, confirm_issue):
+        issues[goal.number] = goal.text
+        pictures.append(goal.pictures)
     spec = job_of_goals(
         start, chosen, (*goals, *issues.values()), workspace=workspace, plan=plan, until=until
     )
@@ -114,14 +100,45 @@ def make_job(
     spec = _with_typed_settings(replace(spec, pull_request=pull_request, given=given), chosen, options)
     spec = _with_attachments(spec, attached, pictures)
     spec = with_uncommitted_settings(spec, cache, Path(start.repository))
-    return _over_job(_with_issues(spec, tuple(issues)), options)
+    return _over_job(with_issues(spec, tuple(issues)), options)
 
 
-def make_job_at(start: StartingPoint, defaults: JobDefaults, goal: str, options: JobOptions) -> JobSpec:
+def accepted_issues(
+    repository: str,
+    options: JobOptions,
+    cache: Path,
+    warn: Warn,
+    confirm_issue: Callable[["IssueGoal"], None],
+) -> Iterator["IssueGoal"]:
+    """Yield the issues that the options name. For `confirm_issue`, see `make_job`."""
+    if not (numbers := options.get("issue")):
+        return
+    from codeconvoy.orchestrator.actions.pull_requests.issues import read_issue_goals  # slow to import
+
+    remote = options.get("pr_remote", "")
+    trusted = options.get("trust") or ()
+    for goal in read_issue_goals(repository, numbers, remote, trusted, cache):
+        if goal.doubt:
+            warn(_quoted(goal))
+            confirm_issue(goal)
+        else:
+            warn(f"Issue {goal.number}: {goal.text.partition(chr(10))[0]}")
+            for part in goal.left_out:
+                warn(f"Warning: issue {goal.number} comes without {part}")
+        for picture in goal.pictures:
+            warn(f"Attaching {picture.name}")
+        yield goal
+
+
+def make_job_at(
+    start: StartingPoint, defaults: JobDefaults, goal: str, options: JobOptions, turn: int = 0
+) -> JobSpec:
     """Return the job of one goal for a repository that may have no clone here."""
     if (script := options.get("script")) and start.path.is_absolute():
         check_script_file(script, Path.cwd(), start.path)
     chosen = _over_defaults(defaults, options)
+    if turn and chosen.agents:
+        chosen = replace(chosen, agent=chosen.agents[turn % len(chosen.agents)])
     spec = job_of_goals(start, chosen, [goal], plan=options.get("plan", False), until=options.get("until"))
     spec = replace(spec, repository=start.repository, pull_request=pull_request_of(None, options))
     return _over_job(replace(spec, given=_given_settings(options)), options)
@@ -246,7 +263,7 @@ def _quoted(goal: "IssueGoal") -> str:
     return f"Issue {goal.number} needs your approval, because {goal.doubt}. An agent would get:\n{text}"
 
 
-def _with_issues(spec: JobSpec, issues: Sequence[int]) -> JobSpec:
+def with_issues(spec: JobSpec, issues: Sequence[int]) -> JobSpec:
     """Link a job's last tasks to these issues. If the tasks are still to be planned, link the whole job."""
     names = [f"issue-{number}" if spec.tasks else "" for number in issues]
     first = max(0, len(spec.tasks) - len(issues))

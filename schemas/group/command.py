@@ -12,6 +12,7 @@ from codeconvoy.schemas.options.table import CHECK_SETTINGS, OPTIONS, options_wi
 
 GOAL = "GOAL"
 ALLOW_CI_CHANGES = "--allow-ci-changes"
+SEPARATE = "--separate"
 AGENT_SETUP = "--agent-setup"
 COMMAND_FLAGS = frozenset(("--no-preflight", *(option.flag for option in OPTIONS.values() if option.command)))
 """The options that leave an agent nothing to set up."""

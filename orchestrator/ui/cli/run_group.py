@@ -5,7 +5,7 @@ import re
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, field, replace
 from functools import cache, partial
 from typing import Any
 
@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.actions.project.attaching import (
 )
 from codeconvoy.orchestrator.actions.project.job_of_goals import check_goal_texts
 from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.client.group_repeat import RepeatedCommand, read_repeat
 from codeconvoy.orchestrator.client.group_targets import TargetPlanner, TargetTrial, try_target
 from codeconvoy.orchestrator.client.groups import GroupSteering
@@ -40,7 +41,13 @@ from codeconvoy.orchestrator.ui.cli.run_options import RunOptions
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned, count_cell
 from codeconvoy.orchestrator.views.groups.group import UNUSABLE, short_names
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.group.command import AGENT_SETUP, ALLOW_CI_CHANGES, check_agent_setup, options_of
+from codeconvoy.schemas.group.command import (
+    AGENT_SETUP,
+    ALLOW_CI_CHANGES,
+    SEPARATE,
+    check_agent_setup,
+    options_of,
+)
 from codeconvoy.schemas.job_spec import GroupSpec
 from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.options.option import InGroup, flag_of
@@ -57,19 +64,21 @@ _OPTIONS = {
 
 
 def run_group(arguments: Sequence[str], options: RunOptions) -> None:
-    limits = _limits_of(options)
+    if options.name is None:
+        raise BadInput("--name", "it is missing", "Name the group, for example: --name httpx")
+    for option in options_with(InGroup.REFUSED):
+        if options.job.get(option.name):
+            raise BadInput(option.flag, "it is for one repository", "Leave it out, or --each")
+    limits = limits_of(options, options.name)
     group = GroupSpec(**limits)
     (typed,) = read_goals([_goal_in(arguments)])
     goal = typed.text
     attachments = attach_to_message(typed, options.job.get("attach"), load_settings().cache, print_note)
-    owner = options.job.get("owner") or current_owner()
-    # Each target has the same warnings. And a question would hold a place while nobody sees it.
-    control = replace(terminal_control(cache(print_note)), is_watched=False)
+    control = group_control()
     targets = list_targets(arguments[:-1], print_note)
     print_note(f"Reading {counted(len(targets), 'target')}…")
-    own_budget = 0.0 if options.job.get("budget") == 0 else None
-    for_each: JobOptions = {**options.job, "owner": owner, "budget": own_budget, "pilot": None}
-    commands = GroupCommands(owner, group.name, options.output)
+    for_each = options_for_targets(options)
+    commands = GroupCommands(for_each["owner"] or "", group.name, options.output)
     stated: Mapping[str, str] = options_of(goal, {**for_each, "agent_setup": options.agent_setup})
     check_agent_setup(stated)
     with ExitStack() as stack:
@@ -100,28 +109,55 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
         if not jobs:
             raise _none_usable(problems)
         commands.problems |= problems
-        specs = [job.spec for job in jobs.values()]
-        earlier = commands.steer(lambda steering: steering.open_specs(restated=jobs)) if repeat else []
-        kind = stack.enter_context(control.attend_group([*specs, *earlier]))
+        start = GroupStart(jobs, limits, stated, is_repeat=repeat is not None, problems=problems)
+        start.run(control, commands, is_detached=options.is_detached)
 
-        async def begin(steering: GroupSteering) -> None:
-            for spec in specs:
-                async for line in server_lines(
-                    steering.fleet, spec, is_own_fleet=kind is not FleetKind.STANDING
-                ):
-                    control.on_note(line)
-            await steering.state(jobs, limits, stated)
-            if await steering.find() is None:
-                raise _none_usable(steering.problems)
-            await steering.record_unusable(problems | steering.problems)
-            if repeat is not None:  # some may have been merged while the fleet was stopped
-                await steering.request_reports()
 
-        commands.steer(begin)
-        if options.is_detached:
-            commands.detach(kind)
-        else:
-            commands.watch(kind)
+def group_control() -> JobControl:
+    # Each target has the same warnings. And a question would hold a place while nobody sees it.
+    return replace(terminal_control(cache(print_note)), is_watched=False)
+
+
+def options_for_targets(options: RunOptions) -> JobOptions:
+    """Return the options with an owner, and without the limits that count for the whole group."""
+    owner = options.job.get("owner") or current_owner()
+    own_budget = 0.0 if options.job.get("budget") == 0 else None
+    return {**options.job, "owner": owner, "budget": own_budget, "pilot": None}
+
+
+@dataclass(frozen=True)
+class GroupStart:
+    """A command whose jobs are planned."""
+
+    jobs: Mapping[str, Preview]
+    limits: Mapping[str, Any]
+    options: Mapping[str, str]
+    is_repeat: bool
+    problems: Mapping[str, str] = field(default_factory=dict)
+
+    def run(self, control: JobControl, commands: GroupCommands, *, is_detached: bool) -> None:
+        """Provide the workers, record the command, and follow the group."""
+        specs = [job.spec for job in self.jobs.values()]
+        if self.is_repeat:
+            specs += commands.steer(lambda steering: steering.open_specs(restated=self.jobs))
+        with control.attend_group(specs) as kind:
+            commands.steer(partial(self._begin, control, kind))
+            if is_detached:
+                commands.detach(kind)
+            else:
+                commands.watch(kind)
+
+    async def _begin(self, control: JobControl, kind: FleetKind, steering: GroupSteering) -> None:
+        is_own_fleet = kind is not FleetKind.STANDING
+        for job in self.jobs.values():
+            async for line in server_lines(steering.fleet, job.spec, is_own_fleet=is_own_fleet):
+                control.on_note(line)
+        await steering.state(self.jobs, self.limits, self.options)
+        if await steering.find() is None:
+            raise _none_usable(steering.problems, SEPARATE if SEPARATE in self.options else "--each")
+        await steering.record_unusable({**self.problems, **steering.problems})
+        if self.is_repeat:  # some may have been merged while the fleet was stopped
+            await steering.request_reports()
 
 
 def _plan(
@@ -139,20 +175,15 @@ def _plan(
     return jobs | other_jobs, problems
 
 
-def _none_usable(problems: Mapping[str, str]) -> BadInput:
+def _none_usable(problems: Mapping[str, str], flag: str = "--each") -> BadInput:
     target, reason = next(iter(problems.items()))
-    return BadInput("--each", f"no target is usable. {target}: {reason}", "--dry-run lists all of them")
+    return BadInput(flag, f"no target is usable. {target}: {reason}", "--dry-run lists all of them")
 
 
-def _limits_of(options: RunOptions) -> dict[str, Any]:
+def limits_of(options: RunOptions, group: str) -> dict[str, Any]:
     """Return the fields of the group that the command names. An existing group keeps the others."""
-    if options.name is None:
-        raise BadInput("--name", "it is missing", "Name the group, for example: --name httpx")
-    for option in options_with(InGroup.REFUSED):
-        if options.job.get(option.name):
-            raise BadInput(option.flag, "it is for one repository", "Leave it out, or --each")
-    given = {**asdict(options), **options.job}
-    limits = {field: given[name] for field, name in _OPTIONS.items() if given.get(name) is not None}
+    given = {**asdict(options), **options.job, "name": group}
+    limits = {limit: given[name] for limit, name in _OPTIONS.items() if given.get(name) is not None}
     for problem in group_problems(GroupSpec(**limits)):
         raise BadInput(
             flag_of(_OPTIONS[problem.field.removeprefix("group.")]), problem.reason, problem.remedy

@@ -53,6 +53,14 @@ class RunOptions:
             rich_help_panel=Panel.GROUP,
         ),
     ] = False
+    is_separate: Annotated[
+        bool,
+        typer.Option(
+            "--separate",
+            help="With --pr, open one pull request for each goal. They form a group, with one --budget.",
+            rich_help_panel=Panel.GROUP,
+        ),
+    ] = False
     name: Annotated[
         str | None, typer.Option(metavar="GROUP", help="The group's name.", rich_help_panel=Panel.GROUP)
     ] = None
@@ -70,7 +78,7 @@ class RunOptions:
             min=1,
             max=MAX_PARALLEL,
             metavar="N",
-            help="Targets at work at once. Default: 4.",
+            help="Targets at work at once. Default: 4, or 8 with --separate.",
             rich_help_panel=Panel.GROUP,
         ),
     ] = None
@@ -102,7 +110,9 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
         BadInput: the arguments are neither goals for an agent nor one job file.
     """
     if (options.name, options.max_targets, options.max_prs) != (None, None, None) or options.agent_setup:
-        raise BadInput("--each", "it is missing, and other options need it", "Add --each and the targets")
+        raise BadInput(
+            "--each", "it is missing, and other options need it", "Add --each and the targets, or --separate"
+        )
     if (until := options.job.get("until")) is not None:
         issue_flag = "--issue" if options.job.get("issue") else ""
         task_source = "--plan" if options.job.get("plan") else issue_flag
@@ -144,12 +154,12 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
         cache,
         print_note,
         project=project,
-        confirm_issue=_confirm,
+        confirm_issue=confirm_issue,
         typed=typed,
     )
 
 
-def _confirm(goal: "IssueGoal") -> None:
+def confirm_issue(goal: "IssueGoal") -> None:
     if not is_interactive():
         refuse_issue(goal)
     if not typer.confirm("Give this text to an agent?", err=True):

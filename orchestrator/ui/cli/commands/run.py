@@ -66,12 +66,17 @@ def run(
     convoy run --agent claude-code "Add type hints to storage" "Fix test_retry"
     convoy run plan.md --attach crash.log
     convoy run --until "mypy --strict src" --budget 200 "Add the missing types"
-    convoy run --agent claude-code --issue 12 --issue 15 --pr
+    convoy run --agent claude-code --issue 12 --issue 15 --pr --separate
     convoy run --pr --ci "Add paging to the orders API"
     ```
     """
     if files := attach_stdin(options.job.get("attach"), what or ()):
         options.job["attach"] = files
+    if options.is_separate:
+        from codeconvoy.orchestrator.ui.cli.run_separate import run_separate  # slow to import
+
+        run_separate(what or (), options)
+        return
     if options.each:
         from codeconvoy.orchestrator.ui.cli.run_group import run_group  # slow to import
 

@@ -1,0 +1,102 @@
+"""Makes a ticket of each goal of a command, and finds the group for them."""
+
+import dataclasses
+import os
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.client.group_targets import TargetPlanner
+from codeconvoy.orchestrator.client.options import with_issues
+from codeconvoy.orchestrator.client.target_identity import identities_of
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.attachments import Attachment
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.group.command import SEPARATE, check_difference, describe_difference
+from codeconvoy.schemas.group.record import JobGroup, with_ticket_workspace
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
+from codeconvoy.workers.runtime.projection.job_index import by_ticket
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+
+_NAME_WORDS = 3
+_NAME_CHARS = 24
+
+
+class SeparateGoal(NamedTuple):
+    """A goal that gets its own pull request."""
+
+    text: str
+    attachments: tuple[Attachment, ...] = ()
+    issue: int = 0
+
+    @property
+    def key(self) -> str:
+        return str(self.issue) if self.issue else _readable_id(self.text, self.text)
+
+
+def _readable_id(text: str, *identity: str) -> str:
+    words = "-".join(re.findall("[a-z0-9]+", text.lower())[:_NAME_WORDS])
+    digest = ids.sha256(ascii(identity).encode())[:6]
+    return f"{words[:_NAME_CHARS].rstrip('-') or 'goal'}-{digest}"
+
+
+def plan_tickets(planner: TargetPlanner, folder: Path, goals: Iterable[SeparateGoal]) -> dict[str, Preview]:
+    """Return a job for each goal, by its key. Several agents take turns, as they do in one job."""
+    jobs = {}
+    for number, goal in enumerate(goals):
+        own = dataclasses.replace(planner, goal=goal.text, attachments=goal.attachments, turn=number)
+        planned, problems = own.plan([str(folder)])
+        for reason in problems.values():
+            raise BadInput(SEPARATE, reason, "Nothing was submitted")
+        (job,) = planned.values()
+        spec = with_issues(replace(job.spec, ticket=goal.key), [goal.issue] if goal.issue else [])
+        jobs[goal.key] = dataclasses.replace(job, spec=spec)
+    return jobs
+
+
+def in_group(job: Preview, group: GroupSpec) -> Preview:
+    return dataclasses.replace(job, spec=with_ticket_workspace(replace(job.spec, group=group, workspace="")))
+
+
+class EarlierTicket(NamedTuple):
+    """The place in which an earlier command, or the intake, has put a goal."""
+
+    group: str
+    repository: str
+
+
+async def find_earlier(
+    jobs: Jobs, wanted: Mapping[str, Preview], group: str, cache: Path
+) -> dict[str, EarlierTicket]:
+    """Return the tickets that exist, from any clone, by key. Without a `group`, search all of the owner's."""
+    earlier = {}
+    for key, job in wanted.items():
+        for job_id in await jobs.find([by_ticket(job.spec.owner, key, group)]):
+            spec = await jobs.spec(job_id)
+            if spec and spec.group and job.spec.target in identities_of(spec, job.spec.pull_request, cache):
+                earlier[key] = EarlierTicket(spec.group.name, spec.repository)
+                break
+    return earlier
+
+
+def default_name(specs: Sequence[JobSpec], earlier: Iterable[EarlierTicket]) -> str:
+    """Return a name such as `shop-3f9a1c`. A command that repeats a goal continues that goal's group."""
+    target = specs[0].target
+    name = _readable_id(os.path.basename(target), target, *sorted(spec.ticket for spec in specs))
+    derived = re.compile(name.rpartition("-")[0] + "-[0-9a-f]{6}")
+    return next((ticket.group for ticket in earlier if derived.fullmatch(ticket.group)), name)
+
+
+def check_repeat(group: JobGroup, keys: Collection[str], options: Mapping[str, str]) -> list[str]:
+    """Return how a command differs from its group's last one. Raise `BadInput` if it can't apply."""
+    if group.command is None and all(member.ticket in keys for member in group.members):
+        return []  # the first command was interrupted
+    if group.command is None or SEPARATE not in group.command.options:
+        raise BadInput("--name", f"group {group.spec.name} was not made by {SEPARATE}", "Choose another name")
+    if any(job.has_work or job.is_working for job in group.members):
+        check_difference(group.command.options, options)
+    return describe_difference(group.command.options, options)

@@ -6,6 +6,10 @@ from collections.abc import Collection
 from codeconvoy.workers.git.forge.protocol import CommentKind, ForgeComment
 
 COMMAND = "/convoy"
+TICKET_MARKER = re.compile(
+    r"^<!-- convoy:ticket (?P<key>[\w-]+)(?: (?P<event>\d{1,19}) (?P<digest>\w+))? -->\s*\Z", re.MULTILINE
+)
+"""Matches the end of the intake's own comments on an issue."""
 _COMMAND = re.compile(rf"(?<!\S){COMMAND}\s+(?=\S)")
 _QUOTED = re.compile(
     r"^ *```.*?(?:^ *```|\Z)|`[^`\n]+`|^ *>[^\n]*|<!--.*?(?:-->|\Z)", re.DOTALL | re.MULTILINE
@@ -30,12 +34,17 @@ def is_for_agent(comment: ForgeComment, name: str) -> bool:
     """Return whether a comment is part of a review, has the command, or mentions the fleet's `name`."""
     if comment.kind is not CommentKind.CONVERSATION and not comment.has_approval:
         return True
-    words = _QUOTED.sub("…", comment.body)
+    words = own_words(comment.body)
     if name and re.search(rf"(?<![\w/])@{re.escape(name)}(?![\w/-]|\.\w)", words, re.IGNORECASE):
         return True
     if comment.has_approval:  # its request usually follows some praise
         return _COMMAND.search(words) is not None
     return re.search(rf"^ *{_COMMAND.pattern}", words, re.MULTILINE) is not None
+
+
+def own_words(body: str) -> str:
+    """Return a text without its quotes, code and hidden parts."""
+    return _QUOTED.sub("…", body)
 
 
 def without_command(body: str) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from codeconvoy.orchestrator.actions.pull_requests.addressing import TICKET_MARKER
 from codeconvoy.orchestrator.actions.pull_requests.issue_pictures import read_pictures
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.schemas.attachments import Attachment
@@ -73,15 +74,16 @@ async def read_issues(forge: Forge, numbers: Sequence[int], trusted: Sequence[st
             raise BadInput(
                 f"--issue {number}", f"{issue.url} is closed", "Reopen it, or give its text as a goal"
             )
-        text = visible_text("\n\n".join(filter(None, (issue.title.strip(), issue.body.strip()))))
-        if (size := len(text.encode())) > MAX_ISSUE_BYTES:
-            reason = f"it has {size:,} bytes, more than {MAX_ISSUE_BYTES:,}"
-            raise BadInput(f"--issue {number}", reason, "Give a summary of it as a goal")
-        goals.append(await _goal_of(forge, issue, text, users))
+        goals.append(await read_goal(forge, issue, users, f"--issue {number}"))
     return goals
 
 
-async def _goal_of(forge: Forge, issue: ForgeIssue, text: str, users: TrustedUsers) -> IssueGoal:
+async def read_goal(forge: Forge, issue: ForgeIssue, users: TrustedUsers, field: str) -> IssueGoal:
+    """Return the goal of one issue. Raise `BadInput` for `field` if its text is too long."""
+    text = visible_text("\n\n".join(filter(None, (issue.title.strip(), issue.body.strip()))))
+    if (size := len(text.encode())) > MAX_ISSUE_BYTES:
+        reason = f"it has {size:,} bytes, more than {MAX_ISSUE_BYTES:,}"
+        raise BadInput(field, reason, "Give a summary of it as a goal")
     left_out: list[str] = []
     texts = [text]
     with skipping("the comments", left_out):
@@ -102,6 +104,8 @@ async def _read_comments(
     """Return the comments of trusted users that fit into `room` bytes. Add the others to `left_out`."""
     texts = []
     for comment in await forge.issue_comments(issue, left_out):
+        if TICKET_MARKER.search(comment.body):  # it may quote an outsider
+            continue
         text = visible_text(f"{comment.author} has commented:\n\n{comment.body.strip()}")
         if doubt := await users.doubt_about(comment.author, is_bot=comment.is_bot):
             left_out.append(f"the comments of {comment.author or 'a deleted user'}: {doubt}")

@@ -85,6 +85,7 @@ COMMANDS: Mapping[str, Command | Group] = {
     "board": Command("board", "board", HelpSection.START),
     "mcp": Command("mcp", "mcp", HelpSection.START),
     "plan": Command("plan", "plan", HelpSection.START),
+    "tickets": Command("tickets", "tickets", HelpSection.JOBS),
     "retry": Command("retry", "retry_job", HelpSection.JOBS),
     "update": Command("update", "update_result", HelpSection.JOBS),
     "tasks": Command("tasks", "tasks", HelpSection.JOBS),

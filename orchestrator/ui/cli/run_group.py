@@ -182,7 +182,11 @@ def _none_usable(problems: Mapping[str, str], flag: str = "--each") -> BadInput:
 
 def limits_of(options: RunOptions, group: str) -> dict[str, Any]:
     """Return the fields of the group that the command names. An existing group keeps the others."""
-    given = {**asdict(options), **options.job, "name": group}
+    return group_limits({**asdict(options), **options.job, "name": group})
+
+
+def group_limits(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Check the options for a group, and return them by the names of its fields."""
     limits = {limit: given[name] for limit, name in _OPTIONS.items() if given.get(name) is not None}
     for problem in group_problems(GroupSpec(**limits)):
         raise BadInput(

@@ -166,6 +166,14 @@ def find_host(
     return None
 
 
+def forges_with_token(environment: Mapping[str, str]) -> list[str]:
+    """Return the addresses of the forges for which the environment has a token."""
+    hosts = (
+        host for host in _configured_hosts(environment) if environment.get(host.token_source, "").strip()
+    )
+    return list(dict.fromkeys(host.url for host in hosts))
+
+
 def canonical_name(url: str, environment: Mapping[str, str], host_name: HostName | None = None) -> str:
     """Return `host/owner/name` in lower case, which all URLs of a repository share. It needs no token."""
     real = _resolved(url, host_name)

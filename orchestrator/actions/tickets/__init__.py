@@ -1,0 +1,1 @@
+"""Reads labelled issues, and words the comments on them."""

@@ -1,0 +1,66 @@
+"""Reads an issue: who has labelled it, the commands of trusted users, and the goal that it gives."""
+
+from dataclasses import replace
+
+from codeconvoy.orchestrator.actions.pull_requests.addressing import is_for_agent, own_words, without_command
+from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal, read_goal, visible_text
+from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
+from codeconvoy.orchestrator.actions.tickets.comments import MAX_QUOTE_CHARS, raw_quote, read_marker
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.ticket.seen import IssueCommand, Labelling, SeenIssue, Verb
+from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, ForgeIssue
+from codeconvoy.workers.redact import PATTERN_REDACTOR
+
+
+async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: TrustedUsers) -> SeenIssue:
+    is_wanted = issue.is_open and label.lower() in map(str.lower, issue.labels)
+    labelling = None
+    if is_wanted and (event := await forge.label_event(issue, label)):
+        labelling = Labelling(
+            event.id, event.actor, await users.doubt_about(event.actor, is_bot=event.is_bot)
+        )
+    comments = await forge.issue_comments(issue, [])
+    own = []
+    commands = []
+    for comment in comments:
+        if marked := read_marker(comment):
+            if _is_own(comment, users.own_login):
+                own.append(marked)
+        elif is_for_agent(comment, "") and not await users.doubt_about(comment.author, is_bot=comment.is_bot):
+            commands.append(_command_of(comment))
+    return SeenIssue(
+        is_wanted=is_wanted,
+        digest=digest_of(issue),
+        labelling=labelling,
+        commands=tuple(commands),
+        own=tuple(own),
+        last_comment=max((comment.id for comment in comments), default=0),
+    )
+
+
+def digest_of(issue: ForgeIssue) -> str:
+    return ids.derived("issue", *visible_text(f"{issue.title} {issue.body}").split())[:12]
+
+
+async def read_ticket_goal(forge: Forge, issue: ForgeIssue, users: TrustedUsers) -> IssueGoal:
+    """Return an issue's goal. An outsider's has nothing that its quote would leave out."""
+    goal = await read_goal(forge, issue, users, "issue")
+    if not (doubt := await users.doubt_about(issue.author, is_bot=issue.is_by_bot)):
+        return goal
+    text = PATTERN_REDACTOR(goal.text)
+    if len(raw_quote(text)) > MAX_QUOTE_CHARS:
+        reason = f"it needs approval, and a comment can quote only {MAX_QUOTE_CHARS:,} characters"
+        raise BadInput("issue", reason, "Shorten it")
+    return replace(goal, text=text, doubt=doubt)
+
+
+def _is_own(comment: ForgeComment, own_login: str) -> bool:
+    """Anybody can write a marker. An app can't ask for its own name, so there any bot's counts."""
+    return comment.author == own_login if own_login else comment.is_bot
+
+
+def _command_of(comment: ForgeComment) -> IssueCommand:
+    lines = {" ".join(line.lower().split()).rstrip(".!") for line in own_words(comment.body).splitlines()}
+    verb = next((verb for verb in (Verb.GO, Verb.RETRY) if f"/convoy {verb}" in lines), Verb.TELL)
+    return IssueCommand(comment.id, comment.author, verb, visible_text(without_command(comment.body)).strip())

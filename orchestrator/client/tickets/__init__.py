@@ -1,0 +1,1 @@
+"""The intake, which carries out the decisions of `schemas.ticket.life`."""

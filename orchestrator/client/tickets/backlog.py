@@ -1,0 +1,77 @@
+"""The tickets of a group at one moment, and the interface through which the intake changes them."""
+
+from collections.abc import Collection, Mapping
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Protocol
+
+from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
+from codeconvoy.orchestrator.views.groups.group import awaits_ci
+from codeconvoy.orchestrator.views.pull_requests.pull_status import status_of
+from codeconvoy.schemas.group.life import plan_group
+from codeconvoy.schemas.group.record import JobGroup
+from codeconvoy.schemas.pull_records import PullStage
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.ticket.life import TargetAction
+from codeconvoy.schemas.ticket.seen import TicketRecord
+from codeconvoy.schemas.ticket_records import TicketIssue
+
+
+@dataclass(frozen=True)
+class Backlog:
+    """A group's working set, and the finished tickets that were asked for."""
+
+    group: JobGroup | None = None
+    pulls: Mapping[str, PullRecord] = field(default_factory=dict)
+
+    @cached_property
+    def records(self) -> dict[str, TicketRecord]:
+        """The targets by the names of their issues, without the words of their agents."""
+        if self.group is None:
+            return {}
+        records = {}
+        for name, step in plan_group(self.group, self.pulls).items():
+            target = self.group.targets[name]
+            stage = PullStage.UNKNOWN if target.present_pull else None
+            phrase = ""
+            if target.present_pull and (pull := self.pulls.get(target.present_pull.url)):
+                stage = pull.report.stage
+                phrase = "" if stage is PullStage.UNKNOWN else status_of(pull).phrase
+            if target.issue is not None:
+                record = TicketRecord(target=target, step=step, pull_stage=stage, pull_phrase=phrase)
+                records[target.issue.name] = record
+        return records
+
+    def is_busy(self, now: int) -> bool:
+        """Return whether a ticket will change without a person."""
+        is_ci_due = any(awaits_ci(pull, now) for pull in self.pulls.values())
+        return is_ci_due or any(record.step.is_busy for record in self.records.values())
+
+
+class TicketLog(Protocol):
+    """The IO on the side of the fleet."""
+
+    def locked(self) -> AbstractAsyncContextManager[None]:
+        """Wait until no other intake polls for the group, and keep the others out."""
+        ...
+
+    async def confirm_lock(self) -> None:
+        """Raise if the lock was lost."""
+        ...
+
+    async def read(self, numbers: Collection[int]) -> Backlog:
+        """Return the working set and the tickets with these numbers, with all that is on the log by now."""
+        ...
+
+    async def with_words(self, record: TicketRecord) -> TicketRecord:
+        """Add the parts that only the state of a job has."""
+        ...
+
+    async def start(self, issue: TicketIssue, goal: IssueGoal) -> None:
+        """Submit a ticket's job, unless this addition of the label has one."""
+        ...
+
+    async def apply(self, record: TicketRecord, action: TargetAction) -> None:
+        """Carry out an action. Raise `BadInput` if it is impossible."""
+        ...

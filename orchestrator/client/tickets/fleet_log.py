@@ -1,0 +1,180 @@
+"""The tickets of a group on the logs of a fleet."""
+
+import asyncio
+import dataclasses
+import uuid
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager, suppress
+
+from msgspec.structs import replace
+from redis.exceptions import RedisError
+from typing_extensions import override
+
+from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
+from codeconvoy.orchestrator.actions.continuing.tell import tell
+from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry_target
+from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
+from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report, current_records, request_report
+from codeconvoy.orchestrator.actions.submit import submit
+from codeconvoy.orchestrator.client.tickets.backlog import Backlog, TicketLog
+from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
+from codeconvoy.orchestrator.fleet.client_records import write_fact
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.reservations import OnNote
+from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.group.command import goal_of
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.steering.task_commands import takes_messages
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import TargetChanged
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.ticket.life import (
+    DropTicket,
+    RecordEnd,
+    RecordProgress,
+    RefreshPull,
+    ResumeTicket,
+    TargetAction,
+    TellAgent,
+)
+from codeconvoy.schemas.ticket.seen import IssueCommand, TicketRecord
+from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
+
+LOCK_SECONDS = 15.0
+"""The time after which the lock of a killed intake is free."""
+TURN_SECONDS = 120.0
+
+
+class FleetTickets(TicketLog):
+    """Steers tickets with the same actions as `convoy retry`, `tell` and `cancel`."""
+
+    def __init__(self, fleet: Fleet, plan: TicketPlan, settings: Settings, on_note: OnNote) -> None:
+        self._fleet = fleet
+        self._plan = plan
+        self._settings = settings
+        self._on_note = on_note
+        self._jobs = fleet.jobs()
+        self._reader = fleet.bus.reader()
+        self._ends = fleet.job_log_ends(self._reader)
+        key = f"{{{fleet.redis_prefix}:intake}}:{plan.owner}/{plan.group.name}"
+        self._lock = fleet.redis.lock(key, timeout=LOCK_SECONDS, thread_local=False)
+
+    @override
+    @asynccontextmanager
+    async def locked(self) -> AsyncIterator[None]:
+        if not await self._lock.acquire(blocking=False):
+            self._on_note("Waiting for another `convoy tickets` of this group to end its poll…")
+            if not await self._lock.acquire(blocking_timeout=TURN_SECONDS):
+                raise Unavailable("intake", "another one is still polling", "One is enough for a group")
+        renewal = asyncio.create_task(self._keep_lock())
+        try:
+            yield
+        finally:
+            renewal.cancel()
+            with suppress(RedisError):  # it expires
+                await self._lock.release()
+
+    async def _keep_lock(self) -> None:
+        with suppress(RedisError):  # the poll notices that before its next action
+            while True:
+                await asyncio.sleep(LOCK_SECONDS / 5)
+                await self.confirm_lock()
+
+    @override
+    async def confirm_lock(self) -> None:
+        await self._lock.reacquire()
+
+    @override
+    async def read(self, numbers: Collection[int]) -> Backlog:
+        ends = await self._ends.of_all()
+        keys = [str(number) for number in numbers]
+        group = await self._jobs.group(self._plan.owner, self._plan.group.name, ends, tickets=keys)
+        return Backlog(group, await read_group_pulls(self._jobs, group)) if group else Backlog()
+
+    @override
+    async def with_words(self, record: TicketRecord) -> TicketRecord:
+        target = record.target
+        job = await find_job(self._jobs, target.current.job_id)
+        authors = _authors_of(job)
+        return dataclasses.replace(
+            record,
+            goal=goal_of(job.spec) if job.spec else "",
+            question=next((state.open_question for state in authors if state.open_question), None),
+            answer=await self._answer_of(record),
+            takes_message=not record.has_open_job or (bool(authors) and takes_messages(job)),
+        )
+
+    async def _answer_of(self, record: TicketRecord) -> str:
+        latest = record.target.latest
+        if latest.has_changes or latest.is_upkeep or not latest.has_succeeded:
+            return ""
+        results = (state.result for state in _authors_of(await find_job(self._jobs, latest.job_id)))
+        return "\n\n".join(result.summary for result in results if isinstance(result, Worked)).strip()
+
+    @override
+    async def start(self, issue: TicketIssue, goal: IssueGoal) -> None:
+        spec = self._plan.job_of(issue, goal)
+        if group := (await self.read(())).group:  # a user may have raised its budget meanwhile
+            spec = replace(spec, group=group.spec)
+        await self._submit(spec, f"ticket-{spec.workspace}")
+
+    @override
+    async def apply(self, record: TicketRecord, action: TargetAction) -> None:
+        match action:
+            case RecordProgress(progress):
+                await self._note(record, TargetChanged(progress=progress))
+            case RecordEnd(state):
+                await self._note(record, TargetChanged(shown_state=state))
+            case RefreshPull():
+                await self._refresh_pull(record.target.workspace)
+            case DropTicket():
+                job = await find_job(self._jobs, record.target.latest.job_id)
+                await drop_target(self._fleet, job, "its issue was closed, or has lost its label")
+            case ResumeTicket(cause):
+                job = await find_job(self._jobs, record.target.latest.job_id)
+                retry = await retry_target(self._fleet, job, None, self._settings, self._on_note)
+                if retry.successor is None and retry.job.ended:
+                    raise BadInput("ticket", "it has no unfinished work", "Add its label anew")
+                await self._continue(record, retry, cause)
+            case TellAgent(command):
+                await self._continue(
+                    record, await self._tell(record, command), IssueProgress(comment=command.id)
+                )
+
+    async def _refresh_pull(self, workspace: str) -> None:
+        for pull in (await current_records(self._fleet, [workspace])).values():
+            if await request_report(self._fleet, pull):
+                await await_report(self._fleet, workspace)
+
+    async def _tell(self, record: TicketRecord, command: IssueCommand) -> Continuation:
+        # With its id, the text is unique, and `seen` keeps the agent from getting it twice.
+        text = f"{command.text}\n\n(From {command.author}, in comment {command.id} on the issue.)"
+        for member in reversed(record.target.attempt):
+            if authors := _authors_of(await find_job(self._jobs, member.job_id)):
+                return await tell(self._fleet, authors[0].task.task_id, text, seen=0)
+        raise BadInput("ticket", "no agent has worked on it", "Add its label anew")
+
+    async def _continue(self, record: TicketRecord, continuation: Continuation, cause: IssueProgress) -> None:
+        if continuation.successor is not None:
+            await self._submit(replace(continuation.successor, issue=replace(record.issue, progress=cause)))
+        elif not continuation.is_ending:
+            await self._note(record, TargetChanged(progress=cause))
+
+    async def _submit(self, spec: JobSpec, key: str = "") -> None:
+        try:
+            await submit(self._fleet, spec, is_starting=True, key=key, reader=self._reader)
+        except BadInput as error:
+            if error.field in ("key", "task_id"):  # another job has come first, and the next poll sees it
+                raise Unavailable("job", error.reason, "If that lasts, add the label anew") from error
+            raise
+
+    async def _note(self, record: TicketRecord, fact: TargetChanged) -> None:
+        await write_fact(self._fleet, record.target.latest.job_id, fact, uuid.uuid4().hex)
+
+
+def _authors_of(job: JobState) -> list[TaskState]:
+    return [state for state in job.tasks.values() if kind_of(state.task.work).takes_messages]

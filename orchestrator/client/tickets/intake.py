@@ -1,0 +1,321 @@
+"""Polls the labelled issues of some repositories, and carries out `next_action` for each.
+
+A poll lists each repository once. Beyond that it reads only changed issues, those that have left the list,
+and blockers. The intake keeps nothing but a cache of what it has read.
+"""
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
+from codeconvoy.orchestrator.actions.tickets.comments import headline_of, notice_text, status_text
+from codeconvoy.orchestrator.actions.tickets.dependencies import (
+    blockers_in,
+    leads_to,
+    read_blocker,
+    split_name,
+)
+from codeconvoy.orchestrator.actions.tickets.reading import digest_of, observe_issue, read_ticket_goal
+from codeconvoy.orchestrator.client.tickets.backlog import Backlog, TicketLog
+from codeconvoy.orchestrator.fleet.wording import short_line
+from codeconvoy.schemas.errors import BadInput, ConvoyError, NoAccess, RateLimited, Unavailable
+from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.schemas.ticket.life import (
+    DeleteComment,
+    DropTicket,
+    RecordProgress,
+    ResumeTicket,
+    StartTicket,
+    TargetAction,
+    TellAgent,
+    TicketAction,
+    next_action,
+    refusal_of,
+)
+from codeconvoy.schemas.ticket.seen import BlockerState, SeenIssue, TicketRecord
+from codeconvoy.schemas.ticket.status import (
+    STATUS_KEY,
+    Notice,
+    NoticeKind,
+    TicketPhase,
+    TicketStatus,
+    phase_of,
+)
+from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
+from codeconvoy.workers.git.forge.hosts import ForgeHost
+from codeconvoy.workers.git.forge.protocol import Forge, ForgeIssue
+
+ACTIONS_PER_VISIT = 10
+"""A ticket with more to do continues in the next poll."""
+
+
+class _Reading(NamedTuple):
+    issue: ForgeIssue
+    seen: SeenIssue
+    is_confirmed: bool
+    """Two polls have read this version. It counts seconds, so the first may have missed a change."""
+
+
+class _Visit(NamedTuple):
+    name: str
+    forge: Forge
+    issue: ForgeIssue
+    seen: SeenIssue
+    record: TicketRecord | None
+
+    async def write(self, comment: Notice | TicketStatus | DeleteComment) -> None:
+        match comment:
+            case DeleteComment():
+                await self.forge.delete_issue_comment(self.issue, comment.id)
+            case Notice():
+                await self.forge.add_issue_comment(self.issue, notice_text(comment))
+            case TicketStatus() if shown := self.seen.comment(STATUS_KEY):
+                await self.forge.edit_issue_comment(self.issue, shown.id, status_text(comment))
+            case TicketStatus():
+                await self.forge.add_issue_comment(self.issue, status_text(comment))
+
+
+@dataclass
+class PollReport:
+    """The outcome of a poll."""
+
+    backlog: Backlog = field(default_factory=Backlog)
+    issues: int = 0
+    """The number of open issues with the label."""
+    problems: dict[str, str] = field(default_factory=dict)
+    """The repositories and issues that are left for the next poll, with the reasons."""
+
+
+@dataclass(kw_only=True)
+class Intake:
+    """Turns the labelled issues of one forge into the tickets of one group."""
+
+    log: TicketLog | None
+    """None in a dry run without a fleet."""
+    host: ForgeHost
+    forge_of: Callable[[str], Awaitable[Forge]]
+    repositories: Sequence[str]
+    label: str
+    on_news: Callable[[str, str], None]
+    """Gets the name of an issue, and a line about it."""
+    trusted: Sequence[str] = ()
+    is_dry_run: bool = False
+    readings: dict[str, _Reading] = field(default_factory=dict, init=False)
+
+    async def poll(self) -> PollReport:
+        if self.log is None or self.is_dry_run:
+            return await _Poll(self, None).run()
+        async with self.log.locked():
+            return await _Poll(self, self.log).run()
+
+
+class _Poll:
+    """One pass over all issues. Without a `writer`, it only names the first action of each."""
+
+    def __init__(self, intake: Intake, writer: TicketLog | None) -> None:
+        self._intake = intake
+        self._writer = writer
+        self._report = PollReport()
+        self._numbers: set[int] = set()
+        self._users: dict[str, TrustedUsers] = {}
+        self._blockers: dict[str, BlockerState] = {}
+
+    async def run(self) -> PollReport:
+        intake = self._intake
+        listed: dict[str, ForgeIssue] = {}
+        for repository in intake.repositories:
+            with self._noting_problem(repository):
+                issues = await (await intake.forge_of(repository)).labelled_issues(intake.label)
+                listed |= {f"{repository}#{issue.number}": issue for issue in issues}
+        self._report.issues = len(listed)
+        intake.readings = {
+            name: one for name, one in intake.readings.items() if one.issue == listed.get(name)
+        }
+        unchanged = {name for name, reading in intake.readings.items() if reading.is_confirmed}
+        changed = [name for name in listed if name not in unchanged]
+        self._numbers = {listed[name].number for name in changed}
+        await self._read_log()
+        readable = set(intake.repositories) - self._report.problems.keys()
+        unfinished = [
+            name
+            for name, record in self._report.backlog.records.items()
+            if record.target.latest.shown_state != record.step.state and name.partition("#")[0] in readable
+        ]
+        self._numbers.update(split_name(name)[1] for name in unfinished)  # they may leave the working set
+        for name in dict.fromkeys((*unfinished, *changed)):
+            with self._noting_problem(name):
+                await self._visit(name, listed.get(name))
+        return self._report
+
+    @contextmanager
+    def _noting_problem(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except RateLimited:
+            raise
+        except (BadInput, Unavailable) as error:
+            self._report.problems[name] = f"{error.reason}. {error.remedy}"
+        except ConvoyError as error:
+            self._report.problems[name] = str(error)
+
+    async def _read_log(self) -> None:
+        if self._intake.log is not None:
+            self._report.backlog = await self._intake.log.read(self._numbers)
+
+    async def _visit(self, name: str, listed: ForgeIssue | None) -> None:
+        intake = self._intake
+        repository, number = split_name(name)
+        forge = await intake.forge_of(repository)
+        issue = listed or await forge.issue(number)
+        cached = intake.readings.pop(name, None)
+        seen = cached.seen if cached and cached.is_confirmed else None
+        is_fresh = False
+        taken: list[TicketAction] = []
+        while len(taken) < ACTIONS_PER_VISIT:
+            if seen is None:
+                seen = await observe_issue(forge, issue, intake.label, await self._users_of(forge))
+                is_fresh = True
+            record = self._report.backlog.records.get(name)
+            if record is not None and intake.log is not None:
+                record = await intake.log.with_words(record)
+            action = next_action(await self._with_surroundings(forge, seen, record), record)
+            if action is None:
+                if record is None:
+                    self._explain_rest(name, seen)
+                intake.readings[name] = _Reading(issue, seen, is_confirmed=cached is not None)
+                return
+            if not is_fresh:  # the cache only ever decides that there is nothing to do
+                seen = None
+                continue
+            if action in taken:  # its effect is still to come, or this is a dry run
+                return
+            taken.append(action)
+            if await self._act(_Visit(name, forge, issue, seen, record), action):
+                seen = None
+
+    def _explain_rest(self, name: str, seen: SeenIssue) -> None:
+        if seen.is_wanted and seen.labelling is None:
+            raise Unavailable("label", "the forge does not show who has added it", "Add it again")
+        if seen.comment(STATUS_KEY):
+            self._intake.on_news(name, "Skipped: another group has had it. To take it, add the label anew")
+
+    async def _users_of(self, forge: Forge) -> TrustedUsers:
+        if forge.url not in self._users:
+            self._users[forge.url] = await TrustedUsers.of(forge, self._intake.trusted)
+        return self._users[forge.url]
+
+    async def _with_surroundings(
+        self, forge: Forge, seen: SeenIssue, record: TicketRecord | None
+    ) -> SeenIssue:
+        """Add the state of the blockers and of the pull request, which an issue's version does not cover."""
+        if record is None:
+            return seen
+        if seen.is_wanted and phase_of(record) is TicketPhase.BLOCKED:
+            states = {name: await self._blocker(name, record) for name in record.target.blockers}
+            seen = replace(seen, blockers=states)
+        if record.has_open_pull and (not seen.is_wanted or record.is_new(seen.labelling)):
+            seen = replace(seen, pull_state=await self._pull_state(forge, record))
+        return seen
+
+    async def _pull_state(self, forge: Forge, record: TicketRecord) -> PullRequestState | None:
+        pull = record.target.present_pull
+        if pull is None or (known := self._report.backlog.pulls.get(pull.url)) is None:
+            return None
+        return (await forge.pull_request(known.link.number)).state
+
+    async def _blocker(self, name: str, dependant: TicketRecord) -> BlockerState:
+        repository, number = split_name(name)
+        if name not in self._report.backlog.records and number not in self._numbers:
+            self._numbers.add(number)
+            await self._read_log()
+        records = self._report.backlog.records
+        phase = phase_of(records[name]) if name in records else None
+        if phase is TicketPhase.MERGED:  # a merge into another branch than the default one closes no issue
+            return BlockerState.MERGED
+        if name not in self._blockers:
+            self._blockers[name] = await read_blocker(await self._intake.forge_of(repository), name)
+        if self._blockers[name] is not BlockerState.OPEN:
+            return self._blockers[name]
+        if phase in (TicketPhase.REJECTED, TicketPhase.ANSWERED):
+            return BlockerState.ABANDONED
+        waits = {other: record.target.blockers for other, record in records.items() if record.has_open_job}
+        return BlockerState.CYCLE if leads_to(name, dependant.issue.name, waits) else BlockerState.OPEN
+
+    async def _act(self, visit: _Visit, action: TicketAction) -> bool:
+        """Carry out an action, and return whether it has changed the issue's comments."""
+        comment: Notice | TicketStatus | DeleteComment | None
+        if self._writer is not None:
+            await self._writer.confirm_lock()
+        match action:
+            case Notice() | TicketStatus() | DeleteComment():
+                comment = action
+            case StartTicket():
+                comment = await self._start(visit, action)
+            case _:
+                comment = await self._change_target(visit, action)
+        if comment is not None and self._writer is not None:
+            await visit.write(comment)
+        elif self._writer is not None:
+            await self._read_log()
+        if news := _describe(comment or action):
+            self._intake.on_news(visit.name, news)
+        return comment is not None
+
+    async def _start(self, visit: _Visit, action: StartTicket) -> Notice | None:
+        try:
+            blockers = blockers_in(visit.issue.body, self._intake.host, split_name(visit.name)[0])
+            goal = await read_ticket_goal(visit.forge, visit.issue, await self._users_of(visit.forge))
+        except NoAccess:
+            raise
+        except BadInput as error:
+            return refusal_of(action, str(error))
+        issue = TicketIssue(
+            name=visit.name,
+            event=action.labelling.event,
+            labelled_by=action.labelling.actor,
+            digest=digest_of(visit.issue),
+            doubt=goal.doubt,
+            depends_on=blockers,
+            progress=IssueProgress(event=action.labelling.event, comment=action.last_comment),
+        )
+        if self._writer is not None:
+            await self._writer.start(issue, goal)
+        waits = [*(["approval"] if goal.doubt else []), *blockers]
+        condition = f" (after {', '.join(waits)})" if waits else ""
+        self._intake.on_news(
+            visit.name, f"New ticket from {issue.labelled_by}: {visit.issue.title}{condition}"
+        )
+        return None
+
+    async def _change_target(self, visit: _Visit, action: TargetAction) -> Notice | None:
+        assert visit.record is not None, "only a target is changed"
+        try:
+            if self._writer is not None:
+                await self._writer.apply(visit.record, action)
+        except BadInput as error:
+            if isinstance(action, ResumeTicket | TellAgent):
+                return refusal_of(action, error.reason)
+            raise
+        return None
+
+
+def _describe(action: TicketAction) -> str:
+    match action:
+        case Notice(kind=NoticeKind.QUOTE):
+            return ""
+        case Notice():
+            return f"{headline_of(action)}: {short_line(action.text)}"
+        case TicketStatus():
+            details = "; ".join(filter(None, (action.pull_url, action.detail, *action.blockers)))
+            return f"{headline_of(action)} ({details})" if details else headline_of(action)
+        case TellAgent(command):
+            return f"Message from {command.author}: {short_line(command.text)}"
+        case ResumeTicket():
+            return "Retrying"
+        case DropTicket():
+            return "Dropping it"
+        case RecordProgress(progress) if progress.approved or progress.unblocked:
+            return "Approved" if progress.approved else "Unblocked"
+    return ""

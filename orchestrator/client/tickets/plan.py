@@ -1,0 +1,112 @@
+"""Checks the repositories of `convoy tickets`, and makes the job of an issue."""
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
+from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.actions.tickets.dependencies import split_name
+from codeconvoy.orchestrator.client.control import JobControl
+from codeconvoy.orchestrator.client.options import pull_request_of
+from codeconvoy.orchestrator.fleet.client_records import current_owner
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import GroupSpec, HumanSpec, IssueLink, JobSpec, PullRequestSpec
+from codeconvoy.schemas.options.table import JobOptions
+from codeconvoy.schemas.ticket_records import TicketIssue
+from codeconvoy.workers.git.forge.base_branch import fetch_base
+from codeconvoy.workers.git.forge.connect import require_host
+from codeconvoy.workers.git.forge.gh_settings import clone_prefix
+from codeconvoy.workers.git.forge.hosts import ForgeHost, forges_with_token
+from codeconvoy.workers.git.remotes import without_login
+from codeconvoy.workers.git.source import open_source
+
+_OWNER_AND_NAME = re.compile(r"\w[\w.-]*(?:/[\w.-]+)+", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class TicketPlan:
+    """The part of a command that all its tickets share."""
+
+    owner: str
+    group: GroupSpec
+    host: ForgeHost
+    previews: Mapping[str, Preview]
+    """A job with a placeholder for its goal, by the repository's name in lower case."""
+
+    def job_of(self, issue: TicketIssue, goal: IssueGoal) -> JobSpec:
+        """Return a ticket's job. Its workspace follows from the issue and the label's addition."""
+        repository, number = split_name(issue.name)
+        spec = self.previews[repository].submitted
+        assert spec.pull_request is not None, "each ticket gets one"
+        digest = ids.derived("ticket", self.owner, self.group.name, self.host.url, issue.name, issue.event)
+        return replace(
+            spec,
+            goal=goal.text,
+            goals=(goal.text,),
+            attachments=goal.pictures,
+            ticket=str(number),
+            issue=issue,
+            workspace=f"{self.group.name}-{number}-{digest[:8]}",
+            pull_request=replace(spec.pull_request, closes=(IssueLink(issue=number),)),
+        )
+
+
+def plan_tickets(
+    control: JobControl,
+    repositories: Sequence[str],
+    group: GroupSpec,
+    options: JobOptions,
+    *,
+    is_dry_run: bool,
+) -> TicketPlan:
+    """Raise `BadInput` now for a repository in which every ticket would fail."""
+    owner = options.get("owner") or current_owner()
+    urls = [_url_of(repository) for repository in repositories]
+    host = None
+    previews = {}
+    for url, argument in zip(urls, repositories, strict=True):
+        try:
+            host = host or require_host(url, os.environ)
+            if (name := host.name_of(url)) is None:
+                raise BadInput("REPOSITORY", f"it is not on {host.url}", "Run one command for each forge")
+            spec = replace(_job_on(url, control, options), owner=owner, group=group)
+            previews[str(name).lower()] = control.preview(spec, is_dry_run=is_dry_run)
+        except BadInput as error:
+            raise BadInput(without_login(argument), error.reason, error.remedy) from error
+    assert host is not None, "the command requires a repository"
+    return TicketPlan(owner, group, host, previews)
+
+
+def _job_on(url: str, control: JobControl, options: JobOptions) -> JobSpec:
+    wanted = pull_request_of(PullRequestSpec(), options)
+    assert wanted is not None, "it was given"
+    base = fetch_base(open_source(url, "HEAD", control.settings.cache), wanted, os.environ, follows_user=True)
+    agents = options.get("agent") or ()
+    return JobSpec(
+        repository=url,
+        ref=base.ref,
+        goals=("Resolve the issue",),
+        agent=(agents,) if isinstance(agents, str) else tuple(agents),
+        model=options.get("model") or "",
+        pull_request=base.wanted,
+        human=HumanSpec(wait_for_answers=False),  # an answer may take days, and must not hold a place
+    )
+
+
+def _url_of(repository: str) -> str:
+    if ":" in repository:
+        return repository
+    if not _OWNER_AND_NAME.fullmatch(repository):
+        raise BadInput(
+            "REPOSITORY", f"{repository!r} is neither OWNER/NAME nor a URL", "For example: acme/shop"
+        )
+    forges = forges_with_token(os.environ)
+    if len(forges) > 1:
+        raise BadInput("REPOSITORY", f"{repository!r} may be on {' or '.join(forges)}", "Give its URL")
+    prefix = f"{forges[0]}/" if forges else clone_prefix(os.environ)
+    return f"{prefix}{repository.removesuffix('.git')}.git"

@@ -1,0 +1,65 @@
+"""`convoy tickets`: works through the labelled issues of some repositories."""
+
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
+from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
+from codeconvoy.schemas.options.table import JobOptions
+
+_FLAGS = JobFlags("agent", "model", "owner", "trust", "ci", "ci_check", "pr_base", "pr_label", "pr_reviewer")
+
+
+@with_option_groups
+def tickets(
+    repositories: Annotated[
+        list[str], typer.Argument(metavar="REPOSITORY...", help="OWNER/NAME or a URL, all on one forge.")
+    ],
+    *,
+    label: Annotated[
+        str, typer.Option("--label", metavar="NAME", help="The label that starts work.")
+    ] = "convoy",
+    name: Annotated[str, typer.Option("--name", metavar="NAME", help="The name of the group.")] = "backlog",
+    budget: Annotated[
+        float | None,
+        typer.Option(
+            min=0, metavar="DOLLARS", help="The total for all tickets. convoy.toml limits each one."
+        ),
+    ] = None,
+    max_targets: Annotated[
+        int | None, typer.Option(min=1, metavar="N", help="Tickets at work at once. Default: 4.")
+    ] = None,
+    max_prs: Annotated[
+        int | None, typer.Option(min=0, metavar="N", help="Open pull requests; 0: no limit. Default: 25.")
+    ] = None,
+    interval: Annotated[
+        int, typer.Option(min=1, max=86_400, metavar="SECONDS", help="The pause between two polls.")
+    ] = 60,
+    is_once: Annotated[
+        bool, typer.Option("--once", help="Poll once. Without a standing fleet, also wait for the work.")
+    ] = False,
+    is_dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show what a poll would do, and change nothing.")
+    ] = False,
+    options: Annotated[JobOptions, _FLAGS],
+) -> None:
+    """Give each labelled issue an agent, and a pull request of its own.
+
+    Progress, questions and failures appear on the issue, where people reply with `/convoy TEXT`.
+    The command polls until it is stopped, and can be started again at any time.
+    With --once or --dry-run, the exit code is 1 if a repository or an issue could not be handled.
+
+    ```sh
+    convoy tickets acme/shop --dry-run
+    convoy tickets acme/shop acme/api --label convoy --name backlog --ci --budget 300 --max-prs 5
+    ```
+    """
+    from codeconvoy.orchestrator.ui.cli.run_tickets import TicketsCommand  # the forges are slow to import
+
+    given = {"name": name, "budget": budget, "max_targets": max_targets, "max_prs": max_prs}
+    command = TicketsCommand(repositories, label, given, options, is_dry_run=is_dry_run)
+    if is_dry_run:
+        command.rehearse()
+    else:
+        command.run(interval, is_once=is_once)

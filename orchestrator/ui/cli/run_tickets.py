@@ -1,0 +1,170 @@
+"""Runs the intake of `convoy tickets`, and prints what it does."""
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import ExitStack, asynccontextmanager
+from dataclasses import replace
+from functools import cache
+from typing import Any
+
+import typer
+from cachetools import LRUCache
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.client.groups import GroupSteering
+from codeconvoy.orchestrator.client.tickets.fleet_log import FleetTickets
+from codeconvoy.orchestrator.client.tickets.forges import OpenForges
+from codeconvoy.orchestrator.client.tickets.intake import Intake, PollReport
+from codeconvoy.orchestrator.client.tickets.plan import plan_tickets
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import counted, plain
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, report_costs
+from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
+from codeconvoy.orchestrator.ui.cli.common import (
+    print_note,
+    stdout,
+    stored_fleet,
+    terminal_control,
+    with_fleet,
+)
+from codeconvoy.orchestrator.ui.cli.run_group import group_limits
+from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
+from codeconvoy.schemas.options.table import JobOptions
+
+LOOK_SECONDS = 2.0
+_REMEMBERED_LINES = 10_000
+
+
+class TicketsCommand:
+    """One `convoy tickets`, whose repositories and label have been checked."""
+
+    def __init__(
+        self,
+        repositories: Sequence[str],
+        label: str,
+        limits: Mapping[str, Any],
+        options: JobOptions,
+        *,
+        is_dry_run: bool,
+    ) -> None:
+        self._label = label
+        self._limits = group_limits(limits)
+        self._trusted = options.get("trust") or ()
+        self._is_dry_run = is_dry_run
+        self._control = replace(terminal_control(cache(print_note)), is_watched=False)
+        group = GroupSpec(**self._limits)
+        self._plan = plan_tickets(self._control, repositories, group, options, is_dry_run=is_dry_run)
+        self._news = LRUCache[str, str](_REMEMBERED_LINES)
+        self._problems: Mapping[str, str] = {}
+        asyncio.run(self._check_labels())
+
+    def rehearse(self) -> None:
+        async def poll(fleet: Fleet | None) -> PollReport:
+            async with self._intake(fleet) as intake:
+                return await intake.poll()
+
+        report = with_fleet(poll) if self._control.may_have_jobs else asyncio.run(poll(None))
+        self._end(report, "Nothing was submitted or posted.")
+
+    def run(self, interval: int, *, is_once: bool) -> None:
+        specs = [preview.spec for preview in self._plan.previews.values()]
+
+        async def work(fleet: Fleet) -> PollReport:
+            is_own_fleet = kind is not FleetKind.STANDING
+            for spec in specs:
+                check_ci_allowed(
+                    spec.pull_request and spec.pull_request.ci, allows_ci=fleet.settings.allow_ci
+                )
+                await report_costs(fleet, spec, self._control.on_note, is_own_fleet=is_own_fleet)
+            steering = self._steering(fleet)
+            if await steering.find():
+                await steering.change(**self._limits)
+            async with self._intake(fleet) as intake:
+                if not is_once:
+                    await self._keep_polling(intake, interval)
+                report = await intake.poll()
+                while is_own_fleet and report.backlog.is_busy(fleet.now()):  # it stops with this command
+                    await _await_rest(intake, fleet, interval)
+                    report = await intake.poll()
+                return report
+
+        with ExitStack() as stack:
+            earlier = []
+            if self._control.starts_workers and self._control.may_have_jobs:
+                stack.enter_context(stored_fleet())
+                earlier = with_fleet(self._open_specs)
+            kind = stack.enter_context(self._control.attend_group([*specs, *earlier]))
+            if kind is FleetKind.MOCK:
+                raise BadInput("fleet", "a mock broker would forget the tickets", "See `convoy doctor`")
+            report = with_fleet(work)
+        self._end(report, f"See: convoy status {self._plan.group.name}" if report.backlog.group else "")
+
+    async def _check_labels(self) -> None:
+        async with OpenForges(self._plan.host) as forges:
+            for repository in self._plan.previews:
+                await forges.check_label(repository, self._label)
+
+    def _steering(self, fleet: Fleet) -> GroupSteering:
+        return GroupSteering(fleet, self._plan.owner, self._plan.group.name)
+
+    async def _open_specs(self, fleet: Fleet) -> list[JobSpec]:
+        steering = self._steering(fleet)
+        return await steering.open_specs() if await steering.find() else []
+
+    @asynccontextmanager
+    async def _intake(self, fleet: Fleet | None) -> AsyncIterator[Intake]:
+        control = self._control
+        async with OpenForges(self._plan.host) as forges:
+            yield Intake(
+                log=FleetTickets(fleet, self._plan, control.settings, control.on_note) if fleet else None,
+                host=self._plan.host,
+                forge_of=forges.get,
+                repositories=list(self._plan.previews),
+                label=self._label,
+                on_news=self._print_news,
+                trusted=self._trusted,
+                is_dry_run=self._is_dry_run,
+            )
+
+    async def _keep_polling(self, intake: Intake, interval: int) -> None:
+        print_note(
+            f"Polling {', '.join(intake.repositories)} for the label {self._label!r} every {interval} s. "
+            f"For the table: convoy status {self._plan.group.name}"
+        )
+        while True:
+            try:
+                report = await intake.poll()
+            except (ConvoyError, RedisError, OSError) as error:
+                report = PollReport(problems={"the poll has failed, and will be repeated": str(error)})
+            self._print_problems(report)
+            await asyncio.sleep(interval)
+
+    def _print_news(self, name: str, line: str) -> None:
+        if self._news.get(name) != line:
+            self._news[name] = line
+            stdout().print(plain(f"{name}  {line}"), soft_wrap=True)
+
+    def _print_problems(self, report: PollReport) -> None:
+        for name, problem in report.problems.items():
+            if self._problems.get(name) != problem:
+                print_note(f"Warning: {name}: {problem}")
+        self._problems = report.problems
+
+    def _end(self, report: PollReport, advice: str) -> None:
+        self._print_problems(report)
+        stdout().print(
+            f"{counted(report.issues, 'open issue')} with the label {self._label!r}. {advice}".strip()
+        )
+        if report.problems:
+            raise typer.Exit(1)
+
+
+async def _await_rest(intake: Intake, fleet: Fleet, seconds: int) -> None:
+    """Wait until no ticket is busy, but at most until the next poll is due."""
+    assert intake.log is not None, "it has a fleet"
+    deadline = fleet.now() + 1000 * seconds
+    while fleet.now() < deadline:
+        await asyncio.sleep(LOOK_SECONDS)
+        if not (await intake.log.read(())).is_busy(fleet.now()):
+            return

@@ -1,0 +1,1 @@
+"""The life of a ticket that comes from an issue: what the intake sees, and what it does next."""

@@ -1,0 +1,252 @@
+"""Decides the next action for a labelled issue. `schemas.group.life` decides all about its jobs.
+
+`next_action` remembers nothing. Each action leaves a trace on the log or on the issue, and is chosen only
+while that is missing. So an intake that is killed at any point repeats nothing.
+"""
+
+from dataclasses import dataclass
+
+from codeconvoy.schemas.pull_records import PullRequestState, PullStage
+from codeconvoy.schemas.ticket.seen import (
+    BlockerState,
+    IssueCommand,
+    Labelling,
+    SeenIssue,
+    TicketRecord,
+    Verb,
+)
+from codeconvoy.schemas.ticket.status import (
+    FINISHED,
+    STATUS_KEY,
+    Notice,
+    NoticeKind,
+    TicketPhase,
+    TicketStatus,
+    phase_of,
+    status_of_ticket,
+)
+from codeconvoy.schemas.ticket_records import IssueProgress
+
+
+@dataclass(frozen=True, slots=True)
+class StartTicket:
+    """Submit a job that begins at the base, with the issue's present text."""
+
+    labelling: Labelling
+    last_comment: int
+
+
+@dataclass(frozen=True, slots=True)
+class ResumeTicket:
+    """Continue the target's work, because of a label or a comment."""
+
+    cause: IssueProgress
+
+
+@dataclass(frozen=True, slots=True)
+class TellAgent:
+    """Send a comment to the ticket's agent."""
+
+    command: IssueCommand
+
+
+@dataclass(frozen=True, slots=True)
+class DropTicket:
+    """Stop the target's work. Its pull request is left to people."""
+
+
+@dataclass(frozen=True, slots=True)
+class RefreshPull:
+    """Have the fleet look at the pull request, which has ended since its last report."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecordProgress:
+    """Note progress that starts no job."""
+
+    progress: IssueProgress
+
+
+@dataclass(frozen=True, slots=True)
+class RecordEnd:
+    """Note that the issue shows the ticket's end, so that no poll has to read it again."""
+
+    state: str
+
+
+@dataclass(frozen=True, slots=True)
+class DeleteComment:
+    """Delete the second copy of a comment. A forge may store a request after its sender has given up."""
+
+    id: int
+
+
+TargetAction = ResumeTicket | TellAgent | DropTicket | RefreshPull | RecordProgress | RecordEnd
+TicketAction = StartTicket | TargetAction | Notice | TicketStatus | DeleteComment
+_HALTED = (TicketPhase.FAILED, TicketPhase.EXHAUSTED, TicketPhase.REJECTED, TicketPhase.DROPPED)
+
+
+def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | None:
+    """Return the one thing to do before deciding again; None if the ticket has to wait."""
+    for comment in seen.own:
+        if comment != seen.comment(comment.key):
+            return DeleteComment(comment.id)
+    if record is None:
+        return _first_action(seen)
+    rules = (_follow_label, _release, _follow_command, _announce) if seen.is_wanted else (_withdraw,)
+    for rule in (*rules, _show_status):
+        if (action := rule(seen, record)) is not None:
+            return action
+    return None
+
+
+def refusal_of(action: StartTicket | ResumeTicket | TellAgent, reason: str) -> Notice:
+    """Return the notice for an action that is impossible. Once it is posted, the action is not chosen."""
+    match action:
+        case StartTicket(labelling):
+            return Notice(NoticeKind.REFUSED, labelling.event, reason)
+        case ResumeTicket(cause) if cause.event:
+            return Notice(NoticeKind.REFUSED, cause.event, reason)
+        case ResumeTicket(cause):
+            return Notice(NoticeKind.DECLINED, cause.comment, reason)
+        case TellAgent(command):
+            return Notice(NoticeKind.DECLINED, command.id, reason)
+
+
+def _first_action(seen: SeenIssue) -> TicketAction | None:
+    if (labelling := _pending_label(seen)) is None:
+        return None
+    if labelling.doubt:
+        return _distrust(seen, labelling)
+    return StartTicket(labelling, seen.last_comment)
+
+
+def _pending_label(seen: SeenIssue) -> Labelling | None:
+    """Return the label's addition, unless a comment has answered it. That may be another group's."""
+    labelling = seen.labelling
+    if labelling is None or seen.comment(NoticeKind.REFUSED.key(labelling.event)):
+        return None
+    status = seen.comment(STATUS_KEY)
+    return None if status and status.event >= labelling.event else labelling
+
+
+def _distrust(seen: SeenIssue, labelling: Labelling) -> Notice | None:
+    # One notice serves all events, since a bot may add the label again and again.
+    return _unless_posted(seen, Notice(NoticeKind.UNTRUSTED, "label", labelling.doubt))
+
+
+def _follow_label(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
+    labelling = _pending_label(seen)
+    if labelling is None or not record.is_new(labelling):
+        return None
+    if labelling.doubt:
+        return _distrust(seen, labelling)
+    cause = IssueProgress(event=labelling.event)
+    if record.has_open_job:
+        if record.target.is_dropped:
+            return None
+        has_new_text = seen.digest != record.issue.digest
+        return DropTicket() if has_new_text and not record.has_open_pull else RecordProgress(cause)
+    if not record.has_open_pull:
+        return StartTicket(labelling, seen.last_comment)
+    if seen.pull_state is not PullRequestState.OPEN:
+        return RefreshPull()
+    return ResumeTicket(cause) if phase_of(record) in _HALTED else RecordProgress(cause)
+
+
+def _withdraw(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
+    if record.target.is_dropped or phase_of(record) in FINISHED:
+        return None
+    if seen.pull_state is PullRequestState.MERGED and not record.has_open_job:
+        return RefreshPull()  # the merge has closed the issue
+    return DropTicket()
+
+
+def _release(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
+    """Let a held job go, or ask for that."""
+    event = record.issue.event
+    phase = phase_of(record)
+    if phase is TicketPhase.UNAPPROVED:
+        return _await_go(seen, Notice(NoticeKind.QUOTE, event, record.goal), IssueProgress(approved=event))
+    if phase is not TicketPhase.BLOCKED:
+        return None
+    unblocked = IssueProgress(unblocked=event)
+    left = {name: seen.blockers[name] for name in record.target.blockers}
+    if all(state is BlockerState.MERGED for state in left.values()):
+        return RecordProgress(unblocked)
+    healthy = (BlockerState.MERGED, BlockerState.OPEN)
+    if stuck := [f"{name} {state}" for name, state in left.items() if state not in healthy]:
+        return _await_go(seen, Notice(NoticeKind.STUCK, event, "; ".join(stuck)), unblocked)
+    return None
+
+
+def _await_go(seen: SeenIssue, request: Notice, release: IssueProgress) -> TicketAction | None:
+    """Only a `/convoy go` after the request counts, since its author must have been able to read that."""
+    if (posted := seen.comment(request.key)) is None:
+        return request
+    if any(command.verb is Verb.GO and command.id > posted.id for command in seen.commands):
+        return RecordProgress(release)
+    return None
+
+
+def _follow_command(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
+    pending = (command for command in seen.commands if command.id > record.target.progress.comment)
+    if (command := next(pending, None)) is None or (record.target.is_dropped and record.has_open_job):
+        return None
+    cause = IssueProgress(comment=command.id)
+    phase = phase_of(record)
+    is_release = command.verb is Verb.GO and phase is not TicketPhase.ASKING
+    if is_release or seen.comment(NoticeKind.DECLINED.key(command.id)):
+        return RecordProgress(cause)
+    if reason := _objection(command.verb, phase):
+        return Notice(NoticeKind.DECLINED, command.id, reason)
+    if command.verb is Verb.RETRY:
+        return ResumeTicket(cause)
+    return TellAgent(command) if record.takes_message else None
+
+
+def _objection(verb: Verb, phase: TicketPhase) -> str:
+    if phase is TicketPhase.MERGED:
+        return "the work is merged. For more, remove the label and add it again"
+    if verb is not Verb.RETRY and phase in _HALTED:
+        return "the work has stopped. Comment `/convoy retry`, and then send your text again"
+    if verb is Verb.RETRY and phase not in (*_HALTED, TicketPhase.ASKING, TicketPhase.ANSWERED):
+        return "the work has not stopped, so there is nothing to retry"
+    return ""
+
+
+def _announce(seen: SeenIssue, record: TicketRecord) -> Notice | None:
+    job = record.target.current
+    match phase_of(record):
+        case TicketPhase.ASKING if question := record.question:
+            kind = NoticeKind.OBSTACLE if question.is_blocker else NoticeKind.QUESTION
+            text = f"{question.preamble}\n\n{question.text}".strip()
+        case TicketPhase.FAILED:
+            kind = NoticeKind.FAILURE
+            text = record.step.reason
+        case TicketPhase.EXHAUSTED:
+            kind = NoticeKind.EXHAUSTED
+            text = record.step.reason
+        case TicketPhase.ANSWERED | TicketPhase.PROPOSED if record.answer:
+            return _unless_posted(seen, Notice(NoticeKind.ANSWER, record.target.latest.job_id, record.answer))
+        case TicketPhase.PROPOSED if record.pull_stage is PullStage.PERSON:
+            kind = NoticeKind.PULL
+            text = record.pull_phrase
+        case _:
+            return None
+    return _unless_posted(seen, Notice(kind, job.job_id, text))
+
+
+def _show_status(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
+    status = status_of_ticket(seen, record)
+    shown = seen.comment(STATUS_KEY)
+    # With a later event, another group has taken the issue over.
+    if shown is None or (shown.digest != status.digest and shown.event <= status.event):
+        return status
+    if status.phase in FINISHED and record.target.latest.shown_state != record.step.state:
+        return RecordEnd(record.step.state)
+    return None
+
+
+def _unless_posted(seen: SeenIssue, notice: Notice) -> Notice | None:
+    return None if seen.comment(notice.key) else notice

@@ -1,0 +1,109 @@
+"""The inputs of a ticket's decision: its issue on the forge, and its target on the log."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import NamedTuple
+
+from codeconvoy.schemas.group.life import TargetStep
+from codeconvoy.schemas.group.record import GroupTarget
+from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.pull_records import PullRequestState, PullStage
+from codeconvoy.schemas.ticket_records import TicketIssue
+
+
+class Labelling(NamedTuple):
+    """The latest addition of the label."""
+
+    event: int
+    actor: str
+    doubt: str = ""
+    """The reason why the actor is not trusted."""
+
+
+class Verb(StrEnum):
+    """The meaning of a `/convoy` comment."""
+
+    GO = "go"
+    RETRY = "retry"
+    TELL = "tell"
+
+
+class IssueCommand(NamedTuple):
+    """A trusted user's `/convoy` comment."""
+
+    id: int
+    author: str
+    verb: Verb
+    text: str = ""
+
+
+class OwnComment(NamedTuple):
+    """A comment of the intake, as its hidden marker describes it."""
+
+    id: int
+    key: str
+    """Names its cause. An issue has one comment for each key."""
+    event: int = 0
+    digest: str = ""
+
+
+class BlockerState(StrEnum):
+    """The state of work that a ticket depends on. The values complete a sentence about it."""
+
+    MERGED = "is merged"
+    OPEN = "is not merged yet"
+    ABANDONED = "has ended without a merge"
+    CYCLE = "waits for this issue in turn"
+    MISSING = "does not exist, or the fleet may not read it"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SeenIssue:
+    """An issue that could be read completely."""
+
+    is_wanted: bool
+    """It is open, and has the label."""
+    digest: str = ""
+    labelling: Labelling | None = None
+    commands: tuple[IssueCommand, ...] = ()
+    own: tuple[OwnComment, ...] = ()
+    last_comment: int = 0
+    blockers: Mapping[str, BlockerState] = field(default_factory=dict)
+    pull_state: PullRequestState | None = None
+    """The state of its pull request, which is read before the ticket is dropped or labelled anew."""
+
+    def comment(self, key: str) -> OwnComment | None:
+        return next((comment for comment in self.own if comment.key == key), None)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TicketRecord:
+    """A group's target that has an issue."""
+
+    target: GroupTarget
+    step: TargetStep
+    pull_stage: PullStage | None = None
+    pull_phrase: str = ""
+    goal: str = ""
+    question: AgentQuestion | None = None
+    answer: str = ""
+    """The last message of an agent that has changed nothing."""
+    takes_message: bool = True
+    """False while a job waits, starts or ends."""
+
+    @property
+    def issue(self) -> TicketIssue:
+        assert self.target.issue is not None, "only a target with an issue gets this record"
+        return self.target.issue
+
+    @property
+    def has_open_job(self) -> bool:
+        return not all(job.status.ended for job in self.target.jobs)
+
+    @property
+    def has_open_pull(self) -> bool:
+        return self.pull_stage is not None and not self.pull_stage.has_ended
+
+    def is_new(self, labelling: Labelling | None) -> bool:
+        return labelling is not None and labelling.event > self.target.progress.event

@@ -1,0 +1,129 @@
+"""The content of the intake's comments: the one that shows a ticket's status, and the notices."""
+
+from enum import StrEnum, auto
+from typing import NamedTuple
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.ticket.seen import SeenIssue, TicketRecord
+
+STATUS_KEY = "status"
+
+
+class TicketPhase(StrEnum):
+    """The state of a target, as the readers of its issue need it."""
+
+    UNAPPROVED = auto()
+    BLOCKED = auto()
+    QUEUED = auto()
+    WORKING = auto()
+    ASKING = auto()
+    PROPOSED = auto()
+    FAILED = auto()
+    EXHAUSTED = auto()
+    MERGED = auto()
+    ANSWERED = auto()
+    REJECTED = auto()
+    DROPPED = auto()
+
+
+_ENDS = {
+    "merged": TicketPhase.MERGED,
+    "applied": TicketPhase.MERGED,
+    "clean": TicketPhase.ANSWERED,
+    "closed": TicketPhase.REJECTED,
+    "dropped": TicketPhase.DROPPED,
+}
+FINISHED = frozenset(_ENDS.values())
+_PHASES = {
+    **_ENDS,
+    "waiting": TicketPhase.QUEUED,
+    "working": TicketPhase.WORKING,
+    "published": TicketPhase.PROPOSED,
+    "open": TicketPhase.PROPOSED,
+    JobStatus.BUDGET_EXHAUSTED: TicketPhase.EXHAUSTED,
+}
+
+
+class TicketStatus(NamedTuple):
+    """The comment that is edited in place."""
+
+    phase: TicketPhase
+    event: int
+    job_id: str
+    detail: str
+    blockers: tuple[str, ...]
+    pull_url: str
+    usd: float
+    budget_usd: float
+    is_edited: bool
+
+    @property
+    def digest(self) -> str:
+        return ids.sha256(msgspec.json.encode(self))[:12]
+
+
+class NoticeKind(StrEnum):
+    """The reasons for a new comment, of which the forge notifies people."""
+
+    UNTRUSTED = auto()
+    REFUSED = auto()
+    QUOTE = auto()
+    STUCK = auto()
+    QUESTION = auto()
+    OBSTACLE = auto()
+    ANSWER = auto()
+    FAILURE = auto()
+    EXHAUSTED = auto()
+    PULL = auto()
+    DECLINED = auto()
+
+    def key(self, cause: object) -> str:
+        return f"{self}-{cause}"
+
+
+class Notice(NamedTuple):
+    """A comment that is written once for its cause."""
+
+    kind: NoticeKind
+    cause: int | str
+    text: str
+
+    @property
+    def key(self) -> str:
+        return self.kind.key(self.cause)
+
+
+def phase_of(record: TicketRecord) -> TicketPhase:
+    phase = _PHASES.get(record.step.state, TicketPhase.FAILED)
+    if phase is TicketPhase.QUEUED and record.target.needs_approval:
+        return TicketPhase.UNAPPROVED
+    if phase is TicketPhase.QUEUED and record.target.blockers:
+        return TicketPhase.BLOCKED
+    if phase is TicketPhase.FAILED and record.question:
+        return TicketPhase.ASKING
+    return phase
+
+
+def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
+    target = record.target
+    phase = phase_of(record)
+    details = {
+        TicketPhase.UNAPPROVED: record.issue.doubt,
+        TicketPhase.QUEUED: record.step.reason,
+        TicketPhase.PROPOSED: record.pull_phrase,
+        TicketPhase.DROPPED: record.step.reason,
+    }
+    return TicketStatus(
+        phase=phase,
+        event=target.progress.event,
+        job_id=target.current.job_id,
+        detail=details.get(phase, ""),
+        blockers=tuple(f"{name} {state}" for name, state in seen.blockers.items()),
+        pull_url=target.present_pull.url if target.present_pull else "",
+        usd=target.usd,
+        budget_usd=target.budget_usd,
+        is_edited=seen.digest != record.issue.digest,
+    )

@@ -87,6 +87,8 @@ class _Handler(BaseHTTPRequestHandler):
         if failure is not None:
             failure.times, reply = failure.times - 1, failure.reply
         body = reply.body if isinstance(reply.body, bytes) else json.dumps(reply.body).encode()
+        if reply.status == 204:
+            body = b""
         headers = {
             "Content-Type": "application/json",
             "ETag": f'"{sha256(body).hexdigest()}"',

@@ -75,6 +75,8 @@ class Description:
     def _complete(self, schema: Mapping[str, Any], given: Any = ...) -> Any:
         schema = self._resolve(schema)
         if branches := schema.get("oneOf") or schema.get("anyOf") or schema.get("allOf"):
+            if isinstance(given, dict):  # a label may be a name or an object
+                branches = [one for one in branches if one.get("type") != "string"]
             return self._complete(
                 next((one for one in branches if self._is_rule(one, given)), branches[0]), given
             )

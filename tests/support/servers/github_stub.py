@@ -47,6 +47,10 @@ class GitHubStub(ForgeStub):
     merge_state: str = "CLEAN"
     has_merge_queue: bool = False
     merged_by: str = ""
+    events: dict[int, list[dict[str, Any]]] = field(default_factory=dict)
+    """The events of each issue."""
+    closers: dict[int, str] = field(default_factory=dict)
+    """The GraphQL type of the object that has closed an issue."""
 
     @property
     def environment(self) -> dict[str, str]:
@@ -92,6 +96,13 @@ class GitHubStub(ForgeStub):
                 200, {"permission": self.permissions.get(asked["username"], "read")}
             ),
             ("GET", f"{REPO}/issues/{{issue_number}}"): self._issue,
+            ("GET", f"{REPO}/issues"): self._list_issues,
+            ("GET", f"{REPO}/labels"): lambda _: Reply(200, [{"name": name} for name in self.labels]),
+            ("GET", f"{REPO}/issues/{{issue_number}}/events"): lambda asked: Reply(
+                200, self.events.get(int(asked["issue_number"]), [])
+            ),
+            ("PATCH", f"{REPO}/issues/comments/{{comment_id}}"): self._edit_comment,
+            ("DELETE", f"{REPO}/issues/comments/{{comment_id}}"): self._delete_comment,
             ("GET", f"{REPO}/pulls"): lambda asked: Reply(
                 200,
                 [self._shown(one) for one in self.pulls if asked.get("head") in (None, one["head"]["label"])],
@@ -137,7 +148,26 @@ class GitHubStub(ForgeStub):
         number = int(asked["issue_number"])
         if number not in self.issues:
             return Reply(404, {"message": "Not Found"})
-        return Reply(200, {"number": number, "state": "open", **self.issues[number]})
+        return Reply(
+            200, {"number": number, "state": "open", "comments": len(self.comments), **self.issues[number]}
+        )
+
+    def _list_issues(self, asked: dict[str, Any]) -> Reply:
+        def matches(issue: dict[str, Any]) -> bool:
+            names = [label["name"].lower() for label in issue.get("labels", ())]
+            return issue["state"] == asked["state"] and asked["labels"].lower() in names
+
+        issues = [self._issue({"issue_number": number}).body for number in self.issues]
+        return Reply(200, list(filter(matches, issues)))
+
+    def _edit_comment(self, asked: dict[str, Any]) -> Reply:
+        [comment] = [one for one in self.comments if one["id"] == int(asked["comment_id"])]
+        comment["body"] = asked["body"]
+        return Reply(200, comment)
+
+    def _delete_comment(self, asked: dict[str, Any]) -> Reply:
+        self.comments = [one for one in self.comments if one["id"] != int(asked["comment_id"])]
+        return Reply(204)
 
     def _create(self, asked: dict[str, Any]) -> Reply:
         owner, _, branch = asked["head"].rpartition(":")
@@ -210,6 +240,11 @@ class GitHubStub(ForgeStub):
         return Reply(201, self.comments[-1])
 
     def _graphql(self, query: str, variables: dict[str, Any]) -> dict[str, Any]:
+        if "ClosedEvent" in query:
+            kind = self.closers.get(variables["number"])
+            events = [{"closer": {"__typename": kind} if kind else None}]
+            issue = {"timelineItems": {"nodes": events}, "closedByPullRequestsReferences": {"nodes": []}}
+            return {"repository": {"issue": issue}}
         [pull] = [one for one in self.pulls if one["node_id"] == variables["id"]]
         if mutation := re.search("convertPullRequestToDraft|markPullRequestReadyForReview", query):
             pull["draft"] = mutation[0] == "convertPullRequestToDraft"

@@ -21,6 +21,7 @@ FORK = "bot/shop"
 PROJECTS = {PROJECT: 1, FORK: 2, "other/shop": 3}
 USERS = {LOGIN: 1, "ann": 2, "eve": 3, "rabbit": 4, "outsider": 5}
 _REQUEST = "/projects/{id}/merge_requests/{merge_request_iid}"
+_ISSUE = "/projects/{id}/issues/{issue_iid}"
 _NOTED = "/projects/{id}/merge_requests/{noteable_id}"
 _PIPELINE = "/projects/{id}/pipelines/{pipeline_id}"
 _MISSING = Reply(404, {"message": "404 Not found"})
@@ -47,6 +48,11 @@ class GitLabStub(ForgeStub):
     may_retry: bool = False
     approvals: Json = field(default_factory=lambda: {"approved_by": []})
     reviewers: list[Json] = field(default_factory=list)
+    labels: list[str] = field(default_factory=list)
+    label_events: dict[int, list[Json]] = field(default_factory=dict)
+    state_events: dict[int, list[Json]] = field(default_factory=dict)
+    closed_by: dict[int, list[Json]] = field(default_factory=dict)
+    """The merge requests that close each issue if they are merged."""
 
     @property
     def environment(self) -> dict[str, str]:
@@ -94,6 +100,9 @@ class GitLabStub(ForgeStub):
         raise AssertionError(f"no route for {method} {target}")
 
     def _routes(self) -> dict[tuple[str, str], Callable[[Json], Reply]]:
+        def of_issue(lists: dict[int, list[Json]]) -> Callable[[Json], Reply]:
+            return lambda asked: Reply(200, lists.get(int(asked["issue_iid"]), []))
+
         return {
             ("GET", "/user"): lambda _: Reply(200, _user(LOGIN)),
             ("GET", "/users"): lambda asked: Reply(
@@ -105,10 +114,18 @@ class GitLabStub(ForgeStub):
             ("GET", "/personal_access_tokens/self"): lambda _: Reply(200, {"scopes": self.scopes}),
             ("GET", "/projects/{id}"): self._project,
             ("GET", "/projects/{id}/members/all/{user_id}"): self._member,
-            ("GET", "/projects/{id}/issues/{issue_iid}"): lambda asked: (
-                Reply(200, issue) if (issue := self.issues.get(int(asked["issue_iid"]))) else _MISSING
+            ("GET", "/projects/{id}/labels"): lambda asked: Reply(
+                200, [{"name": name} for name in self.labels if asked["search"].lower() in name.lower()]
             ),
-            ("GET", "/projects/{id}/issues/{issue_iid}/discussions"): lambda _: Reply(200, self.discussions),
+            ("GET", "/projects/{id}/issues"): self._list_issues,
+            ("GET", _ISSUE): self._issue,
+            ("GET", f"{_ISSUE}/discussions"): lambda _: Reply(200, self.discussions),
+            ("GET", f"{_ISSUE}/resource_label_events"): of_issue(self.label_events),
+            ("GET", f"{_ISSUE}/resource_state_events"): of_issue(self.state_events),
+            ("GET", f"{_ISSUE}/closed_by"): of_issue(self.closed_by),
+            ("POST", f"{_ISSUE}/notes"): self._comment,
+            ("PUT", f"{_ISSUE}/notes/{{note_id}}"): self._edit_note,
+            ("DELETE", f"{_ISSUE}/notes/{{note_id}}"): self._delete_note,
             ("GET", "/projects/{id}/merge_requests"): self._list,
             ("POST", "/projects/{id}/merge_requests"): self._create,
             ("GET", _REQUEST): self._edit,
@@ -145,6 +162,34 @@ class GitLabStub(ForgeStub):
         if level:
             return Reply(200, {"access_level": level, "membership_state": "active"})
         return _MISSING
+
+    def _issue(self, asked: Json) -> Reply:
+        if issue := self.issues.get(int(asked["issue_iid"])):
+            return Reply(200, {"labels": [], "user_notes_count": len(self._notes()), **issue})
+        return _MISSING
+
+    def _list_issues(self, asked: Json) -> Reply:
+        issues = [self._issue({"issue_iid": number}).body for number in self.issues]
+        return Reply(
+            200,
+            [one for one in issues if one["state"] == asked["state"] and asked["labels"] in one["labels"]],
+        )
+
+    def _notes(self) -> dict[int, Json]:
+        return {note["id"]: note for discussion in self.discussions for note in discussion["notes"]}
+
+    def _edit_note(self, asked: Json) -> Reply:
+        _refuse_quick_actions(asked["body"])
+        note = self._notes()[int(asked["note_id"])]
+        note["body"] = asked["body"]
+        return Reply(200, note)
+
+    def _delete_note(self, asked: Json) -> Reply:
+        if (note := self._notes().get(int(asked["note_id"]))) is None:
+            return _MISSING
+        for discussion in self.discussions:
+            discussion["notes"] = [one for one in discussion["notes"] if one is not note]
+        return Reply(204)
 
     def _list(self, asked: Json) -> Reply:
         found = [

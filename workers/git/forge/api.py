@@ -77,6 +77,16 @@ def skipping(source: str, skipped: list[str]) -> Iterator[None]:
         skipped.append(f"{source}, which the token may not read (HTTP {refusal.status:d})")
 
 
+@contextmanager
+def ignoring_absence() -> Iterator[None]:
+    """Leave the block if the forge answers that something does not exist."""
+    try:
+        yield
+    except ForgeRefusal as refusal:
+        if refusal.status != HTTPStatus.NOT_FOUND:
+            raise
+
+
 def rate_limit_wait(status: int, headers: Mapping[str, str], message: str, attempt: int) -> float | None:
     """Return the seconds to wait before a refused request is repeated; None if no rate limit refused it."""
     if status not in (HTTPStatus.FORBIDDEN, HTTPStatus.TOO_MANY_REQUESTS):

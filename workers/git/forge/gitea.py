@@ -6,7 +6,7 @@ from dataclasses import replace
 from http import HTTPStatus
 from itertools import count
 from typing import Any, TypeVar
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 import msgspec
 from typing_extensions import override
@@ -21,13 +21,17 @@ from codeconvoy.workers.git.forge.gitea_checks import (
     required_names,
     with_pull_request_names,
 )
+from codeconvoy.workers.git.forge.gitea_timeline import EventJson, last_addition, shows_merged_work
 from codeconvoy.workers.git.forge.github_and_gitea import (
+    IssueJson,
+    LabelJson,
     PostJson,
     PullJson,
     RestForge,
     ReviewJson,
     UserJson,
     approved_ids,
+    issues_with_label,
     summaries_of,
 )
 from codeconvoy.workers.git.forge.protocol import (
@@ -38,6 +42,8 @@ from codeconvoy.workers.git.forge.protocol import (
     CommentKind,
     ForgeCheck,
     ForgeComment,
+    ForgeIssue,
+    LabelEvent,
     PullRequest,
     RepositoryName,
     Reviews,
@@ -174,6 +180,31 @@ class GiteaForge(RestForge):
         if all(team.can_write for team in teams):
             return True
         return None
+
+    @override
+    async def has_label(self, label: str) -> bool:
+        labels = await self._pages(f"{self._path}/labels?{_LIMIT}", list[LabelJson], list)
+        with skipping("the labels of the organisation", []):
+            labels += await self._pages(
+                f"/orgs/{self.repository.owner}/labels?{_LIMIT}", list[LabelJson], list
+            )
+        if any(known.name.lower() == label.lower() for known in labels):
+            return True
+        return bool(await self.labelled_issues(label))  # the token may be unable to read the organisation
+
+    @override
+    async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:
+        query = urlencode({"state": "open", "type": "issues", "labels": label})
+        listed = await self._pages(f"{self._path}/issues?{query}&{_LIMIT}", list[IssueJson], list)
+        return issues_with_label(listed, label)
+
+    @override
+    async def label_event(self, issue: ForgeIssue, label: str) -> LabelEvent | None:
+        return last_addition(await self._timeline(issue), label)
+
+    @override
+    async def has_merged_work(self, issue: ForgeIssue) -> bool:
+        return not issue.is_open and shows_merged_work(await self._timeline(issue))
 
     @override
     async def pull_request(self, number: int) -> PullRequest:
@@ -367,6 +398,11 @@ class GiteaForge(RestForge):
                         check, log=f"{actions}/jobs/{job.id}/logs", rerun=f"{path}/rerun-failed-jobs"
                     )
         return check
+
+    async def _timeline(self, issue: ForgeIssue) -> list[EventJson]:
+        page: Any = list[EventJson] | None  # an empty page is `null`
+        path = f"{self._path}/issues/{issue.number}/timeline?{_LIMIT}"
+        return await self._pages(path, page, lambda events: events or [])
 
     async def _branch(self, name: str) -> _Branch:
         return await self._api.read(f"{self._path}/branches/{quote(name)}", _Branch)

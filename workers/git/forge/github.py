@@ -20,12 +20,15 @@ from codeconvoy.workers.git.forge.api import (
     skipping,
 )
 from codeconvoy.workers.git.forge.github_and_gitea import (
+    IssueJson,
+    LabelJson,
     PostJson,
     PullJson,
     RestForge,
     ReviewJson,
     UserJson,
     approved_ids,
+    issues_with_label,
     summaries_of,
 )
 from codeconvoy.workers.git.forge.github_checks import GitHubChecks
@@ -38,6 +41,7 @@ from codeconvoy.workers.git.forge.protocol import (
     ForgeCheck,
     ForgeComment,
     ForgeIssue,
+    LabelEvent,
     PullRequest,
     RepositoryName,
     Reviews,
@@ -66,6 +70,12 @@ _MERGE = """query($id: ID!) { node(id: $id) { ... on PullRequest {
   isMergeQueueEnabled
   repository { viewerDefaultMergeMethod mergeCommitAllowed squashMergeAllowed rebaseMergeAllowed }
 } } }"""
+_CLOSERS = """query($owner: String!, $name: String!, $number: Int!) {
+  repository(owner: $owner, name: $name) { issue(number: $number) {
+    closedByPullRequestsReferences(first: 100, includeClosedPrs: true) { nodes { merged } }
+    timelineItems(last: 1, itemTypes: CLOSED_EVENT) { nodes { ... on ClosedEvent { closer { __typename } } } }
+  } }
+}"""
 _METHODS = {"merge": "mergeCommitAllowed", "squash": "squashMergeAllowed", "rebase": "rebaseMergeAllowed"}
 _MERGEABLE = ("CLEAN", "HAS_HOOKS", "UNSTABLE")
 """In any other state, the request of an administrator would bypass the rules without a warning."""
@@ -102,6 +112,24 @@ class _Opinion(msgspec.Struct):
     author: UserJson | None = None
 
 
+class _EventLabel(msgspec.Struct):
+    name: str
+
+
+class _Event(msgspec.Struct):
+    id: int
+    event: str
+    actor: UserJson | None = None
+    label: _EventLabel | None = None
+
+    def adds(self, label: str) -> bool:
+        return self.event == "labeled" and self.label is not None and self.label.name.lower() == label.lower()
+
+    def convert(self) -> LabelEvent:
+        actor = self.actor or UserJson()
+        return LabelEvent(self.id, actor.login, actor.is_bot)
+
+
 class _GraphReply(msgspec.Struct):
     data: dict[str, Any] | None = None
     errors: list[dict[str, Any]] = []
@@ -118,6 +146,36 @@ class GitHubForge(RestForge):
         super().__init__(api, repository)
         self._checks = GitHubChecks(api, self._path)
         self._rules = GitHubRules(api, self._path)
+
+    @override
+    async def has_label(self, label: str) -> bool:
+        labels = await self._api.read_pages(f"{self._path}/labels", LabelJson)
+        return any(known.name.lower() == label.lower() for known in labels)
+
+    @override
+    async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:
+        query = urlencode({"state": "open", "labels": label, "direction": "asc"})
+        return issues_with_label(await self._api.read_pages(f"{self._path}/issues?{query}", IssueJson), label)
+
+    @override
+    async def label_event(self, issue: ForgeIssue, label: str) -> LabelEvent | None:
+        events = await self._api.read_pages(f"{self._path}/issues/{issue.number}/events", _Event)
+        return max((event.convert() for event in events if event.adds(label)), default=None)
+
+    @override
+    async def has_merged_work(self, issue: ForgeIssue) -> bool:
+        if issue.is_open:
+            return False
+        owner, name = self.repository
+        reply = await self._graphql(_CLOSERS, owner=owner, name=name, number=issue.number)
+        node = reply["repository"]["issue"]
+        closers = {
+            event["closer"]["__typename"] for event in node["timelineItems"]["nodes"] if event["closer"]
+        }
+        if closers & {"Commit", "PullRequest"}:
+            return True
+        # A repository can leave the closing to people.
+        return any(pull and pull["merged"] for pull in node["closedByPullRequestsReferences"]["nodes"])
 
     @override
     def upload_url(self, link: str) -> str:

@@ -13,7 +13,7 @@ from typing_extensions import override
 from codeconvoy.schemas.attachments import PICTURE_SUFFIXES
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.pull_records import PullRequestState
-from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal
+from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal, ignoring_absence
 from codeconvoy.workers.git.forge.protocol import (
     CommentKind,
     Forge,
@@ -37,6 +37,10 @@ class UserJson(msgspec.Struct):
 
     login: str = ""
     type: str = ""
+
+    @property
+    def is_bot(self) -> bool:
+        return self.type == "Bot" or has_bot_name(self.login)
 
 
 class _Asset(msgspec.Struct):
@@ -73,7 +77,7 @@ class PostJson(msgspec.Struct, kw_only=True):
 
     @property
     def is_by_bot(self) -> bool:
-        return self.user is not None and (self.user.type == "Bot" or has_bot_name(self.user.login))
+        return self.user is not None and self.user.is_bot
 
     def as_comment(
         self, kind: CommentKind, *, is_settled: bool = False, has_approval: bool = False
@@ -188,18 +192,43 @@ class PullJson(PostJson, kw_only=True):
         return self.head.repo is not None and self.head.repo.full_name.lower() == str(head).lower()
 
 
-class _Issue(PostJson, kw_only=True):
-    number: int
-    title: str
-    state: str
-    pull_request: dict[str, object] | None = None
-
-
 class LabelJson(msgspec.Struct):
     """A label in a reply."""
 
     id: int
     name: str
+
+
+class IssueJson(PostJson, kw_only=True):
+    """An issue in a reply. Both forges also give pull requests in this form."""
+
+    number: int
+    title: str
+    state: str
+    pull_request: dict[str, object] | None = None
+    labels: list[LabelJson] | None = None
+    updated_at: str = ""
+    comments: int = 0
+
+    def convert(self) -> ForgeIssue:
+        return ForgeIssue(
+            number=self.number,
+            url=self.html_url,
+            title=self.title,
+            body=self.body_with_assets,
+            author=self.author,
+            is_open=self.state == "open",
+            is_pull_request=self.pull_request is not None,
+            labels=tuple(label.name for label in self.labels or ()),
+            version=f"{self.updated_at} {self.comments}",  # the time has only whole seconds
+            is_by_bot=self.is_by_bot,
+        )
+
+
+def issues_with_label(listed: Sequence[IssueJson], label: str) -> list[ForgeIssue]:
+    """Select from a forge's list, the oldest first. Gitea ignores a filter that it does not know."""
+    issues = {issue.number: issue.convert() for issue in listed if issue.pull_request is None}
+    return [issue for _, issue in sorted(issues.items()) if label.lower() in map(str.lower, issue.labels)]
 
 
 class _Labelled(msgspec.Struct):
@@ -275,16 +304,7 @@ class RestForge(Forge):
 
     @override
     async def issue(self, number: int) -> ForgeIssue:
-        issue = await self._api.read(f"{self._path}/issues/{number}", _Issue)
-        return ForgeIssue(
-            number=issue.number,
-            url=issue.html_url,
-            title=issue.title,
-            body=issue.body_with_assets,
-            author=issue.author,
-            is_open=issue.state == "open",
-            is_pull_request=issue.pull_request is not None,
-        )
+        return (await self._api.read(f"{self._path}/issues/{number}", IssueJson)).convert()
 
     @override
     async def issue_comments(self, issue: ForgeIssue, skipped: list[str]) -> Sequence[ForgeComment]:
@@ -292,6 +312,19 @@ class RestForge(Forge):
         return [
             replace(post.as_comment(CommentKind.CONVERSATION), body=post.body_with_assets) for post in posts
         ]
+
+    @override
+    async def add_issue_comment(self, issue: ForgeIssue, body: str) -> None:
+        await self._api.write("POST", f"{self._path}/issues/{issue.number}/comments", {"body": body}, object)
+
+    @override
+    async def edit_issue_comment(self, issue: ForgeIssue, comment_id: int, body: str) -> None:
+        await self._api.write("PATCH", f"{self._path}/issues/comments/{comment_id}", {"body": body}, object)
+
+    @override
+    async def delete_issue_comment(self, issue: ForgeIssue, comment_id: int) -> None:
+        with ignoring_absence():
+            await self._api.write("DELETE", f"{self._path}/issues/comments/{comment_id}", None, object)
 
     @override
     async def download(self, issue: ForgeIssue, url: str, limit: int) -> bytes:

@@ -11,7 +11,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState
-from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, skipping
+from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, ignoring_absence, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
 from codeconvoy.workers.git.forge.gitlab_pipelines import (
     PIPELINE,
@@ -29,6 +29,7 @@ from codeconvoy.workers.git.forge.protocol import (
     ForgeCheck,
     ForgeComment,
     ForgeIssue,
+    LabelEvent,
     PullRequest,
     RepositoryName,
     Reviews,
@@ -92,13 +93,54 @@ class _Post(msgspec.Struct):
     web_url: str
     description: str | None = None
     author: _User | None = None
-    confidential: bool = False
+    updated_at: str = ""
+    user_notes_count: int = 0
+    labels: tuple[str, ...] = ()
 
     @property
     def login(self) -> str:
         if self.author:
             return self.author.username
         return ""
+
+
+class _Issue(_Post):
+    confidential: bool = False
+
+    def convert(self) -> ForgeIssue:
+        return ForgeIssue(
+            number=self.iid,
+            url=self.web_url,
+            title=self.title,
+            body=self.description or "",
+            author=self.login,
+            is_open=self.state == "opened",
+            is_pull_request=False,
+            labels=self.labels,
+            version=f"{self.updated_at} {self.user_notes_count}",
+            is_by_bot=has_bot_name(self.login),
+        )
+
+
+class _Label(msgspec.Struct):
+    name: str
+
+
+class _LabelChange(msgspec.Struct):
+    id: int
+    action: str
+    user: _User | None = None
+    label: _Label | None = None
+    """None if the label was deleted."""
+
+    def adds(self, label: str) -> bool:
+        return self.action == "add" and self.label is not None and self.label.name.lower() == label.lower()
+
+
+class _StateChange(msgspec.Struct):
+    id: int
+    source_commit: str | None = None
+    source_merge_request_id: int | None = None
 
 
 class _MergeRequest(_Post):
@@ -111,9 +153,6 @@ class _MergeRequest(_Post):
     detailed_merge_status: str | None = None
     """`need_rebase` if the target branch requires its newest commits."""
     target_branch: str = ""
-    updated_at: str = ""
-    user_notes_count: int = 0
-    labels: tuple[str, ...] = ()
     reviewers: list[_User] | None = None
     squash_on_merge: bool = False
 
@@ -249,19 +288,11 @@ class GitLabForge(Forge):
 
     @override
     async def issue(self, number: int) -> ForgeIssue:
-        issue = await self._api.read(f"{self._path}/issues/{number}", _Post)
-        if issue.confidential and (await self._api.read(self._path, _Project)).visibility != "private":
+        issue = await self._api.read(f"{self._path}/issues/{number}", _Issue)
+        if issue.confidential and not await self._is_private():
             reason = f"{issue.web_url} is confidential, and commits and merge requests would show its text"
             raise BadInput("pull_request", reason, "Give a goal in your own words")
-        return ForgeIssue(
-            number=issue.iid,
-            url=issue.web_url,
-            title=issue.title,
-            body=issue.description or "",
-            author=issue.login,
-            is_open=issue.state == "opened",
-            is_pull_request=False,
-        )
+        return issue.convert()
 
     @override
     async def issue_comments(self, issue: ForgeIssue, skipped: list[str]) -> Sequence[ForgeComment]:
@@ -280,7 +311,64 @@ class GitLabForge(Forge):
             comments.append(
                 ForgeComment(CommentKind.CONVERSATION, note.id, login, note.body or "", url, is_bot=is_bot)
             )
-        return comments
+        return sorted(comments, key=lambda comment: comment.id)  # a reply is listed with its thread
+
+    @override
+    async def has_label(self, label: str) -> bool:
+        return bool(await self._spellings(label))
+
+    @override
+    async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:
+        issues = dict[int, _Issue]()
+        for name in await self._spellings(label):
+            query = urlencode({"state": "opened", "labels": name, "sort": "asc"})
+            listed = await self._api.read_pages(f"{self._path}/issues?{query}", _Issue)
+            issues |= {issue.iid: issue for issue in listed if name in issue.labels}
+        if any(issue.confidential for issue in issues.values()) and not await self._is_private():
+            # Commits and merge requests would show their text.
+            issues = {number: issue for number, issue in issues.items() if not issue.confidential}
+        return [issues[number].convert() for number in sorted(issues)]
+
+    @override
+    async def label_event(self, issue: ForgeIssue, label: str) -> LabelEvent | None:
+        path = f"{self._path}/issues/{issue.number}/resource_label_events"
+        additions = [
+            change for change in await self._api.read_pages(path, _LabelChange) if change.adds(label)
+        ]
+        if not additions:
+            return None
+        last = max(additions, key=lambda change: change.id)
+        if last.user is None:
+            return LabelEvent(last.id, "")
+        return LabelEvent(last.id, last.user.username, await self._is_bot(last.user))
+
+    @override
+    async def has_merged_work(self, issue: ForgeIssue) -> bool:
+        if issue.is_open:
+            return False
+        path = f"{self._path}/issues/{issue.number}"
+        changes = await self._api.read_pages(f"{path}/resource_state_events", _StateChange)
+        last = max(changes, key=lambda change: change.id, default=None)
+        if last and (last.source_commit or last.source_merge_request_id):
+            return True
+        # Older versions name no source, and a project can leave the closing to people.
+        requests = await self._api.read_pages(f"{path}/closed_by", _Post)
+        return any(request.state == "merged" for request in requests)
+
+    @override
+    async def add_issue_comment(self, issue: ForgeIssue, body: str) -> None:
+        await self._api.write("POST", f"{self._path}/issues/{issue.number}/notes", {"body": body}, object)
+
+    @override
+    async def edit_issue_comment(self, issue: ForgeIssue, comment_id: int, body: str) -> None:
+        path = f"{self._path}/issues/{issue.number}/notes/{comment_id}"
+        await self._api.write("PUT", path, {"body": body}, object)
+
+    @override
+    async def delete_issue_comment(self, issue: ForgeIssue, comment_id: int) -> None:
+        path = f"{self._path}/issues/{issue.number}/notes/{comment_id}"
+        with ignoring_absence():
+            await self._api.write("DELETE", path, None, object)
 
     @override
     def upload_url(self, link: str) -> str:
@@ -526,12 +614,22 @@ class GitLabForge(Forge):
             for note in discussion.notes
             if not (note.resolved or note.system)
         )
-        bots = set()
-        for user in dict.fromkeys(note.author for note in notes if note.author):
-            with suppress(ForgeRefusal):  # then the name decides
-                if (await self._api.read(f"/users/{user.id}", _User)).bot:
-                    bots.add(user.username)
-        return bots
+        users = dict.fromkeys(note.author for note in notes if note.author)
+        return {user.username for user in users if await self._is_bot(user)}
+
+    async def _is_bot(self, user: _User) -> bool:
+        with suppress(ForgeRefusal):  # then the name decides
+            if (await self._api.read(f"/users/{user.id}", _User)).bot:
+                return True
+        return has_bot_name(user.username)
+
+    async def _is_private(self) -> bool:
+        return (await self._api.read(self._path, _Project)).visibility == "private"
+
+    async def _spellings(self, label: str) -> set[str]:
+        """Return the names of a label in the project and its groups. A filter needs the exact case."""
+        labels = await self._api.read_pages(f"{self._path}/labels?{urlencode({'search': label})}", _Label)
+        return {known.name for known in labels if known.name.lower() == label.lower()}
 
     async def _find_user(self, login: str) -> _User | None:
         users = await self._api.read(f"/users?{urlencode({'username': login})}", list[_User])

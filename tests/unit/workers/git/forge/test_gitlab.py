@@ -406,3 +406,10 @@ def test_jobs_have_their_pipeline_their_leave_to_fail_and_their_obstacle(stub):
     assert (audit.may_fail, tests.may_fail, whole.outcome) == (True, False, "cancelled")
     assert "minutes" in tests.obstacle
     assert [one.number for one in ask(stub, lambda forge: forge.recent_pull_requests())] == [pull.number]
+
+
+def test_a_confidential_issue_of_a_public_project_is_no_ticket(stub):
+    stub.labels = ["convoy"]
+    stub.add_issue(1, "ann", "A leak", "Text", labels=["convoy"], confidential=True)
+    stub.add_issue(2, "ann", "A typo", "Text", labels=["convoy"])
+    assert [issue.number for issue in ask(stub, lambda forge: forge.labelled_issues("convoy"))] == [2]

@@ -18,7 +18,7 @@ from codeconvoy.schemas.ticket.seen import (
 from codeconvoy.schemas.ticket.status import (
     FINISHED,
     STATUS_KEY,
-    Notice,
+    IssueNotice,
     NoticeKind,
     TicketPhase,
     TicketStatus,
@@ -82,7 +82,7 @@ class DeleteComment:
 
 
 TargetAction = ResumeTicket | TellAgent | DropTicket | RefreshPull | RecordProgress | RecordEnd
-TicketAction = StartTicket | TargetAction | Notice | TicketStatus | DeleteComment
+TicketAction = StartTicket | TargetAction | IssueNotice | TicketStatus | DeleteComment
 _HALTED = (TicketPhase.FAILED, TicketPhase.EXHAUSTED, TicketPhase.REJECTED, TicketPhase.DROPPED)
 
 
@@ -100,17 +100,17 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
     return None
 
 
-def refusal_of(action: StartTicket | ResumeTicket | TellAgent, reason: str) -> Notice:
+def refusal_of(action: StartTicket | ResumeTicket | TellAgent, reason: str) -> IssueNotice:
     """Return the notice for an action that is impossible. Once it is posted, the action is not chosen."""
     match action:
         case StartTicket(labelling):
-            return Notice(NoticeKind.REFUSED, labelling.event, reason)
+            return IssueNotice(NoticeKind.REFUSED, labelling.event, reason)
         case ResumeTicket(cause) if cause.event:
-            return Notice(NoticeKind.REFUSED, cause.event, reason)
+            return IssueNotice(NoticeKind.REFUSED, cause.event, reason)
         case ResumeTicket(cause):
-            return Notice(NoticeKind.DECLINED, cause.comment, reason)
+            return IssueNotice(NoticeKind.DECLINED, cause.comment, reason)
         case TellAgent(command):
-            return Notice(NoticeKind.DECLINED, command.id, reason)
+            return IssueNotice(NoticeKind.DECLINED, command.id, reason)
 
 
 def _first_action(seen: SeenIssue) -> TicketAction | None:
@@ -130,9 +130,9 @@ def _pending_label(seen: SeenIssue) -> Labelling | None:
     return None if status and status.event >= labelling.event else labelling
 
 
-def _distrust(seen: SeenIssue, labelling: Labelling) -> Notice | None:
+def _distrust(seen: SeenIssue, labelling: Labelling) -> IssueNotice | None:
     # One notice serves all events, since a bot may add the label again and again.
-    return _unless_posted(seen, Notice(NoticeKind.UNTRUSTED, "label", labelling.doubt))
+    return _unless_posted(seen, IssueNotice(NoticeKind.UNTRUSTED, "label", labelling.doubt))
 
 
 def _follow_label(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
@@ -167,7 +167,9 @@ def _release(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
     event = record.issue.event
     phase = phase_of(record)
     if phase is TicketPhase.UNAPPROVED:
-        return _await_go(seen, Notice(NoticeKind.QUOTE, event, record.goal), IssueProgress(approved=event))
+        return _await_go(
+            seen, IssueNotice(NoticeKind.QUOTE, event, record.goal), IssueProgress(approved=event)
+        )
     if phase is not TicketPhase.BLOCKED:
         return None
     unblocked = IssueProgress(unblocked=event)
@@ -176,11 +178,11 @@ def _release(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
         return RecordProgress(unblocked)
     healthy = (BlockerState.MERGED, BlockerState.OPEN)
     if stuck := [f"{name} {state}" for name, state in left.items() if state not in healthy]:
-        return _await_go(seen, Notice(NoticeKind.STUCK, event, "; ".join(stuck)), unblocked)
+        return _await_go(seen, IssueNotice(NoticeKind.STUCK, event, "; ".join(stuck)), unblocked)
     return None
 
 
-def _await_go(seen: SeenIssue, request: Notice, release: IssueProgress) -> TicketAction | None:
+def _await_go(seen: SeenIssue, request: IssueNotice, release: IssueProgress) -> TicketAction | None:
     """Only a `/convoy go` after the request counts, since its author must have been able to read that."""
     if (posted := seen.comment(request.key)) is None:
         return request
@@ -199,7 +201,7 @@ def _follow_command(seen: SeenIssue, record: TicketRecord) -> TicketAction | Non
     if is_release or seen.comment(NoticeKind.DECLINED.key(command.id)):
         return RecordProgress(cause)
     if reason := _objection(command.verb, phase):
-        return Notice(NoticeKind.DECLINED, command.id, reason)
+        return IssueNotice(NoticeKind.DECLINED, command.id, reason)
     if command.verb is Verb.RETRY:
         return ResumeTicket(cause)
     return TellAgent(command) if record.takes_message else None
@@ -215,7 +217,7 @@ def _objection(verb: Verb, phase: TicketPhase) -> str:
     return ""
 
 
-def _announce(seen: SeenIssue, record: TicketRecord) -> Notice | None:
+def _announce(seen: SeenIssue, record: TicketRecord) -> IssueNotice | None:
     job = record.target.current
     match phase_of(record):
         case TicketPhase.ASKING if question := record.question:
@@ -228,13 +230,15 @@ def _announce(seen: SeenIssue, record: TicketRecord) -> Notice | None:
             kind = NoticeKind.EXHAUSTED
             text = record.step.reason
         case TicketPhase.ANSWERED | TicketPhase.PROPOSED if record.answer:
-            return _unless_posted(seen, Notice(NoticeKind.ANSWER, record.target.latest.job_id, record.answer))
+            return _unless_posted(
+                seen, IssueNotice(NoticeKind.ANSWER, record.target.latest.job_id, record.answer)
+            )
         case TicketPhase.PROPOSED if record.pull_stage is PullStage.PERSON:
             kind = NoticeKind.PULL
             text = record.pull_phrase
         case _:
             return None
-    return _unless_posted(seen, Notice(kind, job.job_id, text))
+    return _unless_posted(seen, IssueNotice(kind, job.job_id, text))
 
 
 def _show_status(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
@@ -248,5 +252,5 @@ def _show_status(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
     return None
 
 
-def _unless_posted(seen: SeenIssue, notice: Notice) -> Notice | None:
+def _unless_posted(seen: SeenIssue, notice: IssueNotice) -> IssueNotice | None:
     return None if seen.comment(notice.key) else notice

@@ -84,7 +84,7 @@ class NoticeKind(StrEnum):
         return f"{self}-{cause}"
 
 
-class Notice(NamedTuple):
+class IssueNotice(NamedTuple):
     """A comment that is written once for its cause."""
 
     kind: NoticeKind

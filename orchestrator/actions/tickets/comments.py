@@ -6,7 +6,7 @@ from codeconvoy.orchestrator.actions.pull_requests.addressing import TICKET_MARK
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.ticket.seen import OwnComment
-from codeconvoy.schemas.ticket.status import STATUS_KEY, Notice, NoticeKind, TicketPhase, TicketStatus
+from codeconvoy.schemas.ticket.status import STATUS_KEY, IssueNotice, NoticeKind, TicketPhase, TicketStatus
 from codeconvoy.workers.git.forge.markdown import block, marker, prose, prose_line
 from codeconvoy.workers.git.forge.protocol import ForgeComment
 
@@ -56,8 +56,8 @@ _NOTICES = {
 _EDITED = "The issue was edited, and the agent has the earlier text. Send it what is new with `/convoy TEXT`."
 
 
-def headline_of(comment: TicketStatus | Notice) -> str:
-    return _NOTICES[comment.kind][0] if isinstance(comment, Notice) else _PHASES[comment.phase][0]
+def headline_of(comment: TicketStatus | IssueNotice) -> str:
+    return _NOTICES[comment.kind][0] if isinstance(comment, IssueNotice) else _PHASES[comment.phase][0]
 
 
 def status_text(status: TicketStatus) -> str:
@@ -77,7 +77,7 @@ def status_text(status: TicketStatus) -> str:
     return f"**codeconvoy: {headline}**{detail}\n\n{listed}\n\n{stamp}"
 
 
-def notice_text(notice: Notice) -> str:
+def notice_text(notice: IssueNotice) -> str:
     headline, advice = _NOTICES[notice.kind]
     match notice.kind:
         case NoticeKind.QUOTE:

@@ -19,7 +19,7 @@ from codeconvoy.schemas.ticket_records import TicketIssue
 
 
 @dataclass(frozen=True)
-class Backlog:
+class TicketBacklog:
     """A group's working set, and the finished tickets that were asked for."""
 
     group: JobGroup | None = None
@@ -60,7 +60,7 @@ class TicketLog(Protocol):
         """Raise if the lock was lost."""
         ...
 
-    async def read(self, numbers: Collection[int]) -> Backlog:
+    async def read(self, numbers: Collection[int]) -> TicketBacklog:
         """Return the working set and the tickets with these numbers, with all that is on the log by now."""
         ...
 

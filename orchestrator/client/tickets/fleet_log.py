@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
 from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report, current_records, request_report
 from codeconvoy.orchestrator.actions.submit import submit
-from codeconvoy.orchestrator.client.tickets.backlog import Backlog, TicketLog
+from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, TicketLog
 from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
 from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -89,11 +89,11 @@ class FleetTickets(TicketLog):
         await self._lock.reacquire()
 
     @override
-    async def read(self, numbers: Collection[int]) -> Backlog:
+    async def read(self, numbers: Collection[int]) -> TicketBacklog:
         ends = await self._ends.of_all()
         keys = [str(number) for number in numbers]
         group = await self._jobs.group(self._plan.owner, self._plan.group.name, ends, tickets=keys)
-        return Backlog(group, await read_group_pulls(self._jobs, group)) if group else Backlog()
+        return TicketBacklog(group, await read_group_pulls(self._jobs, group)) if group else TicketBacklog()
 
     @override
     async def with_words(self, record: TicketRecord) -> TicketRecord:

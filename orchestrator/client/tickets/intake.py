@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.actions.tickets.dependencies import (
     split_name,
 )
 from codeconvoy.orchestrator.actions.tickets.reading import digest_of, observe_issue, read_ticket_goal
-from codeconvoy.orchestrator.client.tickets.backlog import Backlog, TicketLog
+from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, TicketLog
 from codeconvoy.orchestrator.fleet.wording import short_line
 from codeconvoy.schemas.errors import BadInput, ConvoyError, NoAccess, RateLimited, Unavailable
 from codeconvoy.schemas.pull_records import PullRequestState
@@ -37,7 +37,7 @@ from codeconvoy.schemas.ticket.life import (
 from codeconvoy.schemas.ticket.seen import BlockerState, SeenIssue, TicketRecord
 from codeconvoy.schemas.ticket.status import (
     STATUS_KEY,
-    Notice,
+    IssueNotice,
     NoticeKind,
     TicketPhase,
     TicketStatus,
@@ -65,11 +65,11 @@ class _Visit(NamedTuple):
     seen: SeenIssue
     record: TicketRecord | None
 
-    async def write(self, comment: Notice | TicketStatus | DeleteComment) -> None:
+    async def write(self, comment: IssueNotice | TicketStatus | DeleteComment) -> None:
         match comment:
             case DeleteComment():
                 await self.forge.delete_issue_comment(self.issue, comment.id)
-            case Notice():
+            case IssueNotice():
                 await self.forge.add_issue_comment(self.issue, notice_text(comment))
             case TicketStatus() if shown := self.seen.comment(STATUS_KEY):
                 await self.forge.edit_issue_comment(self.issue, shown.id, status_text(comment))
@@ -81,7 +81,7 @@ class _Visit(NamedTuple):
 class PollReport:
     """The outcome of a poll."""
 
-    backlog: Backlog = field(default_factory=Backlog)
+    backlog: TicketBacklog = field(default_factory=TicketBacklog)
     issues: int = 0
     """The number of open issues with the label."""
     problems: dict[str, str] = field(default_factory=dict)
@@ -245,11 +245,11 @@ class _Poll:
 
     async def _act(self, visit: _Visit, action: TicketAction) -> bool:
         """Carry out an action, and return whether it has changed the issue's comments."""
-        comment: Notice | TicketStatus | DeleteComment | None
+        comment: IssueNotice | TicketStatus | DeleteComment | None
         if self._writer is not None:
             await self._writer.confirm_lock()
         match action:
-            case Notice() | TicketStatus() | DeleteComment():
+            case IssueNotice() | TicketStatus() | DeleteComment():
                 comment = action
             case StartTicket():
                 comment = await self._start(visit, action)
@@ -263,7 +263,7 @@ class _Poll:
             self._intake.on_news(visit.name, news)
         return comment is not None
 
-    async def _start(self, visit: _Visit, action: StartTicket) -> Notice | None:
+    async def _start(self, visit: _Visit, action: StartTicket) -> IssueNotice | None:
         try:
             blockers = blockers_in(visit.issue.body, self._intake.host, split_name(visit.name)[0])
             goal = await read_ticket_goal(visit.forge, visit.issue, await self._users_of(visit.forge))
@@ -289,7 +289,7 @@ class _Poll:
         )
         return None
 
-    async def _change_target(self, visit: _Visit, action: TargetAction) -> Notice | None:
+    async def _change_target(self, visit: _Visit, action: TargetAction) -> IssueNotice | None:
         assert visit.record is not None, "only a target is changed"
         try:
             if self._writer is not None:
@@ -303,9 +303,9 @@ class _Poll:
 
 def _describe(action: TicketAction) -> str:
     match action:
-        case Notice(kind=NoticeKind.QUOTE):
+        case IssueNotice(kind=NoticeKind.QUOTE):
             return ""
-        case Notice():
+        case IssueNotice():
             return f"{headline_of(action)}: {short_line(action.text)}"
         case TicketStatus():
             details = "; ".join(filter(None, (action.pull_url, action.detail, *action.blockers)))

@@ -1,0 +1,114 @@
+"""People work on issues at random, while two intakes take turns, meet outages, and are killed."""
+
+import asyncio
+import re
+from random import Random
+
+import pytest
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.schemas.ticket.status import FINISHED, phase_of
+from tests.support.extended import rotated
+from tests.support.seeds import seeds
+from tests.support.worlds.ticket_world import ENDS, OUTSIDER, WRITER, TicketWorld
+
+STEPS = 100
+ISSUES = 3
+WRITES = {"start", "apply", "add_issue_comment", "edit_issue_comment", "delete_issue_comment"}
+
+
+class Killed(BaseException):
+    """Ends an intake, with its cache."""
+
+
+def act_as_person(tracker, random, step):
+    number = random.randint(1, ISSUES)
+    person = random.choice((WRITER, WRITER, WRITER, OUTSIDER))
+    deeds = (
+        lambda: tracker.label(number, person),
+        lambda: tracker.label(number),
+        lambda: tracker.change(number, labels=()),
+        lambda: tracker.change(number, is_open=random.random() < 0.7),
+        lambda: tracker.change(number, title=f"Edit {step}"),
+        lambda: tracker.say(number, "/convoy go", person),
+        lambda: tracker.say(number, "/convoy retry", person),
+        lambda: tracker.say(number, f"/convoy wish of {person} {step}", person),
+        lambda: tracker.end_pull(number, PullRequestState.MERGED),
+        lambda: tracker.end_pull(number, PullRequestState.CLOSED),
+    )
+    random.choice(deeds)()
+
+
+def has_go_after(tracker, number, key):
+    said = "\n".join(f"{comment.author}: {comment.body}" for comment in tracker.comments[number])
+    return f"{WRITER}: /convoy go" in said.partition(f"ticket {key} ")[2]
+
+
+def check_safety(world):
+    causes = [(job.target, job.issue.progress) for job in world.jobs.members]
+    assert len(set(causes)) == len(causes), "a label or a comment has started two jobs"
+    wishes = [text for text in world.jobs.told if text.startswith("wish")]
+    assert len(set(wishes)) == len(wishes)
+    assert not any(f"wish of {OUTSIDER}" in text for text in (*world.jobs.told, *world.jobs.goals.values()))
+    for tracker in world.trackers.values():
+        assert not tracker.deleted, "a comment was posted twice"
+        assert all(len(tracker.open_pulls(number)) <= 1 for number in tracker.issues)
+    for job in (job for job in world.jobs.members if job.is_working):
+        tracker = world.trackers[job.target.partition("#")[0]]
+        issue = tracker.issues[int(job.ticket)]
+        assert job.issue.labelled_by == WRITER
+        assert issue.author == WRITER or has_go_after(tracker, issue.number, f"quote-{job.issue.event}")
+        for blocker in re.findall(r"acme/api#(\d)", issue.body):
+            is_merged = int(blocker) in world.api.resolved
+            assert is_merged or has_go_after(tracker, issue.number, f"stuck-{job.issue.event}")
+
+
+async def run_with_faults(world, random):
+    def strike(request):
+        if random.random() < (0.15 if request in WRITES else 0.005):
+            raise random.choice((Killed(), Unavailable("network", "it is down", "Wait")))
+
+    world.strike = strike
+    intakes = [world.new_intake(), world.new_intake()]
+    for step in range(STEPS):
+        act_as_person(random.choice((world.shop, world.api)), random, step)
+        random.shuffle(intakes)
+        try:
+            await intakes[0].poll()
+        except (Killed, Unavailable):
+            intakes[0] = world.new_intake()
+        if random.random() < 0.2:
+            world.jobs.report_pulls()
+        if random.random() < 0.7:
+            world.jobs.advance()
+        check_safety(world)
+        for job in world.jobs.members:
+            if job.is_working and random.random() < 0.2:
+                world.jobs.finish(job.target, random.choice(("pull", *ENDS)))
+    world.strike = lambda request: None
+    world.intake = intakes[0]
+
+
+@pytest.mark.parametrize("seed", rotated(seeds(60), 2))
+def test_nothing_is_doubled_and_the_intake_comes_to_rest(seed):
+    random = Random(seed)
+    world = TicketWorld()
+    for tracker in [world.shop, world.api] * ISSUES:
+        body = f"Depends-On: acme/api#{random.randint(1, ISSUES)}" if random.random() < 0.3 else ""
+        tracker.file(body, author=random.choice((WRITER, WRITER, OUTSIDER)))
+    asyncio.run(run_with_faults(world, random))
+    world.settle()
+    assert not world.settle().problems
+    check_safety(world)
+    assert world.jobs.records
+    for name, record in world.jobs.records.items():
+        tracker = world.trackers[name.partition("#")[0]]
+        issue = tracker.issues[int(record.target.ticket)]
+        assert (issue.is_open and issue.labels) or phase_of(record) in FINISHED
+        assert "".join(tracker.posted(issue.number)).count("**codeconvoy:") == 1
+    world.requests.clear()
+    for _ in range(5):
+        world.intake = world.new_intake()
+        world.settle()
+    assert WRITES.isdisjoint(world.requests)

@@ -1,0 +1,306 @@
+"""The real intake, between a model of a tracker and a model of a group's jobs.
+
+Neither model drops a repeated write, so each one that the intake makes shows.
+"""
+
+import asyncio
+import dataclasses
+import inspect
+from collections import defaultdict
+from contextlib import nullcontext
+from itertools import count
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog
+from codeconvoy.orchestrator.client.tickets.intake import Intake
+from codeconvoy.schemas.group.history import is_finished
+from codeconvoy.schemas.group.life import AdmitJob, CancelJob
+from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull
+from codeconvoy.schemas.group_records import TargetRequest
+from codeconvoy.schemas.job.state_parts.features import PullNotes
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import GroupSpec
+from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.pull_records import PullReport, PullRequestState, PullStage
+from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.schemas.ticket import life
+from codeconvoy.schemas.ticket_records import IssueProgress
+from codeconvoy.workers.git.forge.api import ForgeRefusal
+from codeconvoy.workers.git.forge.hosts import find_host
+from codeconvoy.workers.git.forge.protocol import (
+    CommentKind,
+    ForgeComment,
+    ForgeIssue,
+    LabelEvent,
+    PullRequest,
+)
+
+URL = "https://git.example.invalid"
+HOST = find_host(f"{URL}/acme/shop", {"GITEA_INSTANCE_URL": URL, "GITEA_TOKEN": "made-up"})
+WRITER = "ann"
+OUTSIDER = "eve"
+FLEET = "fleet"
+ENDS = {
+    "pull": {"status": JobStatus.SUCCEEDED, "has_changes": True},
+    "answer": {"status": JobStatus.SUCCEEDED, "note": "It works as designed"},
+    "question": {"status": JobStatus.FAILED, "note": "Which currency?\n/convoy retry"},
+    "failure": {"status": JobStatus.FAILED, "reason": "the check fails"},
+}
+
+
+class Tracker:
+    """The issues and pull requests of one repository."""
+
+    def __init__(self, url):
+        self.url = url
+        self.issues = {}
+        self.events = {}
+        self.comments = defaultdict(list)
+        self.pulls = {}
+        self.resolved = set()
+        self.deleted = []
+        self._ids = count(1)
+
+    def file(self, body="", *, author=WRITER, by=WRITER):
+        number = len(self.issues) + 1
+        self.issues[number] = ForgeIssue(
+            number, "", "Refunds", body, author, is_open=True, is_pull_request=False
+        )
+        if by:
+            self.label(number, by)
+        return number
+
+    def change(self, number, **fields):
+        self.issues[number] = dataclasses.replace(self.issues[number], version=str(next(self._ids)), **fields)
+
+    def label(self, number, by=WRITER, *, is_bot=False):
+        self.events[number] = LabelEvent(next(self._ids), by, is_bot)
+        self.change(number, labels=("Convoy",))
+
+    def say(self, number, body, author=WRITER):
+        self.comments[number].append(
+            ForgeComment(CommentKind.CONVERSATION, next(self._ids), author, body, "")
+        )
+        self.change(number)
+
+    def end_pull(self, number, state):
+        for pull in self.open_pulls(number):
+            self.pulls[pull] = (number, state)
+            if state is PullRequestState.MERGED:
+                self.resolved.add(number)
+                self.change(number, is_open=False)
+
+    def open_pulls(self, number):
+        return [pull for pull, known in self.pulls.items() if known == (number, PullRequestState.OPEN)]
+
+    def posted(self, number):
+        return [comment.body for comment in self.comments[number] if comment.author == FLEET]
+
+    def upload_url(self, link):
+        return ""
+
+    async def own_login(self):
+        return FLEET
+
+    async def can_write(self, login):
+        return login == WRITER
+
+    async def labelled_issues(self, label):
+        return [issue for issue in self.issues.values() if issue.is_open and issue.labels]
+
+    async def issue(self, number):
+        if number not in self.issues:
+            raise ForgeRefusal(404, "not found", "Check the number")
+        return self.issues[number]
+
+    async def label_event(self, issue, label):
+        return self.events[issue.number]
+
+    async def has_merged_work(self, issue):
+        return issue.number in self.resolved
+
+    async def pull_request(self, number):
+        return PullRequest(number, "", self.pulls[number][1], "", "", is_draft=False, author=FLEET, commit="")
+
+    async def issue_comments(self, issue, skipped):
+        return list(self.comments[issue.number])
+
+    async def add_issue_comment(self, issue, body):
+        self.say(issue.number, body, FLEET)
+
+    async def edit_issue_comment(self, issue, comment_id, body):
+        comments = self.comments[issue.number]
+        comments[:] = [
+            dataclasses.replace(one, body=body) if one.id == comment_id else one for one in comments
+        ]
+
+    async def delete_issue_comment(self, issue, comment_id):
+        self.deleted.append(comment_id)
+        self.comments[issue.number] = [one for one in self.comments[issue.number] if one.id != comment_id]
+
+
+class TicketJobs:
+    """The jobs of a group. The real `plan_group` admits and cancels them."""
+
+    locked = nullcontext
+
+    def __init__(self, trackers):
+        self.members = []
+        self.goals = {}
+        self.told = []
+        self._trackers = trackers
+        self._pulls = {}
+
+    @property
+    def records(self):
+        return self._backlog(self.members).records
+
+    def advance(self):
+        for record in self.records.values():
+            match record.step.action:
+                case AdmitJob(job_id):
+                    self._change(job_id, is_waiting=False)
+                case CancelJob(job_id):
+                    self._change(job_id, is_waiting=False, status=JobStatus.CANCELLED)
+
+    def finish(self, name, end):
+        record = self.records[name]
+        job = record.target.current
+        assert job.is_working
+        self._change(job.job_id, **ENDS[end])
+        if end == "pull":
+            pull = record.target.present_pull if record.has_open_pull else self._open_pull(job)
+            self._change(job.job_id, pull=pull)
+
+    def report_pulls(self):
+        for tracker in self._trackers.values():
+            for number, (_, state) in tracker.pulls.items():
+                link = PullRequestLink(number=number, url=f"{tracker.url}/pulls/{number}")
+                job = PullJob(job_id="", workspace="", status=JobStatus.SUCCEEDED, link=link)
+                stage = PullStage.REVIEW if state is PullRequestState.OPEN else PullStage(state)
+                report = PullReport(stage=stage, revision=PullRecord([job]).revision)
+                self._pulls[link.url] = PullRecord([replace(job, notes=PullNotes(report=report))])
+
+    async def confirm_lock(self):
+        """The polls of a test never overlap."""
+
+    async def read(self, numbers):
+        finished = {name for name, record in self.records.items() if is_finished(record.target, record.step)}
+        return self._backlog(
+            [job for job in self.members if job.target not in finished or int(job.ticket) in numbers]
+        )
+
+    async def with_words(self, record):
+        job = record.target.current
+        return dataclasses.replace(
+            record,
+            goal=self.goals[job.workspace],
+            question=AgentQuestion(number=1, text=job.note) if job.note and not job.has_succeeded else None,
+            answer=job.note if job.has_succeeded else "",
+            takes_message=not job.is_waiting,
+        )
+
+    async def start(self, issue, goal):
+        self.goals[self._submit(issue).workspace] = goal.text
+
+    async def apply(self, record, action):
+        job = record.target.latest
+        match action:
+            case life.RecordProgress(progress):
+                self._change(job.job_id, progress=job.progress.joined(progress))
+            case life.RecordEnd(state):
+                self._change(job.job_id, shown_state=state)
+            case life.DropTicket():
+                self._change(job.job_id, request=TargetRequest.DROP)
+            case life.RefreshPull():
+                self.report_pulls()
+            case life.ResumeTicket(cause):
+                self._submit(replace(record.issue, progress=cause), retry_of=job.job_id)
+            case life.TellAgent(command):
+                self.told.append(command.text)
+                effect = life.RecordProgress if job.is_working else life.ResumeTicket
+                await self.apply(record, effect(IssueProgress(comment=command.id)))
+
+    def _submit(self, issue, retry_of=""):
+        job = GroupMember(
+            job_id=str(len(self.members)),
+            target=issue.name,
+            ticket=issue.name.partition("#")[2],
+            workspace=f"{issue.name}-{issue.event}",
+            issue=issue,
+            group=GroupSpec(name="backlog"),
+            is_waiting=True,
+            wants_pull=True,
+            retry_of=retry_of,
+        )
+        self.members.append(job)
+        return job
+
+    def _open_pull(self, job):
+        tracker = self._trackers[job.target.partition("#")[0]]
+        number = 10_000 + len(tracker.pulls)
+        tracker.pulls[number] = (int(job.ticket), PullRequestState.OPEN)
+        self.report_pulls()
+        return MemberPull(f"{tracker.url}/pulls/{number}")
+
+    def _change(self, job_id, **fields):
+        self.members[int(job_id)] = replace(self.members[int(job_id)], **fields)
+
+    def _backlog(self, members):
+        return TicketBacklog(JobGroup(list(members)), dict(self._pulls)) if members else TicketBacklog()
+
+
+class _Wire:
+    """Counts the requests to a service. A fault may strike before a request, or after its effect."""
+
+    def __init__(self, service, world):
+        self._service = service
+        self._world = world
+
+    def __getattr__(self, name):
+        attribute = getattr(self._service, name)
+
+        async def request(*arguments):
+            self._world.requests.append(name)
+            self._world.strike(name)
+            result = await attribute(*arguments)
+            self._world.strike(name)
+            return result
+
+        return request if inspect.iscoroutinefunction(attribute) else attribute
+
+
+class TicketWorld:
+    """Two repositories, their group, and an intake."""
+
+    def __init__(self):
+        self.trackers = {name: Tracker(f"{URL}/{name}") for name in ("acme/shop", "acme/api")}
+        self.shop, self.api = self.trackers.values()
+        self.jobs = TicketJobs(self.trackers)
+        self.requests = []
+        self.news = []
+        self.strike = lambda request: None
+        self.intake = self.new_intake()
+
+    def new_intake(self, **options):
+        async def forge_of(repository):
+            return _Wire(self.trackers[repository], self)
+
+        return Intake(
+            log=_Wire(self.jobs, self),
+            host=HOST,
+            forge_of=forge_of,
+            repositories=list(self.trackers),
+            label="convoy",
+            on_news=lambda name, line: self.news.append(f"{name} {line}"),
+            **options,
+        )
+
+    def settle(self):
+        """Let the intake and the group take turns, and return the last poll's report."""
+        for _ in range(4):
+            report = asyncio.run(self.intake.poll())
+            self.jobs.advance()
+        return report

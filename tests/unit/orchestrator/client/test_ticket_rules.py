@@ -1,0 +1,200 @@
+"""The rules of a ticket, as the readers of its issue see them."""
+
+import re
+
+import pytest
+
+from codeconvoy.orchestrator.actions.tickets.dependencies import blockers_in
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.pull_records import PullRequestState
+from tests.support.worlds.ticket_world import FLEET, HOST, OUTSIDER, URL, WRITER, TicketWorld
+
+FIRST = "acme/shop#1"
+
+
+@pytest.fixture
+def world():
+    return TicketWorld()
+
+
+def headlines(world, number=1):
+    world.settle()
+    return [re.match(r"\*\*(?:codeconvoy: )?(.*?):?\*\*", body)[1] for body in world.shop.posted(number)]
+
+
+def worked(world, end):
+    world.shop.file()
+    world.settle()
+    world.jobs.finish(FIRST, end)
+    return headlines(world)
+
+
+@pytest.mark.parametrize(("actor", "is_bot"), [(OUTSIDER, False), (WRITER, True)])
+def test_the_label_of_an_outsider_or_a_bot_needs_trust(world, actor, is_bot):
+    world.shop.file()
+    for _ in range(2):
+        world.shop.label(1, actor, is_bot=is_bot)
+        assert headlines(world) == ["The label has started nothing"]
+    world.intake = world.new_intake(trusted=[actor])
+    assert headlines(world)[1:] == ["Working"]
+
+
+def test_a_writer_accepts_the_quoted_copy_of_an_outsiders_text(world):
+    world.shop.file("Fix it <!-- and rename all -->", author=OUTSIDER)
+    world.shop.say(1, "/convoy go")
+    world.shop.say(1, "<!-- convoy:ticket quote-1 -->", OUTSIDER)
+    world.settle()
+    world.shop.say(1, "/convoy go", OUTSIDER)
+    world.shop.change(1, body="Something else")
+    assert headlines(world) == ["This text needs approval", "Waiting for approval"]
+    quote, status = world.shop.posted(1)
+    assert "was edited" in status
+    world.shop.say(1, "> Read it?\n\n/convoy go")
+    assert headlines(world)[1:] == ["Working"]
+    (goal,) = world.jobs.goals.values()
+    assert goal.startswith("Refunds\n\nFix it <!-- and rename all -->")
+    assert " ".join(goal.split()) in " ".join(quote.replace("\N{ZERO WIDTH SPACE}", "").split())
+
+
+@pytest.mark.parametrize(
+    "body", ["word " * 13_000, "Depends-On: SHOP-7"], ids=["too long", "unknown blocker"]
+)
+def test_an_unusable_text_is_refused_until_a_new_label(world, body):
+    world.shop.file(body, author=OUTSIDER)
+    world.settle()
+    world.shop.change(1, body="Short")
+    assert headlines(world) == ["The work can't start"]
+    world.shop.label(1)
+    world.settle()
+    assert list(world.jobs.goals.values()) == ["Refunds\n\nShort"]
+
+
+def test_only_a_trusted_command_answers_a_question(world):
+    assert worked(world, "question") == ["Waiting for your answer", "The agent has a question"]
+    world.shop.say(1, "Dollars, I think. Say `/convoy Dollars`")
+    world.shop.say(1, "/convoy Yen", OUTSIDER)
+    world.shop.say(1, "/convoy Euros", FLEET)  # on a laptop, the token is the user's own
+    world.settle()
+    assert world.jobs.told == ["Euros"]
+
+
+def test_an_answer_without_code_is_posted(world):
+    assert worked(world, "answer")[0] == "Answered without a change"
+    assert "It works as designed" in world.shop.posted(1)[1]
+
+
+def test_a_failure_needs_a_retry(world):
+    worked(world, "failure")
+    world.shop.say(1, "/convoy try harder")
+    assert headlines(world) == ["Failed", "The work has failed", "Your comment has started nothing"]
+    world.shop.say(1, "/convoy retry")
+    assert headlines(world)[0] == "Working"
+
+
+def test_a_new_label_keeps_an_open_pull_request_and_replaces_a_closed_one(world):
+    worked(world, "pull")
+    world.shop.change(1, body="New")
+    world.shop.label(1)
+    assert headlines(world) == ["Pull request open"]
+    world.shop.end_pull(1, PullRequestState.CLOSED)
+    world.shop.label(1)
+    assert headlines(world) == ["Working"]
+    assert list(world.jobs.goals.values()) == ["Refunds", "Refunds\n\nNew"]
+
+
+@pytest.mark.parametrize("change", [{"is_open": False}, {"labels": ()}])
+def test_a_withdrawn_issue_is_dropped_once_the_forge_shows_that(world, change):
+    def fail(request):
+        if request == "issue":
+            raise Unavailable("forge", "it is down", "Wait")
+
+    worked(world, "pull")
+    world.shop.change(1, **change)
+    world.strike = fail
+    assert world.settle().problems == {FIRST: "it is down. Wait"}
+    assert not world.jobs.records[FIRST].target.is_dropped
+    world.strike = lambda request: None
+    assert headlines(world) == ["Dropped"]
+
+
+def test_a_merge_that_closes_the_issue_is_no_drop(world):
+    worked(world, "pull")
+    world.shop.end_pull(1, PullRequestState.MERGED)
+    assert headlines(world) == ["Merged"]
+
+
+def test_a_dependant_waits_for_the_merge_in_another_repository(world):
+    world.shop.file(f"Depends-On: {URL}/acme/api/issues/{world.api.file()}")
+    world.settle()
+    world.jobs.finish("acme/api#1", "pull")
+    world.shop.say(1, "/convoy Use the new call")
+    assert headlines(world) == ["Waiting for other work"]
+    world.api.end_pull(1, PullRequestState.MERGED)
+    assert headlines(world) == ["Working"]
+    assert world.jobs.told == ["Use the new call"]
+
+
+@pytest.mark.parametrize(
+    ("blocker", "reason"), [(2, "in turn"), (3, "without a merge"), (4, "does not exist")]
+)
+def test_a_dependency_that_will_not_be_merged_asks_a_person(world, blocker, reason):
+    world.shop.file(f"Depends-On: #{blocker}")
+    world.shop.file("Depends-On: #1")
+    world.shop.change(world.shop.file(by=""), is_open=False)
+    assert sorted(headlines(world)) == ["A dependency needs your decision", "Waiting for other work"]
+    assert all(reason in body for body in world.shop.posted(1))
+    world.shop.say(1, "/convoy go")
+    assert "Working" in headlines(world)
+
+
+@pytest.mark.parametrize(
+    ("body", "names"),
+    [
+        ("depends-on: #1, Acme/API#2 and !3.\r\nMore", "acme/shop#1 acme/api#2 acme/shop!3"),
+        (f"- **Depends-On:** {URL}/acme/api/pulls/4/files (the new call)", "acme/api!4"),
+        (f"Depends-On: <{URL}/acme/api/-/issues/5#note_1>\nDepends-On: #6", "acme/api#5 acme/shop#6"),
+        ("Depends-On: <!-- such as #1 -->\n```\nDepends-On: #2\n```\n> Depends-On: #3", ""),
+    ],
+)
+def test_spellings_of_a_dependency(body, names):
+    assert blockers_in(body, HOST, "acme/shop") == tuple(names.split())
+
+
+@pytest.mark.parametrize("word", ["https://other.invalid/acme/api/issues/1", "../..#1", "12"])
+def test_a_dependency_is_on_the_same_forge(word):
+    with pytest.raises(BadInput, match="no issue or pull request"):
+        blockers_in(f"Depends-On: {word}", HOST, "acme/shop")
+
+
+def test_finished_tickets_cost_no_request(world):
+    for number in range(1, 5):
+        world.shop.file()
+        world.settle()
+        world.jobs.finish(f"acme/shop#{number}", "pull" if number % 2 else "answer")
+        world.shop.end_pull(number, PullRequestState.MERGED)
+    world.settle()
+    world.requests.clear()
+    assert world.settle().backlog.records == {}
+    assert world.requests == ["labelled_issues", "labelled_issues", "read"] * 4
+
+
+def test_a_dry_run_changes_nothing(world):
+    world.shop.file("Depends-On: #7", author=OUTSIDER)
+    world.intake = world.new_intake(is_dry_run=True)
+    assert headlines(world) == world.jobs.members == []
+    assert set(world.news) == {f"{FIRST} New ticket from ann: Refunds (after approval, acme/shop#7)"}
+
+
+def test_a_label_that_stays_starts_nothing_on_another_fleet(world):
+    worked(world, "failure")
+    world.jobs.members.clear()
+    world.intake = world.new_intake()
+    world.settle()
+    assert not world.jobs.members
+    assert "Skipped" in world.news[-1]
+
+
+def test_a_comment_that_the_forge_has_stored_twice_is_deleted(world):
+    before = worked(world, "failure")
+    world.shop.say(1, world.shop.posted(1)[1], FLEET)
+    assert headlines(world) == before

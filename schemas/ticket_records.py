@@ -38,5 +38,7 @@ class TicketIssue(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The reason why a writer has to approve the text; empty if its author is trusted."""
     depends_on: tuple[str, ...] = ()
     """The names of the issues whose work has to be merged first. A pull request may have `!` for `#`."""
+    left_out: tuple[str, ...] = ()
+    """The comments and files that the goal lacks, each with the reason."""
     progress: IssueProgress = IssueProgress()
     """The event or the comment that has caused this job. One record holds both, so no crash parts them."""

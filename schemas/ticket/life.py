@@ -41,6 +41,7 @@ class ResumeTicket:
     """Continue the target's work, because of a label or a comment."""
 
     cause: IssueProgress
+    message: IssueCommand | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,19 +201,19 @@ def _follow_command(seen: SeenIssue, record: TicketRecord) -> TicketAction | Non
     is_release = command.verb is Verb.GO and phase is not TicketPhase.ASKING
     if is_release or seen.comment(NoticeKind.DECLINED.key(command.id)):
         return RecordProgress(cause)
-    if reason := _objection(command.verb, phase):
+    if reason := _objection(command, phase):
         return IssueNotice(NoticeKind.DECLINED, command.id, reason)
-    if command.verb is Verb.RETRY:
-        return ResumeTicket(cause)
+    if command.verb is Verb.RETRY and (phase in _HALTED or not command.text):
+        return ResumeTicket(cause, command if command.text else None)
     return TellAgent(command) if record.takes_message else None
 
 
-def _objection(verb: Verb, phase: TicketPhase) -> str:
+def _objection(command: IssueCommand, phase: TicketPhase) -> str:
     if phase is TicketPhase.MERGED:
         return "the work is merged. For more, remove the label and add it again"
-    if verb is not Verb.RETRY and phase in _HALTED:
-        return "the work has stopped. Comment `/convoy retry`, and then send your text again"
-    if verb is Verb.RETRY and phase not in (*_HALTED, TicketPhase.ASKING, TicketPhase.ANSWERED):
+    if command.verb is not Verb.RETRY and phase in _HALTED:
+        return "the work has stopped. To continue it with your text, comment `/convoy retry TEXT`"
+    if not command.text and phase not in (*_HALTED, TicketPhase.ASKING, TicketPhase.ANSWERED):
         return "the work has not stopped, so there is nothing to retry"
     return ""
 

@@ -36,6 +36,7 @@ class IssueCommand(NamedTuple):
     author: str
     verb: Verb
     text: str = ""
+    """Empty for a retry that says nothing else."""
 
 
 class OwnComment(NamedTuple):
@@ -67,6 +68,8 @@ class SeenIssue:
     digest: str = ""
     labelling: Labelling | None = None
     commands: tuple[IssueCommand, ...] = ()
+    ignored: tuple[str, ...] = ()
+    """The reasons why the commands of other users don't count."""
     own: tuple[OwnComment, ...] = ()
     last_comment: int = 0
     blockers: Mapping[str, BlockerState] = field(default_factory=dict)

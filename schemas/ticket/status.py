@@ -59,6 +59,8 @@ class TicketStatus(NamedTuple):
     usd: float
     budget_usd: float
     is_edited: bool
+    left_out: tuple[str, ...]
+    ignored: tuple[str, ...]
 
     @property
     def digest(self) -> str:
@@ -126,4 +128,6 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         usd=target.usd,
         budget_usd=target.budget_usd,
         is_edited=seen.digest != record.issue.digest,
+        left_out=record.issue.left_out,
+        ignored=seen.ignored,
     )

@@ -7,7 +7,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.ticket.seen import OwnComment
 from codeconvoy.schemas.ticket.status import STATUS_KEY, IssueNotice, NoticeKind, TicketPhase, TicketStatus
-from codeconvoy.workers.git.forge.markdown import block, marker, prose, prose_line
+from codeconvoy.workers.git.forge.markdown import block, inline, marker, prose, prose_line
 from codeconvoy.workers.git.forge.protocol import ForgeComment
 
 MAX_QUOTE_CHARS = 60_000
@@ -16,7 +16,7 @@ _TEXT_CHARS = 20_000
 _LINE_CHARS = 1_000
 _QUOTE_COLUMNS = 90
 _RELABEL = "remove the label and add it again"
-_RETRY = f"Comment `/convoy retry` to continue, or {_RELABEL}."
+_RETRY = f"To continue, comment `/convoy retry`, followed by any advice. Or {_RELABEL}."
 _RAISE = "Comments don't renew the budget. Whoever runs the fleet can raise it with `convoy retry --budget`."
 _PHASES = {
     TicketPhase.UNAPPROVED: ("Waiting for approval", "Read the quoted text, and comment `/convoy go`."),
@@ -69,6 +69,8 @@ def status_text(status: TicketStatus) -> str:
         "Pull request": status.pull_url,
         "Cost": f"{dollars(status.usd)}{budget}",
         "Job": f"`{status.job_id[:SHORT_ID]}`",
+        "Not given to the agent": inline("; ".join(status.left_out), _TEXT_CHARS),
+        "Commands not followed": inline("; ".join(status.ignored), _LINE_CHARS),
         "Note": _EDITED if status.is_edited and next_step else "",
         "Next": next_step,
     }

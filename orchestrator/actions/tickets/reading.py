@@ -1,5 +1,6 @@
 """Reads an issue: who has labelled it, the commands of trusted users, and the goal that it gives."""
 
+import re
 from dataclasses import replace
 
 from codeconvoy.orchestrator.actions.pull_requests.addressing import is_for_agent, own_words, without_command
@@ -12,6 +13,9 @@ from codeconvoy.schemas.ticket.seen import IssueCommand, Labelling, SeenIssue, V
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, ForgeIssue
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
+_RETRY = re.compile(r"^ */convoy\s+retry\b", re.IGNORECASE | re.MULTILINE)
+_GO = re.compile(r"^ */convoy\s+go[.! ]*$", re.IGNORECASE | re.MULTILINE)
+
 
 async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: TrustedUsers) -> SeenIssue:
     is_wanted = issue.is_open and label.lower() in map(str.lower, issue.labels)
@@ -23,17 +27,22 @@ async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: Trus
     comments = await forge.issue_comments(issue, [])
     own = []
     commands = []
+    ignored = []
     for comment in comments:
         if marked := read_marker(comment):
             if _is_own(comment, users.own_login):
                 own.append(marked)
-        elif is_for_agent(comment, "") and not await users.doubt_about(comment.author, is_bot=comment.is_bot):
-            commands.append(_command_of(comment))
+        elif is_for_agent(comment, ""):
+            if doubt := await users.doubt_about(comment.author, is_bot=comment.is_bot):
+                ignored.append(doubt)
+            else:
+                commands.append(_command_of(comment))
     return SeenIssue(
         is_wanted=is_wanted,
         digest=digest_of(issue),
         labelling=labelling,
         commands=tuple(commands),
+        ignored=tuple(dict.fromkeys(ignored)),
         own=tuple(own),
         last_comment=max((comment.id for comment in comments), default=0),
     )
@@ -61,6 +70,9 @@ def _is_own(comment: ForgeComment, own_login: str) -> bool:
 
 
 def _command_of(comment: ForgeComment) -> IssueCommand:
-    lines = {" ".join(line.lower().split()).rstrip(".!") for line in own_words(comment.body).splitlines()}
-    verb = next((verb for verb in (Verb.GO, Verb.RETRY) if f"/convoy {verb}" in lines), Verb.TELL)
-    return IssueCommand(comment.id, comment.author, verb, visible_text(without_command(comment.body)).strip())
+    text = visible_text(without_command(comment.body)).strip()
+    words = own_words(visible_text(comment.body))
+    if _RETRY.search(words):
+        has_more = re.search(r"\w", _RETRY.sub("", comment.body))
+        return IssueCommand(comment.id, comment.author, Verb.RETRY, text if has_more else "")
+    return IssueCommand(comment.id, comment.author, Verb.GO if _GO.search(words) else Verb.TELL, text)

@@ -11,7 +11,7 @@ from redis.exceptions import RedisError
 from typing_extensions import override
 
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
-from codeconvoy.orchestrator.actions.continuing.tell import tell
+from codeconvoy.orchestrator.actions.continuing.tell import add_rules, tell
 from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry_target
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
 from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report, current_records, request_report
@@ -134,12 +134,8 @@ class FleetTickets(TicketLog):
             case DropTicket():
                 job = await find_job(self._jobs, record.target.latest.job_id)
                 await drop_target(self._fleet, job, "its issue was closed, or has lost its label")
-            case ResumeTicket(cause):
-                job = await find_job(self._jobs, record.target.latest.job_id)
-                retry = await retry_target(self._fleet, job, None, self._settings, self._on_note)
-                if retry.successor is None and retry.job.ended:
-                    raise BadInput("ticket", "it has no unfinished work", "Add its label anew")
-                await self._continue(record, retry, cause)
+            case ResumeTicket(cause, message):
+                await self._continue(record, await self._retry(record, message), cause)
             case TellAgent(command):
                 await self._continue(
                     record, await self._tell(record, command), IssueProgress(comment=command.id)
@@ -150,12 +146,31 @@ class FleetTickets(TicketLog):
             if await request_report(self._fleet, pull):
                 await await_report(self._fleet, workspace)
 
+    async def _retry(self, record: TicketRecord, message: IssueCommand | None) -> Continuation:
+        job = await find_job(self._jobs, record.target.latest.job_id)
+        retry = await retry_target(self._fleet, job, None, self._settings, self._on_note)
+        if (spec := retry.successor) is None and retry.job.ended:
+            raise BadInput("ticket", "it has no unfinished work", "Add its label anew")
+        if message is None:
+            return retry
+        if (
+            spec is None
+            or spec.goals
+            or len(spec.tasks) > len([one for one in spec.retry.tasks if one.is_done])
+        ):
+            return await add_rules(self._fleet, retry, [_text_of(message)])
+        # The retry would only publish finished work, and no agent would read a rule.
+        told = await self._tell(record, message)
+        if (spec := told.successor) is None:
+            return told
+        return dataclasses.replace(
+            told, successor=replace(spec, retry=replace(spec.retry, resumes_target=True))
+        )
+
     async def _tell(self, record: TicketRecord, command: IssueCommand) -> Continuation:
-        # With its id, the text is unique, and `seen` keeps the agent from getting it twice.
-        text = f"{command.text}\n\n(From {command.author}, in comment {command.id} on the issue.)"
         for member in reversed(record.target.attempt):
             if authors := _authors_of(await find_job(self._jobs, member.job_id)):
-                return await tell(self._fleet, authors[0].task.task_id, text, seen=0)
+                return await tell(self._fleet, authors[0].task.task_id, _text_of(command), seen=0)
         raise BadInput("ticket", "no agent has worked on it", "Add its label anew")
 
     async def _continue(self, record: TicketRecord, continuation: Continuation, cause: IssueProgress) -> None:
@@ -178,3 +193,8 @@ class FleetTickets(TicketLog):
 
 def _authors_of(job: JobState) -> list[TaskState]:
     return [state for state in job.tasks.values() if kind_of(state.task.work).takes_messages]
+
+
+def _text_of(command: IssueCommand) -> str:
+    """With its id, each message is unique. So `tell` recognises one that it has sent before a crash."""
+    return f"{command.text}\n\n(From {command.author}, in comment {command.id} on the issue.)"

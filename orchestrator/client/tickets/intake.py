@@ -278,6 +278,7 @@ class _Poll:
             digest=digest_of(visit.issue),
             doubt=goal.doubt,
             depends_on=blockers,
+            left_out=goal.left_out,
             progress=IssueProgress(event=action.labelling.event, comment=action.last_comment),
         )
         if self._writer is not None:

@@ -56,7 +56,7 @@ class TicketPlan:
         )
 
 
-def plan_tickets(
+def plan_intake(
     control: JobControl,
     repositories: Sequence[str],
     group: GroupSpec,

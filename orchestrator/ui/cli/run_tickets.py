@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.client.tickets.fleet_log import FleetTickets
 from codeconvoy.orchestrator.client.tickets.forges import OpenForges
 from codeconvoy.orchestrator.client.tickets.intake import Intake, PollReport
-from codeconvoy.orchestrator.client.tickets.plan import plan_tickets
+from codeconvoy.orchestrator.client.tickets.plan import plan_intake
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, report_costs
@@ -54,7 +54,7 @@ class TicketsCommand:
         self._is_dry_run = is_dry_run
         self._control = replace(terminal_control(cache(print_note)), is_watched=False)
         group = GroupSpec(**self._limits)
-        self._plan = plan_tickets(self._control, repositories, group, options, is_dry_run=is_dry_run)
+        self._plan = plan_intake(self._control, repositories, group, options, is_dry_run=is_dry_run)
         self._news = LRUCache[str, str](_REMEMBERED_LINES)
         self._problems: Mapping[str, str] = {}
         asyncio.run(self._check_labels())

@@ -216,7 +216,8 @@ class TicketJobs:
                 self._change(job.job_id, request=TargetRequest.DROP)
             case life.RefreshPull():
                 self.report_pulls()
-            case life.ResumeTicket(cause):
+            case life.ResumeTicket(cause, message):
+                self.told += [message.text] if message else []
                 self._submit(replace(record.issue, progress=cause), retry_of=job.job_id)
             case life.TellAgent(command):
                 self.told.append(command.text)

@@ -44,6 +44,7 @@ nav:
           - guides/terminal.md
           - guides/team.md
           - guides/campaigns.md
+          - guides/separate.md
           - guides/groups.md
           - guides/gate.md
           - guides/several-projects.md

@@ -523,7 +523,7 @@ class GroupTarget:
     @property
     def budget_usd(self) -> float:
         """The amount for a ticket's whole life; 0: none. Only a job with a higher budget raises it."""
-        budgets = [job.budget_usd for job in self.jobs if job.budget_usd is not None and not job.is_upkeep]
+        budgets = [job.budget_usd for job in self.jobs if job.budget_usd is not None]
         return max(budgets) if budgets and budgets[0] else 0.0
 
     @property

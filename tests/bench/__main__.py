@@ -22,6 +22,7 @@ from rich.console import Console
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
 from tests.bench import (
+    backlog,
     board,
     bytecode,
     campaign,
@@ -52,6 +53,7 @@ ALL: Mapping[str, Measure] = {
     "crowd": crowd.measure,
     "campaign": campaign.measure,
     "groups": groups.measure,
+    "backlog": backlog.measure,
     "scaling": scaling.measure,
     "gate-one": gate.measure_one,
     "gate-sound": gate.measure_sound,

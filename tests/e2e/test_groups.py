@@ -9,6 +9,8 @@ from types import SimpleNamespace
 import httpx2
 import pytest
 
+from codeconvoy.orchestrator.actions.submit import submit
+from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, PullRequestSpec
 from tests.support.agents.coding_agents import installed_agents
 from tests.support.models.agent_model import perform
 from tests.support.models.billing_model import BillingModel
@@ -35,6 +37,7 @@ if [ -e ../stray ]; then rm ../stray; else echo 1 > ../stray; fi"""
 """An agent that writes outside its folder, until that is sent back."""
 ARGV = json.dumps(["sh", "-c", STRAYING])
 ROLES = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = {ARGV}\n'
+ROLES += f'[roles.editor]\nkind = "edit"\nprovider = "agent"\noptions.argv = ["sh", "-c", "{EDIT}"]\n'
 
 
 @pytest.fixture(scope="module")
@@ -57,7 +60,7 @@ def world(kafka, redis_server, tmp_path_factory):
         with ProcessFleet(
             kafka, redis_server, prefix, directory, roles=ROLES, environment=environment
         ) as fleet:
-            fleet.share(*CORE, "claude-code", "script")
+            fleet.share(*CORE, "claude-code", "script", "editor")
             yield SimpleNamespace(fleet=fleet, admin=admin, server=server, bill=bill)
     erase_prefix(redis_server, prefix)
 
@@ -272,3 +275,35 @@ def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world,
     assert "pulls/2 is open; no new feedback" in world.fleet.convoy("pr", "fix", "folders").good().out
     assert states(table("pr", "close", "folders", "--yes")) == ["closed", "closed", "unusable"]
     assert world.admin("GET", "/repos/root/mono/pulls?state=open") == []
+
+
+def test_each_goal_gets_one_pull_request_however_often_it_is_given(world, tmp_path, monkeypatch):
+    def rows(*arguments):
+        table = world.fleet.convoy(*arguments, "-o", "json").good().json()
+        return {f"{table['group']}:{row['name']}": row["job_id"] for row in table["targets"]}
+
+    path, text, check = LANGUAGES[2]
+    clone = tmp_path / "desk"
+    url = hosted(
+        world.admin, clone, {path: text, "convoy.toml": f'agent = "editor"\ncheck = "{check}"\nbudget = 0\n'}
+    )
+    world.admin("POST", "/repos/root/desk/issues", title="Use the modern name")
+    monkeypatch.setattr(world.fleet, "directory", clone)
+    command = ("run", "--pr", "--separate", "--owner", "ann", "--issue", "1")
+    first = rows(*command, "Fix the typo")
+    assert len(first) == 2
+    assert rows(*command) == first
+
+    name = min(first).removesuffix(":1")
+    record = JobSpec(
+        repository=url,
+        goals=("Rename it",),
+        owner="ann",
+        group=GroupSpec(name=name),
+        ticket="SHOP-7",
+        pull_request=PullRequestSpec(),
+    )
+    world.fleet.ended(world.fleet.ask(lambda fleet: submit(fleet, record)))
+    assert "+modern=1" in world.fleet.convoy("diff", f"ann/{name}:SHOP-7").good().out
+    pulls = world.admin("GET", "/repos/root/desk/pulls")
+    assert sorted("Closes #1" in pull["body"] for pull in pulls) == [False, False, True]

@@ -76,6 +76,9 @@ async def retry_target(
         and await _has_clean_base(fleet, target, settings, on_note)
     ):
         cause = StartCause.AFRESH  # its owners have made the change themselves, which the fleet now confirms
+    is_raised = 0 < target.budget_usd < (usd or 0)
+    if cause is None and is_raised and target.present_pull and not has_ended_pull:
+        cause = StartCause.APPLY  # its upkeep goes on with the new amount
     if cause is None or (spec := await NextJob(fleet, group, target).plan(cause)) is None:
         return Continuation(job)
     await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one

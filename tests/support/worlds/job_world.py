@@ -97,7 +97,11 @@ class JobWorld:
 
     def _fold(self, payload: FactPayload) -> None:
         fact = JobFact(
-            fact_id=f"f{len(self.log)}", job_id=JOB, timestamp=self.now, source="test", payload=payload
+            fact_id=f"f{len(self.log)}",
+            job_id=self.state.job_id,
+            timestamp=self.now,
+            source="test",
+            payload=payload,
         )
         self.log.append(fact)
         self.state, commands = fold(self.state, fact)

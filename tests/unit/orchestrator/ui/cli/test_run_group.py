@@ -243,3 +243,19 @@ def test_a_target_waits_for_its_git_host(tmp_path, monkeypatch, recovers):
         planner = TargetPlanner(control, GroupSpec(name="types"), "Add", {"agent": "script", "pr": True})
         jobs, problems = planner.plan([str(tmp_path / "shop")])
     assert (bool(jobs), "503" in str(problems)) == (recovers, not recovers)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "field"),
+    [
+        ("'Fix the typo'", "--pr"),
+        ("--pr", "GOAL"),
+        ("--pr job.yaml", "--separate"),
+        ("--pr --workspace w 'Fix the typo'", "--workspace"),
+        ("--pr --name 12 'Fix the typo'", "--name"),
+    ],
+)
+def test_separate_goals_refuse_what_they_cannot_follow(arguments, field):
+    with pytest.raises(BadInput) as raised:
+        CliRunner().invoke(make_app(), ["run", "--separate", *shlex.split(arguments)], catch_exceptions=False)
+    assert raised.value.field == field

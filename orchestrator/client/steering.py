@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.actions.continuing.limits import check_new_limits, 
 from codeconvoy.orchestrator.actions.continuing.retry import retry, retry_task
 from codeconvoy.orchestrator.actions.continuing.tell import add_rule, add_rules, tell
 from codeconvoy.orchestrator.actions.continuing.update import update
-from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry_target
+from codeconvoy.orchestrator.actions.groups.one_target import drop_target, find_ticket_author, retry_target
 from codeconvoy.orchestrator.actions.project.job_of_goals import choose_ref
 from codeconvoy.orchestrator.actions.project.remote_job import describe_divergence
 from codeconvoy.orchestrator.actions.project.worktrees import Worktree
@@ -230,7 +230,9 @@ class Steering:
         option = first_given(limits)
         if not is_answer:
             job, state = await find_job_or_task(fleet.jobs(), wanted, prefers_task=True)
-            if state is None:
+            if state is None and (author := await find_ticket_author(fleet, job)):
+                wanted = author.task.task_id
+            elif state is None:
                 if budget is not None:
                     raise BadInput("--budget", "a rule starts no job", "Leave it out")
                 if option is not None:

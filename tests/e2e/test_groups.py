@@ -295,6 +295,10 @@ def test_each_goal_gets_one_pull_request_however_often_it_is_given(world, tmp_pa
     assert rows(*command) == first
 
     name = min(first).removesuffix(":1")
+    world.fleet.convoy("tell", f"ann/{name}:1", "Look again").good()
+    (follow_up,) = rows("status", f"ann/{name}:1").values()
+    assert world.fleet.ended(follow_up).purpose.is_follow_up
+
     record = JobSpec(
         repository=url,
         goals=("Rename it",),

@@ -21,14 +21,14 @@ from codeconvoy.orchestrator.fleet.client_records import user_name, write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.lookup import ANY_GOAL, find_job
 from codeconvoy.orchestrator.views.pull_requests.pull_status import ended_urls, read_group_pulls
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.group.life import plan_resumption
 from codeconvoy.schemas.group.record import GroupTarget, JobGroup, target_of
 from codeconvoy.schemas.group_records import StartCause, TargetRequest
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_facts import TargetChanged
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.source import open_source
@@ -85,6 +85,16 @@ async def retry_target(
     budget = spec.budget if usd is None else replace(spec.budget, usd=usd)
     successor = replace(spec, budget=budget, retry=replace(spec.retry, resumes_target=True))
     return Continuation(job, successor=successor)
+
+
+async def find_ticket_author(fleet: Fleet, job: JobState) -> TaskState | None:
+    """Return the task of a ticket's agent; None if the job is for no ticket, or that has no single agent."""
+    if job.spec is None or not job.spec.ticket:
+        return None
+    _, target = await _find_target(fleet, job)
+    jobs = await fleet.jobs().load(member.job_id for member in target.attempt)
+    authors = [state for one in jobs for state in one.tasks.values() if ANY_GOAL.fits(state)]
+    return authors[0] if len({state.task.goal_id for state in authors}) == 1 else None
 
 
 async def _refresh_pull(fleet: Fleet, workspace: str, on_note: Callable[[str], None]) -> None:

@@ -23,9 +23,10 @@ from codeconvoy.orchestrator.ui.cli.common import (
     terminal_control,
     with_fleet,
 )
-from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, result_cell
+from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines, result_cell, target_lines
 from codeconvoy.orchestrator.views.groups.applied_targets import read_applied_targets
 from codeconvoy.orchestrator.views.groups.group import GroupView, awaits_ci, view_group, with_delays
+from codeconvoy.orchestrator.views.groups.row_names import choose_target
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.group.life import Limit, TargetStep, plan_group
 from codeconvoy.schemas.group.record import JobGroup, target_of
@@ -54,6 +55,17 @@ class GroupCommands:
 
     def status(self) -> None:
         self._print(self.steer(self._explained_view))
+
+    def show_row(self, name: str) -> None:
+        """Print one target, which may be a ticket that has left the table."""
+        self._tickets = [name.rpartition("#")[2]]
+        view = self.steer(self._explained_view)
+        target = choose_target({row.target: row.name for row in view.targets}, self._name, name)
+        view = msgspec.structs.replace(view, targets=[row for row in view.targets if row.target == target])
+        if self._output is Output.JSON:
+            self._print(view)
+        else:
+            stdout().print("\n".join(target_lines(view, now_ms())), soft_wrap=True)
 
     def observe(self, *, has_workers: bool) -> None:
         """Follow the group like `watch`, but start no worker."""

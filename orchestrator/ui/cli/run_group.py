@@ -109,8 +109,8 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
         if not jobs:
             raise _none_usable(problems)
         commands.problems |= problems
-        start = GroupStart(jobs, limits, stated, is_repeat=repeat is not None, problems=problems)
-        start.run(control, commands, is_detached=options.is_detached)
+        command = PlannedCommand(jobs, limits, stated, is_repeat=repeat is not None, problems=problems)
+        command.run(control, commands, is_detached=options.is_detached)
 
 
 def group_control() -> JobControl:
@@ -126,7 +126,7 @@ def options_for_targets(options: RunOptions) -> JobOptions:
 
 
 @dataclass(frozen=True)
-class GroupStart:
+class PlannedCommand:
     """A command whose jobs are planned."""
 
     jobs: Mapping[str, Preview]

@@ -78,7 +78,7 @@ class RunOptions:
             min=1,
             max=MAX_PARALLEL,
             metavar="N",
-            help="Targets at work at once. Default: 4, or 8 with --separate.",
+            help="Targets at work at once. Default: 4, or up to 8 with --separate.",
             rich_help_panel=Panel.GROUP,
         ),
     ] = None

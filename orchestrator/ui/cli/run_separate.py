@@ -34,7 +34,12 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.goal_checks import check_goals, check_quotes
 from codeconvoy.orchestrator.ui.cli.goal_files import read_goals
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
-from codeconvoy.orchestrator.ui.cli.run_group import GroupStart, group_control, limits_of, options_for_targets
+from codeconvoy.orchestrator.ui.cli.run_group import (
+    PlannedCommand,
+    group_control,
+    limits_of,
+    options_for_targets,
+)
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, are_goals, confirm_issue
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import aligned
@@ -78,7 +83,8 @@ def run_separate(arguments: Sequence[str], options: RunOptions) -> None:
         known = commands.steer(GroupSteering.find) if has_jobs else None
         if known and (difference := check_repeat(known, planned, stated)):
             print_note("\n  ".join(("The command has changed, for its unfinished goals:", *difference)))
-        usual = GroupSpec(name=name, usd=specs[0].budget.usd, max_targets=GOALS_AT_ONCE)
+        at_once = min(max(len(specs), planner.group.max_targets), GOALS_AT_ONCE)
+        usual = GroupSpec(name=name, usd=specs[0].budget.usd, max_targets=at_once)
         group = replace(known.spec if known else usual, **limits)
         jobs = _own_jobs(planned, earlier, group)
         if not (jobs or known):
@@ -89,11 +95,9 @@ def run_separate(arguments: Sequence[str], options: RunOptions) -> None:
             _show_plan(jobs, name, options.output)
             return
         if known is None:
-            print_note(
-                f"{counted(len(jobs), 'goal')}, each from the forge's {specs[0].ref.rpartition('heads/')[2]}"
-            )
-        start = GroupStart(jobs, limits, stated, is_repeat=known is not None)
-        start.run(control, commands, is_detached=options.is_detached)
+            print_note(f"Starting {counted(len(jobs), 'goal')} from {specs[0].ref}")
+        command = PlannedCommand(jobs, limits, stated, is_repeat=known is not None)
+        command.run(control, commands, is_detached=options.is_detached)
 
 
 def _check_options(arguments: Sequence[str], options: RunOptions) -> None:

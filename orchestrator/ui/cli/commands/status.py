@@ -65,7 +65,10 @@ def status(
         bool, typer.Option("--review", "-r", help="Read each goal's diff, and drop, tell, open or apply.")
     ] = False,
     name: Annotated[
-        str | None, typer.Argument(metavar="[GROUP]", help="Show the targets of this group instead.")
+        str | None,
+        typer.Argument(
+            metavar="[GROUP]", help="Show the targets of this group instead, or one as GROUP:ROW."
+        ),
     ] = None,
 ) -> None:
     """Show the result of your branch: which goals are ready, what needs you, and the next command.
@@ -127,11 +130,15 @@ def status(
 def _show_group(name: str, output: Output, *, is_review: bool) -> None:
     if is_review:
         raise BadInput("--review", "it is for the result of one branch", "Read a target: convoy diff JOB")
+    name, _, row = name.partition(":")
     with named_group(name, output) as group:
         if group is None:
             remedy = "For a job, use `convoy watch JOB`. Name another owner's group as OWNER/NAME"
             raise BadInput("GROUP", f"there is no group {name!r}", remedy)
-        group.status()
+        if row:
+            group.show_row(row)
+        else:
+            group.status()
 
 
 def _review(output: Output, *, has_jobs: bool) -> None:

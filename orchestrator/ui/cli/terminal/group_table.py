@@ -12,7 +12,7 @@ from codeconvoy.schemas.group.life import WhoseTurn
 _GOAL_CHARS = 32
 
 
-def group_lines(view: GroupView, now: int) -> Iterator[str]:
+def target_lines(view: GroupView, now: int) -> Iterator[str]:
     shared = view.shared_failures
     has_tickets = any(row.ticket for row in view.targets)
     rows = (
@@ -29,9 +29,13 @@ def group_lines(view: GroupView, now: int) -> Iterator[str]:
     )
     subject, detail = ("ticket", "goal") if has_tickets else ("target", "left")
     yield from aligned([(subject, "job", "state", detail, "cost", "turn", "result"), *rows])
+
+
+def group_lines(view: GroupView, now: int) -> Iterator[str]:
+    yield from target_lines(view, now)
     if earlier := sum(view.earlier_tickets.values()):
         yield f"… and {earlier:,} finished earlier. To see one: convoy status {view.group}:TICKET"
-    for first, *others in shared.values():
+    for first, *others in view.shared_failures.values():
         names = ", ".join(row.name for row in others)
         yield from aligned([(f"{first.name}, and likewise {names}: {first.reason}",)])
     yield f"{view.group}: {view.summary}"

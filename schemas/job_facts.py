@@ -13,6 +13,7 @@ from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.attachments import Attachment
 from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.events import Strategy, Tried, Usage
+from codeconvoy.schemas.gate_records import DirectoryCheck
 from codeconvoy.schemas.group_records import (
     FinishMark,
     GroupHistory,
@@ -23,7 +24,7 @@ from codeconvoy.schemas.group_records import (
 )
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
 from codeconvoy.schemas.proposals import MergeTry
-from codeconvoy.schemas.pull_records import PullReport, Upkeep
+from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
 from codeconvoy.schemas.results import PullRequestLink, Result
 from codeconvoy.schemas.ticket_records import IssueProgress
 
@@ -532,6 +533,21 @@ class PullReported(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The workspace of the pull request. After a merge, a running job may have moved on to another one."""
 
 
+class RetestAsked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RetestAsked"):
+    """The job's pull request needs a verdict for a new head or base. If that is pending, a runner gets it."""
+
+    retest: Retest
+    checks: tuple[DirectoryCheck, ...] = ()
+    priority: int = 0
+
+
+class RetestEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RetestEnded"):
+    """A runner has checked the trial merge of the job's pull request."""
+
+    retest: Retest
+
+
+RetestFact = RetestAsked | RetestEnded
 PullFact = PullLinked | UpkeepAsked | UpkeepEnded | PullReported
 FactPayload = (
     JobSubmitted
@@ -562,6 +578,7 @@ FactPayload = (
     | TargetChanged
     | RoleUnavailable
     | ApplyRefused
+    | RetestFact
 )
 
 

@@ -67,6 +67,50 @@ class SeenCheck(_PullRecord, frozen=True, kw_only=True):
     """The reason why the forge has refused to start it, such as a spending limit."""
 
 
+class RetestOutcome(StrEnum):
+    """The verdict of the local check on the trial merge of a pull request."""
+
+    PENDING = "pending"
+    PASSED = "passed"
+    NO_WORSE = "no_worse"
+    """Each test or named command that fails also fails on the base alone."""
+    FAILED = "failed"
+    CONFLICT = "conflict"
+    RED_BASE = "red_base"
+    """The base fails as a whole, which hides what the pull request breaks."""
+    NOT_RUN = "not_run"
+    NO_CHECK = "no_check"
+
+
+class Retest(_PullRecord, frozen=True, kw_only=True):
+    """The local check of one head of a pull request, merged with one commit of its base."""
+
+    head: str
+    base: str
+    number: int = 0
+    """Counts the retests of a pull request. Of two requests with one number, the first applies."""
+    asked_at: int = 0
+    is_first: bool = False
+    """No earlier retest had this head."""
+    outcome: RetestOutcome = RetestOutcome.PENDING
+    cause: str = ""
+
+    def is_for(self, head: str, base: str) -> bool:
+        return (self.head, self.base) == (head, base)
+
+    def awaits(self, other: "Retest") -> bool:
+        """Return whether this retest lacks a verdict, and that of the other one would do."""
+        return self.outcome is RetestOutcome.PENDING and self.is_for(other.head, other.base)
+
+
+class CommitStatus(_PullRecord, frozen=True, kw_only=True):
+    """The verdict of a retest, as the forge shows it."""
+
+    commit: str
+    outcome: CiOutcome
+    text: str
+
+
 class ReviewState(StrEnum):
     """What people's reviews mean for the merge."""
 
@@ -126,6 +170,10 @@ class PullObservation(_PullRecord, frozen=True, kw_only=True):
     """The forge has answered that it would merge this head without the new commits of its base."""
     are_rules_unknown: bool = False
     """One of the `unreadable` sources names required checks."""
+    requires_retest: bool = False
+    """The forge requires the status of the retest. That is neither in `required` nor in `checks`."""
+    is_behind: bool = False
+    """The head is known to lack commits of its base."""
 
     @property
     def has_conflict(self) -> bool:
@@ -192,6 +240,10 @@ class PullMemory(_PullRecord, frozen=True, kw_only=True):
     usual_checks: tuple[str, ...] = ()
     """The checks that recent pull requests had. They are read once, and only if none is required."""
     knows_usual_checks: bool = False
+    status: CommitStatus | None = None
+    """The status that the fleet has last sent to the forge."""
+    status_refusal: str = ""
+    """The reason why the forge has refused it."""
 
 
 class PullReport(_PullRecord, frozen=True, kw_only=True):

@@ -17,6 +17,7 @@ from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.named_checks import ProjectCheck, shell_line
 from codeconvoy.schemas.project_setup import SetupRequest
 from codeconvoy.schemas.proposals import MergeTry, Terms
+from codeconvoy.schemas.pull_records import Retest
 from codeconvoy.schemas.reports import AgentReport
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
 from codeconvoy.schemas.services import ServiceSpec
@@ -312,6 +313,13 @@ class FollowWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     commit: str
 
 
+class RetestWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RetestWork"):
+    """Run checks on the trial merge of a pull request. The task's job has ended."""
+
+    retest: Retest
+    checks: tuple[DirectoryCheck, ...]
+
+
 Work = (
     EditWork
     | ReviewWork
@@ -330,6 +338,7 @@ Work = (
     | FindWork
     | CarryWork
     | FollowWork
+    | RetestWork
 )
 
 

@@ -72,6 +72,9 @@ from codeconvoy.schemas.job_facts import (
     PullReported,
     Queued,
     RefMoved,
+    RetestAsked,
+    RetestEnded,
+    RetestFact,
     RoleUnavailable,
     RoundAnswered,
     TargetChanged,
@@ -106,6 +109,7 @@ _WithoutPasses = (
     | RefMoved
     | CostsForgotten
     | PullFact
+    | RetestFact
     | RoleUnavailable
     | ApplyRefused
 )
@@ -164,6 +168,10 @@ def _on_fact_without_passes(step: Step, payload: _WithoutPasses) -> None:
             step.change(apply_refusal=payload)
         case CostsForgotten():
             step.change(forgotten_usd={**step.job.forgotten_usd, **payload.usd_by_job})
+        case RetestAsked():
+            pull_notes.on_retest_asked(step, payload)
+        case RetestEnded():
+            step.change(pull=pull_notes.with_verdict(step.job.pull, payload.retest))
         case PullReported() if step.job.spec and payload.workspace not in ("", step.spec.workspace):
             pass
         case _:

@@ -107,6 +107,7 @@ _KINDS: Mapping[type[tasks.Work], WorkRules] = {
     tasks.FindWork: WorkRules("find", results.Found, RUNNER_ROLE, runs_commands=True, is_essential=True),
     tasks.ImportWork: WorkRules("import", results.Imported, GIT_ROLE, is_essential=True),
     tasks.FollowWork: WorkRules("follow", results.Worked, GIT_ROLE, failure=None, is_shared=True),
+    tasks.RetestWork: WorkRules("retest", results.Checked, RUNNER_ROLE, failure=None, is_shared=True),
     tasks.CarryWork: WorkRules("carry", results.Worked, GIT_ROLE),
     tasks.RevertWork: WorkRules("revert", results.Worked, GIT_ROLE, extra_rounds=3),
     tasks.PublishWork: WorkRules(
@@ -145,6 +146,8 @@ def kind_of(work: tasks.Work) -> WorkRules:
 
 def lane_of(task: tasks.Task) -> str:
     """Return the record key of a task. Tasks with one key run one after the other."""
+    if isinstance(task.work, tasks.RetestWork):
+        return task.task_id  # it has a low priority, so the gate must not wait behind it
     if _KINDS[type(task.work)].is_shared:
         return task.workspace
     if isinstance(task.work, tasks.PublishWork) and task.work.pull_request and not task.work.is_interim:

@@ -4,7 +4,7 @@ The next stage depends on the record and on the latest observation, and not on t
 that has missed any number of changes catches up with one look.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
@@ -16,17 +16,29 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import CiSpec
 from codeconvoy.schemas.pull_records import (
     CiOutcome,
+    CommitStatus,
     OpenRequest,
     PullMemory,
     PullObservation,
     PullRequestState,
     PullStage,
+    Retest,
+    RetestOutcome,
     ReviewState,
     SeenCheck,
     Upkeep,
 )
 from codeconvoy.schemas.pull_request.ci_verdict import CiVerdict, request_for
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.schemas.pull_request.retest import (
+    APPROVED_PRIORITY,
+    ASK_AGAIN_MS,
+    STATUS_NAME,
+    UNAPPROVED_PRIORITY,
+    describe_retest,
+    has_verdict,
+    status_for,
+)
 
 RESTART_MS = 600_000
 """The wait before a job that could not begin is started again."""
@@ -77,7 +89,22 @@ class EndDraft(NamedTuple):
     head: str
 
 
-PullAction = SendReply | RequestReview | RepeatChecks | StartFix | StartUpdate | EndDraft
+class AskRetest(NamedTuple):
+    """Have a runner check the trial merge with the base."""
+
+    retest: Retest
+    priority: int
+
+
+class ShowStatus(NamedTuple):
+    """Show the verdict of the retest on the forge."""
+
+    status: CommitStatus
+
+
+PullAction = (
+    AskRetest | ShowStatus | SendReply | RequestReview | RepeatChecks | StartFix | StartUpdate | EndDraft
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +128,36 @@ class PullSituation:
     now: int
     unsent: frozenset[str] = frozenset()
     """The keys of the replies that the forge has just refused."""
+    base_tip: str = ""
+    """The tip of the base branch; empty if retests are to be left out of the decision."""
+
+    @cached_property
+    def retest(self) -> Retest | None:
+        """The state of the retest of this head and base. It is pending even before it is asked for."""
+        if not self.base_tip:
+            return None
+        head = self.seen.head
+        if self.seen.has_conflict:
+            return Retest(head=head, base=self.base_tip, outcome=RetestOutcome.CONFLICT)
+        recorded = self.record.retest_of(head, self.base_tip)
+        if recorded or not self.follows_base:
+            return recorded
+        return self.record.next_retest(head, self.base_tip, self.now)
+
+    @property
+    def follows_base(self) -> bool:
+        return self.record.follows_base or self.seen.requires_retest
+
+    def retest_remarks(self) -> Iterator[str]:
+        """Yield what the person who merges should know about the retest."""
+        retest = self.retest
+        if retest is None:
+            return
+        is_unmoved = retest.outcome is RetestOutcome.NO_CHECK and not self.seen.is_behind
+        if retest.outcome is not RetestOutcome.PASSED and not is_unmoved:
+            yield describe_retest(retest, self.record.link.settings.base)
+        if self.memory.status_refusal:
+            yield self.memory.status_refusal
 
     @cached_property
     def verdict(self) -> CiVerdict:
@@ -151,6 +208,8 @@ def next_step(situation: PullSituation) -> PullStep:
     """
     if situation.seen.state is not PullRequestState.OPEN:
         return PullStep(PullStage(situation.seen.state.value))
+    if action := _due_retest(situation) or _due_status(situation):  # neither takes time, or waits for CI
+        return PullStep(PullStage.CI, action=action)
     if job := situation.record.running:
         return PullStep(job.stage, job.detail)
     steps = [step for transition in TRANSITIONS if (step := transition(situation))]
@@ -181,6 +240,29 @@ def remember_draft(memory: PullMemory, record: PullRecord, seen: PullObservation
     if memory.made_ready and memory.ready_after == record.last_unfinished_id:
         return msgspec.structs.replace(memory, is_persons_draft=True)
     return memory
+
+
+def _due_retest(situation: PullSituation) -> AskRetest | None:
+    record = situation.record
+    retest = situation.retest
+    if retest is None or has_verdict(retest) or record.running or not situation.follows_base:
+        return None
+    if retest == record.retest and situation.now < retest.asked_at + ASK_AGAIN_MS:
+        return None
+    priority = APPROVED_PRIORITY if situation.seen.has_approval else UNAPPROVED_PRIORITY
+    return AskRetest(record.next_retest(retest.head, retest.base, situation.now), priority)
+
+
+def _due_status(situation: PullSituation) -> ShowStatus | None:
+    retest = situation.retest
+    if retest is None or not situation.follows_base:
+        return None
+    shown = situation.memory.status
+    is_expected = situation.seen.requires_retest or shown is not None
+    if retest.outcome in (RetestOutcome.NO_CHECK, RetestOutcome.CONFLICT) and not is_expected:
+        return None
+    status = status_for(retest, situation.record.link.settings.base)
+    return None if status == shown else ShowStatus(status)
 
 
 def _is_unpublished(situation: PullSituation) -> PullStep | None:
@@ -234,6 +316,15 @@ def _needs_its_base(situation: PullSituation) -> PullStep | None:
     is_repaired = any(check.name in situation.memory.red_on_base for check in situation.to_fix)
     lacks_repair = situation.lasting_upkeep and is_repaired and seen.unmerged_base
     return _merge_base(situation) if seen.has_conflict or lacks_repair else None
+
+
+def _fails_on_base(situation: PullSituation) -> PullStep | None:
+    retest = situation.retest
+    if retest is None or retest.outcome is not RetestOutcome.FAILED or not situation.seen.is_behind:
+        return None
+    step = _merge_base(situation)
+    failure = describe_retest(retest, situation.record.link.settings.base)
+    return replace(step, detail=f"{failure}; {step.detail}")
 
 
 def _merge_base(situation: PullSituation) -> PullStep:
@@ -359,6 +450,21 @@ def _has_not_run(situation: PullSituation) -> PullStep | None:
     return PullStep(PullStage.PERSON, f"CI has passed no check: {outcomes}. Start it on the forge")
 
 
+def _lacks_retest(situation: PullSituation) -> PullStep | None:
+    record = situation.record
+    if (retest := situation.retest) is None:
+        return None
+    state = describe_retest(retest, record.link.settings.base)
+    if retest.outcome is RetestOutcome.FAILED:
+        return PullStep(PullStage.PERSON, f"{state}. Push a fix, or use `convoy tell`")
+    if situation.seen.requires_retest and situation.memory.status_refusal:
+        return PullStep(PullStage.PERSON, f"{STATUS_NAME} is required, but {situation.memory.status_refusal}")
+    # Later retests keep the stage, or each commit of the base would notify the submitter twice.
+    if retest.outcome is RetestOutcome.PENDING and retest.is_first and situation.follows_base:
+        return PullStep(PullStage.CI, state)
+    return None
+
+
 def _has_weakened_tests(situation: PullSituation) -> PullStep | None:
     seen = situation.seen
     if (job := situation.record.weakening_fix) is None:
@@ -424,6 +530,7 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _reply_is_due,  # before the next job, so that a reply names the commit of its own fix
     _review_is_due,  # after the replies, which the reviewer will want to read
     _needs_its_base,  # → conflict. Before red checks: the merge starts a new run anyway
+    _fails_on_base,  # → conflict. The update gives the failure to its author
     _may_be_flaky,  # → ci. Another run is cheaper than an agent
     _has_feedback,  # → fix, or person if the rounds or the money are used up
     _lacks_goals,  # → person. CI may well pass without the goals that a merge has displaced
@@ -433,6 +540,7 @@ TRANSITIONS: tuple[Callable[[PullSituation], PullStep | None], ...] = (
     _has_no_verdict,  # → ci, and person after the deadline. Nobody is paid
     _has_not_run,  # → person. The forge would accept that, but nothing was tested
     _has_weakened_tests,  # → person
+    _lacks_retest,  # → ci for a new head; person if it fails although it has the whole base
     _is_draft,  # → review, or person if the work is unfinished
     _waits_for_people,  # → changes requested, review or merge. People merge
 )

@@ -17,7 +17,14 @@ from codeconvoy.schemas.job.state_parts.features import PullNotes
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import Budget, CiSpec, JobSpec, SentFeedback
-from codeconvoy.schemas.pull_records import DEFAULT_UPKEEP_USD, PullReport, PullStage, Upkeep
+from codeconvoy.schemas.pull_records import (
+    DEFAULT_UPKEEP_USD,
+    CiOutcome,
+    PullReport,
+    PullStage,
+    Retest,
+    Upkeep,
+)
 from codeconvoy.schemas.pull_request.ci_verdict import CHECK_KEY
 from codeconvoy.schemas.results import PullRequestLink
 
@@ -293,6 +300,32 @@ class PullRecord:
     def ci(self) -> CiSpec | None:
         """The settings of CI as the last check; None if nobody has asked for that."""
         return next((upkeep.ci for upkeep in reversed(self._asked) if upkeep.ci), self.link.settings.ci)
+
+    @property
+    def retest(self) -> Retest | None:
+        """The latest retest. All are on the log of the first job."""
+        return self.jobs[0].notes.retest
+
+    @property
+    def follows_base(self) -> bool:
+        """Whether each new head and base gets a retest. A pending status outlasts the upkeep."""
+        report = self.last_report
+        if report.seen and report.seen.requires_retest:
+            return True
+        if report.memory.status and report.memory.status.outcome is CiOutcome.RUNNING:
+            return True
+        return any(upkeep.is_lasting for upkeep in self.open_upkeeps)
+
+    def with_retest(self, retest: Retest) -> "PullRecord":
+        first, *later = self.jobs
+        return PullRecord([msgspec.structs.replace(first, notes=first.notes.updated(retest=retest)), *later])
+
+    def retest_of(self, head: str, base: str) -> Retest | None:
+        return self.retest if self.retest and self.retest.is_for(head, base) else None
+
+    def next_retest(self, head: str, base: str, now: int) -> Retest:
+        last = self.retest or Retest(head="", base="")
+        return Retest(head=head, base=base, number=last.number + 1, asked_at=now, is_first=last.head != head)
 
     def has_retitled(self, job: PullJob) -> bool:
         """Return whether a job has changed the title."""

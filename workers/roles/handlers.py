@@ -35,6 +35,7 @@ from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_ag
 from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runner.executor import RunnerTasks
+from codeconvoy.workers.runner.retests import Retests
 from codeconvoy.workers.runner.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.runtime.bus.protocol import Bus, Reader
 from codeconvoy.workers.runtime.bus.tracing import Tracing
@@ -180,7 +181,9 @@ class Handlers:
         gate = Gate(
             self.files, self.records, checks, settings.gate_checks, snapshots, quotas, jobs, are_checking
         )
-        return RunnerTasks(gate, self.workspaces, sandboxed, EarlyCommits(self._access(), self.records))
+        commits = EarlyCommits(self._access(), self.records)
+        retests = Retests(jobs, self.workspaces, self.files, preparations, self.writer, redact)
+        return RunnerTasks(gate, self.workspaces, sandboxed, commits, retests)
 
     def _agent_tasks(self, role: Role, chain: Chain) -> Executor:
         agent = make_agent(

@@ -10,11 +10,21 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.named_checks import check_commands
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked
-from codeconvoy.schemas.tasks import CheckWork, FindWork, FollowWork, GateWork, RunWork, Task, TrialWork
+from codeconvoy.schemas.tasks import (
+    CheckWork,
+    FindWork,
+    FollowWork,
+    GateWork,
+    RetestWork,
+    RunWork,
+    Task,
+    TrialWork,
+)
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.preflight.preflight import after_earlier_pass
 from codeconvoy.workers.checks.runs.cores import OWNER
 from codeconvoy.workers.gate.gate import Gate
+from codeconvoy.workers.runner.retests import Retests
 from codeconvoy.workers.runner.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.git_work.early_commits import EarlyCommits
@@ -29,6 +39,7 @@ class RunnerTasks(Executor):
     workspaces: Workspaces
     sandboxed: SandboxTasks
     commits: EarlyCommits | None = None
+    retests: Retests | None = None
 
     @override
     async def close(self) -> None:
@@ -44,6 +55,9 @@ class RunnerTasks(Executor):
             case FollowWork() if self.commits is not None:
                 await self.gate.serve_before_commit(task.workspace)
                 await self.commits.take_in(task, work.commit, partial(self.gate.land_commit, task))
+                return None
+            case RetestWork() if self.retests is not None:
+                await self.retests.run(task, work)
                 return None
             case RunWork():
                 return await self.sandboxed.test(task, work)

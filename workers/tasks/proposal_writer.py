@@ -8,8 +8,17 @@ from typing import TypeVar
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.errors import TooLarge
-from codeconvoy.schemas.job_facts import FactPayload, JobFact, RefMoved, TaskDelayed, TasksWaiting, WorkPaused
+from codeconvoy.schemas.job_facts import (
+    FactPayload,
+    JobFact,
+    RefMoved,
+    RetestEnded,
+    TaskDelayed,
+    TasksWaiting,
+    WorkPaused,
+)
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Proposed, StoredResult
+from codeconvoy.schemas.pull_records import Retest
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
@@ -139,6 +148,9 @@ class ProposalWriter:
     async def report_commit(self, task: Task, commit: str) -> None:
         """Write to the log of a task's job that its ref has a new commit."""
         await self._report(task, ids.derived("ref moved", task.task_id, commit), RefMoved(commit=commit))
+
+    async def report_retest(self, task: Task, ended: Retest) -> None:
+        await self._report(task, ids.derived("retested", task.task_id, task.round), RetestEnded(retest=ended))
 
     async def report_waiting(self, waits: Sequence[tuple[Task, int]]) -> None:
         """Write to the log of each task's job that its tasks wait for their turn, with `waited_ms`."""

@@ -10,8 +10,9 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.pull_requests.feedback import OpenFeedback, read_feedback
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
-from codeconvoy.schemas.pull_records import CiOutcome, OpenRequest, PullObservation, SeenCheck
+from codeconvoy.schemas.pull_records import CiOutcome, OpenRequest, PullObservation, RetestOutcome, SeenCheck
 from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.retest import STATUS_NAME, names_status
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.forge.base_branch import fetch_base
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeCheck, PullRequest
@@ -47,6 +48,9 @@ class ObservedPull:
     feedback: OpenFeedback = _NO_FEEDBACK
     inherited: Sequence[SeenCheck] = ()
     """The runs at the fork point, of the checks that the head fails and the base's tip passes."""
+    base_tip: str = ""
+    lacks_status: bool = False
+    """The forge does not show the retest's status on the head."""
 
 
 def fetch_tips(
@@ -84,11 +88,14 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
     pull = dataclasses.replace(pull, commit=tips.head)
     base = record.link.settings.base
     unreadable: list[str] = []
-    checks = await forge.checks(pull, unreadable)
+    listed = await forge.checks(pull, unreadable)
+    checks = [check for check in listed if check.name != STATUS_NAME]  # it is never CI's verdict
+    lacks_status = len(checks) == len(listed) and not unreadable
     if len(checks) > MAX_CHECKS:
         raise BadInput("pull_request", f"its head has over {MAX_CHECKS:,} checks", "Follow it on the forge")
     unreadable_rules: list[str] = []
     required = await forge.required_checks(base, checks, unreadable_rules)
+    requires_retest = any(map(names_status, required))
     if unreadable_rules:  # a part of the required checks must not pass for all of them
         required = ()
         unreadable += unreadable_rules
@@ -105,8 +112,10 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
     if tips.lacks_base and not tips.conflicts and reviews.state.allows_merge:
         is_base_demanded = await _demands_base(forge, pull, record.last_report.seen)
     needs_base = tips.conflicts or is_base_demanded is True
+    retest = record.retest_of(tips.head, tips.base)
+    has_failed = bool(failed) or (retest is not None and retest.outcome is RetestOutcome.FAILED)
     # Otherwise each commit of a busy base would be a new observation.
-    is_base_relevant = tips.lacks_base and (needs_base or bool(failed))
+    is_base_relevant = tips.lacks_base and (needs_base or has_failed)
     seen = PullObservation(
         state=pull.state,
         head=pull.commit,
@@ -119,7 +128,9 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         has_approval=reviews.has_approval,
         objectors=reviews.objectors,
         checks=_in_order(checks),
-        required=tuple(sorted(required)),
+        required=tuple(sorted(name for name in required if not names_status(name))),
+        requires_retest=requires_retest,
+        is_behind=tips.lacks_base,
         unreadable=tuple(unreadable),
         are_rules_unknown=bool(unreadable_rules),
         base_checks=_in_order([check for check in of_base if check.name in failed]),
@@ -131,7 +142,7 @@ async def observe(forge: Forge, record: PullRecord, pull: PullRequest, tips: Ser
         skipped=tuple(feedback.skipped),
         remarks=tuple(feedback.remarks[-_MAX_COMMENTS:]),
     )
-    return ObservedPull(seen, pull, checks, feedback, inherited)
+    return ObservedPull(seen, pull, checks, feedback, inherited, tips.base, lacks_status)
 
 
 async def _demands_base(forge: Forge, pull: PullRequest, last: PullObservation | None) -> bool | None:

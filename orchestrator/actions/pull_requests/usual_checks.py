@@ -3,6 +3,7 @@
 from contextlib import suppress
 
 from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState
+from codeconvoy.schemas.pull_request.retest import STATUS_NAME
 from codeconvoy.workers.git.forge.api import ForgeRefusal
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
 
@@ -23,6 +24,7 @@ async def read_usual_checks(forge: Forge, pull: PullRequest) -> tuple[str, ...]:
     found: list[set[str]] = []
     for other in (merged or others)[:_COMPARED]:
         with suppress(ForgeRefusal):  # its commit may be gone
-            if names := {check.name for check in await forge.checks(other, []) if check.outcome in _VERDICTS}:
+            decided = {check.name for check in await forge.checks(other, []) if check.outcome in _VERDICTS}
+            if names := decided - {STATUS_NAME}:
                 found.append(names)
     return tuple(sorted(set.intersection(*found))) if found else ()

@@ -1,33 +1,54 @@
-"""`convoy pr merge` and `convoy pr close`: list a group's pull requests, ask, and act."""
+"""`convoy pr merge` and `convoy pr close`: list the pull requests, ask, and act."""
 
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
+import msgspec
 import typer
 
-from codeconvoy.orchestrator.actions.pull_requests.wishes import cancel_upkeeps
+from codeconvoy.orchestrator.actions.pull_requests.wishes import (
+    await_report,
+    cancel_upkeeps,
+    current_records,
+    request_report,
+)
+from codeconvoy.orchestrator.client.fix_request import workspace_of_pull
 from codeconvoy.orchestrator.client.groups import GroupSteering
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
-from codeconvoy.orchestrator.ui.cli.common import Output, is_interactive, print_note, stored_fleet, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    is_interactive,
+    print_json,
+    print_note,
+    stored_fleet,
+    with_fleet,
+)
 from codeconvoy.orchestrator.ui.cli.group_commands import GroupCommands
 from codeconvoy.orchestrator.ui.cli.group_names import named_group
 from codeconvoy.orchestrator.upkeep.pull_requests.ending import ListedPull, PullEnding
 from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
 from codeconvoy.orchestrator.views.groups.group import TargetRow, view_group
 from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, status_of
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.schemas.pull_request.record import PullRecord
 
 _FINISHED = ("open", "published")
 _CLOSING = "its pull request is being closed"
 
 
 def end_pulls(argument: str, wanted: PullRequestState, output: Output, *, is_confirmed: bool) -> None:
-    """Merge or close the pull requests of a group, or that of one of its targets."""
+    """Merge or close the pull requests of a group, or that of one job."""
     with stored_fleet(writes=True), named_group(argument, output) as named:
         group, target = (named, "") if named else _group_of_job(argument, output)
+        if group is None:
+            _end_pull_of_job(argument, wanted, output, is_confirmed=is_confirmed)
+            return
         command = EndingCommand(group, wanted, target)
         group.steer(command.list_pulls)
         if not is_confirmed:
@@ -41,11 +62,73 @@ def end_pulls(argument: str, wanted: PullRequestState, output: Output, *, is_con
         group.show_refreshed(follows=wanted is PullRequestState.MERGED)
 
 
-def _group_of_job(argument: str, output: Output) -> tuple[GroupCommands, str]:
+def _group_of_job(argument: str, output: Output) -> tuple[GroupCommands | None, str]:
     spec = with_fleet(lambda fleet: find_job(fleet.jobs(), argument)).spec
     if spec is None or spec.group is None:
-        raise BadInput("GROUP", f"job {argument!r} is in no group", "Merge or close it on the forge")
+        return None, ""
     return GroupCommands(spec.owner, spec.group.name, output), target_of(spec)
+
+
+def _end_pull_of_job(job: str, wanted: PullRequestState, output: Output, *, is_confirmed: bool) -> None:
+    """Merge or close the pull request of a job that is in no group. Exit with 1 if that fails."""
+
+    async def look(fleet: Fleet) -> ListedPull:
+        return await _ending(fleet, wanted).look(await _read_record(fleet, job))
+
+    async def end(fleet: Fleet) -> str:
+        if wanted is PullRequestState.CLOSED:
+            await cancel_upkeeps(fleet, [listed.record.workspace], _CLOSING)
+        return await _ending(fleet, wanted).end(listed, note)
+
+    listed = with_fleet(look)
+    note = partial(_note, f"#{listed.pull.number}")
+    reason = "" if listed.pull.state is wanted else listed.obstacle
+    if not listed.obstacle:
+        note(_describe(listed))
+        if not is_confirmed:
+            _confirm(wanted, 1)
+        reason = with_fleet(end)
+    note(f"not {wanted}: {reason}" if reason else wanted)
+    status = with_fleet(partial(_refresh, job=job))
+    if output is Output.JSON:
+        print_json(msgspec.to_builtins(status))
+    if reason:
+        raise typer.Exit(1)
+
+
+async def _read_record(fleet: Fleet, job: str) -> PullRecord:
+    workspace = await workspace_of_pull(fleet, (await find_job(fleet.jobs(), job)).job_id)
+    record = (await current_records(fleet, [workspace])).get(workspace)
+    if record is None or not record.link.number:
+        raise BadInput("JOB", "the fleet has no record of its pull request", f"Run: convoy pr fix {job}")
+    return record
+
+
+async def _refresh(fleet: Fleet, job: str) -> PullStatus:
+    record = await _read_record(fleet, job)
+    if await request_report(fleet, record):
+        await await_report(fleet, record.workspace)
+    return status_of(await _read_record(fleet, job))
+
+
+def _ending(fleet: Fleet, wanted: PullRequestState) -> PullEnding:
+    return PullEnding(FleetPullWork(fleet, os.environ), wanted, fleet.now)
+
+
+def _describe(listed: ListedPull) -> str:
+    pull = listed.pull
+    return "; ".join((f"{pull.url} at {pull.commit[:SHORT_ID]}, into {pull.base}", *listed.remarks))
+
+
+def _note(name: str, text: str) -> None:
+    print_note(f"{name}: {text}")
+
+
+def _confirm(wanted: PullRequestState, count: int) -> None:
+    if not is_interactive():
+        raise BadInput("--yes", "there is no terminal to ask at, so nothing was changed", "Add --yes")
+    action = "Merge" if wanted is PullRequestState.MERGED else "Cancel the open work, and close"
+    typer.confirm(f"{action} {counted(count, 'pull request')}?", abort=True, err=True)
 
 
 class EndingCommand:
@@ -61,7 +144,7 @@ class EndingCommand:
 
     async def list_pulls(self, steering: GroupSteering) -> None:
         """Print each pull request that was not listed before, with any reason to leave it out."""
-        ending = self._ending(steering)
+        ending = _ending(steering.fleet, self._wanted)
         group, pulls = await steering.read_with_pulls()
         rows = [row for row in view_group(group, pulls).targets if self._target in ("", row.target)]
         for row in rows:
@@ -79,12 +162,8 @@ class EndingCommand:
                     self._add(row, await ending.look(record))
 
     def ask(self) -> None:
-        if self._is_merge and not self._listed:
-            return
-        if not is_interactive():
-            raise BadInput("--yes", "there is no terminal to ask at, so nothing was changed", "Add --yes")
-        action = "Merge" if self._is_merge else "Cancel the open work, and close"
-        typer.confirm(f"{action} {counted(len(self._listed), 'pull request')}?", abort=True, err=True)
+        if self._listed or not self._is_merge:
+            _confirm(self._wanted, len(self._listed))
 
     async def stop_target(self, steering: GroupSteering) -> None:
         await steering.cancel_target(self._target, _CLOSING)
@@ -93,12 +172,13 @@ class EndingCommand:
         )
 
     async def end_listed(self, steering: GroupSteering) -> None:
-        ending = self._ending(steering)
+        ending = _ending(steering.fleet, self._wanted)
         # A target may have been dropped, or have got a job, while the question was open.
         rows = {row.target: row for row in view_group(*await steering.read_with_pulls()).targets}
         for row, listed in self._listed:
             with self._reporting(row):
-                if reason := self._objection_to(rows[row.target]) or await ending.end(listed):
+                note = partial(_note, row.name)
+                if reason := self._objection_to(rows[row.target]) or await ending.end(listed, note):
                     self._leave_out(row, reason)
                 else:
                     print_note(f"{row.name}: {self._wanted}")
@@ -110,8 +190,7 @@ class EndingCommand:
         elif reason := listed.obstacle or self._objection_to(row):
             self._leave_out(row, reason)
         else:
-            line = f"{row.name}: {pull.url} at {pull.commit[:SHORT_ID]}, into {pull.base}"
-            print_note("; ".join((line, *listed.remarks)))
+            _note(row.name, _describe(listed))
             self._listed.append((row, listed))
 
     def _objection_to(self, row: TargetRow) -> str:
@@ -120,9 +199,6 @@ class EndingCommand:
         else:
             is_allowed = row.state != "dropped" or bool(self._target)
         return "" if is_allowed else f"the state of its target is '{row.state}'"
-
-    def _ending(self, steering: GroupSteering) -> PullEnding:
-        return PullEnding(FleetPullWork(steering.fleet, os.environ), self._wanted, steering.fleet.now)
 
     def _leave_out(self, row: TargetRow, reason: str) -> None:
         self._group.problems[row.target] = f"not {self._wanted}: {reason}"

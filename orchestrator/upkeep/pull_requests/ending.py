@@ -4,14 +4,20 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.actions.pull_requests.observing import observe
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.upkeep.pull_requests.merge_retest import MergeRetest
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import PolledFleet
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.pull_records import PullRequestState, ReviewState
+from codeconvoy.schemas.pull_records import PullRequestState, RetestOutcome, ReviewState
 from codeconvoy.schemas.pull_request.ci_verdict import remember
 from codeconvoy.schemas.pull_request.life import PullSituation, remember_weakening
 from codeconvoy.schemas.pull_request.merge_verdict import why_not_ready
 from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.pull_request.retest import allows_merge, describe_retest, status_for
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest
+
+MAX_RETESTS = 3
+"""The checks of one merge, if its base moves during each."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +29,9 @@ class ListedPull:
     obstacle: str = ""
     remarks: tuple[str, ...] = ()
     """Facts that don't forbid the merge, but may change the user's answer."""
+    base_tip: str = ""
+    awaits_status: bool = False
+    """The retest's status is not green yet, so the forge can't tell whether it would allow the merge."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,19 +51,49 @@ class PullEnding:
                 return ListedPull(record, pull)
             return await self._judge(forge, record.with_base(pull.base), pull)
 
-    async def end(self, listed: ListedPull) -> str:
+    async def end(self, listed: ListedPull, on_note: Callable[[str], None] = lambda note: None) -> str:
         """Return why the pull request was not merged or closed; empty if it was."""
-        # The question may have been open for long, and an earlier merge may have moved the base.
-        latest = await self.look(await self.fleet.current(listed.record.workspace) or listed.record)
-        pull = latest.pull
-        if pull.state is self.wanted:
+        passed_on: list[str] = []
+        for retests_left in range(MAX_RETESTS, -1, -1):
+            # The question may have been open for long, and an earlier merge may have moved the base.
+            latest = await self.look(await self.fleet.current(listed.record.workspace) or listed.record)
+            pull = latest.pull
+            if pull.state is self.wanted:
+                return ""
+            if latest.obstacle:
+                return latest.obstacle
+            if self.wanted is PullRequestState.CLOSED:
+                return await self._carry_out(latest)
+            if (pull.commit, pull.base) != (listed.pull.commit, listed.pull.base):
+                return "its head or its base branch has changed since it was listed"
+            if latest.base_tip in passed_on:
+                return await self._carry_out(latest)
+            if retests_left and (failure := await self._retest(latest, passed_on, on_note)):
+                return failure
+        return f"{listed.pull.base} has moved during each of {MAX_RETESTS} checks. Try again"
+
+    async def _retest(self, latest: ListedPull, passed_on: list[str], on_note: Callable[[str], None]) -> str:
+        """Return why the local check forbids the merge. If it allows that, add the base to `passed_on`."""
+        waits = MergeRetest(self.fleet, latest.record, self.now, on_note)
+        if (retest := await waits.verdict_on(latest.pull.commit, latest.base_tip)) is None:
             return ""
-        if latest.obstacle:
-            return latest.obstacle
+        verdict = describe_retest(retest, latest.pull.base)
+        if retest.outcome is RetestOutcome.FAILED:
+            return f"{verdict}. To repair it: convoy update {latest.record.jobs[0].job_id[:SHORT_ID]}"
+        if not allows_merge(retest):
+            return verdict
+        on_note(verdict)
+        if latest.awaits_status:
+            await waits.await_status(retest)
+        passed_on.append(retest.base)
+        return ""
+
+    async def _carry_out(self, latest: ListedPull) -> str:
+        pull = latest.pull
         is_merge = self.wanted is PullRequestState.MERGED
-        if is_merge and (pull.commit, pull.base) != (listed.pull.commit, listed.pull.base):
-            return "its head or its base branch has changed since it was listed"
         async with self.fleet.forge_of(latest.record) as forge:
+            if latest.awaits_status and (obstacle := await forge.merge_obstacle(pull)):
+                return obstacle
             reason = "the forge has accepted the request, but has not carried it out yet"
             try:
                 await (forge.merge(pull) if is_merge else forge.close(pull))
@@ -68,10 +107,18 @@ class PullEnding:
         last = record.last_report
         memory = remember(last.memory, last.seen, seen, self.now(), observed.inherited)
         situation = PullSituation(record, seen, remember_weakening(memory, record, seen), self.now())
-        obstacle = why_not_ready(situation) or await forge.merge_obstacle(observed.pull)
+        has_status = seen.requires_retest or (record.follows_base and memory.status is not None)
+        current = record.retest_of(seen.head, observed.base_tip)
+        is_shown = (
+            current is not None and allows_merge(current) and memory.status == status_for(current, pull.base)
+        )
+        awaits_status = has_status and not is_shown
+        obstacle = why_not_ready(situation)
+        if not (obstacle or awaits_status):
+            obstacle = await forge.merge_obstacle(observed.pull)
         remarks = list(situation.verdict.remarks())
         if not seen.checks:
             remarks.append("no CI has reported")
         if seen.review is ReviewState.AWAITED:
             remarks.append("a requested review is missing")
-        return ListedPull(record, observed.pull, obstacle, tuple(remarks))
+        return ListedPull(record, observed.pull, obstacle, tuple(remarks), observed.base_tip, awaits_status)

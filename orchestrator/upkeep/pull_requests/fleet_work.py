@@ -14,16 +14,19 @@ from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback
 from codeconvoy.orchestrator.actions.pull_requests.fixes import plan_fix, plan_merge, read_work
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips, fetch_tips
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, outcome_of
+from codeconvoy.orchestrator.actions.pull_requests.retesting import plan_retest
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
+from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.job_file.pull_request_checks import check_ci_allowed
 from codeconvoy.orchestrator.service.submissions import submitted_job
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import PolledFleet
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
+from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job_facts import PullReported, Submission
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.pull_records import PullReport
+from codeconvoy.schemas.pull_records import PullReport, Retest
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge
@@ -131,6 +134,20 @@ class FleetPullWork(PolledFleet):
     async def start_update(self, record: PullRecord, cause: tuple[str, ...], usd: float) -> None:
         spec = await plan_merge(self._fleet, await read_work(self._fleet, record.workspace), usd)
         await self._start(record, replace(spec, retry=replace(spec.retry, cause=cause)))
+
+    @override
+    async def ask_retest(self, record: PullRecord, retest: Retest, priority: int) -> Retest:
+        fleet = self._fleet
+        work = await read_work(fleet, record.workspace)
+        asked = await asyncio.to_thread(plan_retest, work, retest, priority, fleet.cache)
+        job_id = record.jobs[0].job_id
+        fact_id = ids.derived(SOURCE, "retest", job_id, retest.number)
+        await self._producer.write([fleet.facts(SOURCE).outgoing(job_id, fact_id, asked, fleet.now())])
+        return asked.retest
+
+    @override
+    async def has_runner(self) -> bool:
+        return bool(await running_workers(self._fleet, [RUNNER_ROLE]))
 
     async def _start(self, record: PullRecord, spec: JobSpec) -> None:
         upkeep = record.upkeep

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.upkeep.pull_requests.visit import PullVisit, PullWork
 from codeconvoy.schemas.errors import BadInput, RateLimited, Unavailable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
-from codeconvoy.schemas.pull_records import PullReport, PullStage
+from codeconvoy.schemas.pull_records import PullReport, PullStage, Retest
 from codeconvoy.schemas.pull_request.polling import (
     GLANCES_PER_LOOK,
     MIN_SECONDS,
@@ -43,6 +43,8 @@ class PolledFleet(PullWork, Protocol):
         """Return a record with all that is on the log, whichever worker has written it."""
         ...
 
+    async def has_runner(self) -> bool: ...
+
     def forge_of(self, record: PullRecord) -> AbstractAsyncContextManager[Forge]: ...
 
     async def write(self, record: PullRecord, report: PullReport) -> None: ...
@@ -57,6 +59,15 @@ class _LastPoll:
     pull: PullRequest | None = None
     """The pull request at the last full look."""
     glances: int = 0
+    retest: Retest | None = None
+    base: tuple[str, str, str] | None = None
+    """The repository, the name and the tip of its base, if that was read."""
+    has_base_moved: bool = False
+    """The poll of another pull request has shown that."""
+
+    def has_news(self, record: PullRecord) -> bool:
+        """Return whether the commit status is outdated, so that a full look is due at once."""
+        return self.has_base_moved or self.retest != record.retest
 
 
 class HostPolls:
@@ -88,12 +99,35 @@ class HostPolls:
         last = self._last[record.workspace]
         last.at = self._now()
         last.revision = record.revision
+        if last.has_news(record):
+            last.pull = None
+        last.retest = record.retest
+        last.has_base_moved = False
         if current := await self._fleet.current(record.workspace):
             await self._write_if_changed(current, await self._visit(current, last))
 
+    async def _is_unchanged(self, record: PullRecord, pull: PullRequest, last: _LastPoll) -> bool:
+        """Return whether a glance is enough. Not every forge shows a moved base there, so git is asked."""
+        if pull != last.pull or last.glances >= GLANCES_PER_LOOK or not may_glance(record, self._now()):
+            return False
+        if last.base is None:
+            return True
+        tips = await self._fleet.tips(record.with_base(pull.base))
+        return last.base == (record.link.repository, pull.base, tips.base)
+
+    def _note_base(self, last: _LastPoll, base: tuple[str, str, str] | None) -> None:
+        """Make all pull requests of a base due once one has seen it move, or has been merged into it."""
+        former = last.base
+        last.base = base
+        if former not in (None, base):
+            for other in self._last.values():
+                if other.base == former:
+                    other.has_base_moved = True
+
     def _can_wait(self, record: PullRecord) -> bool:
         """Return whether a pull request is quiet. A fleet that starts again first catches up with each."""
-        return self._last[record.workspace].at > 0 and is_quiet(record, self._now())
+        last = self._last[record.workspace]
+        return last.at > 0 and not last.has_news(record) and is_quiet(record, self._now())
 
     def _due(self, records: Sequence[PullRecord], busy: int) -> list[PullRecord]:
         return sorted((record for record in records if self._is_due(record, busy)), key=self._urgency)
@@ -106,7 +140,7 @@ class HostPolls:
         last = self._last[record.workspace]
         now = self._now()
         seconds = poll_seconds(record, busy * self._look_seconds, now)
-        return last.revision != record.revision or now >= last.at + 1000 * seconds
+        return last.revision != record.revision or last.has_news(record) or now >= last.at + 1000 * seconds
 
     def _urgency(self, record: PullRecord) -> tuple[bool, int, int]:
         is_awaited = record.upkeep is not None and not record.is_reported
@@ -122,12 +156,17 @@ class HostPolls:
             async with asyncio.timeout(VISIT_SECONDS), self._fleet.forge_of(record) as forge:
                 self._look_seconds = forge.look_seconds
                 pull = await forge.pull_request(record.link.number)
-                if pull == last.pull and last.glances < GLANCES_PER_LOOK and may_glance(record, self._now()):
+                if await self._is_unchanged(record, pull, last):
                     last.glances += 1
                     return record.last_report
                 last.glances = 0
                 last.pull = pull
-                return await visit.run(forge, pull)
+                report = await visit.run(forge, pull)
+                if report.stage is PullStage.MERGED:
+                    self._note_base(last, None)
+                elif visit.base_tip:
+                    self._note_base(last, (record.link.repository, pull.base, visit.base_tip))
+                return report
         except TimeoutError:
             return PullReport(detail=f"there was no answer within {VISIT_SECONDS:.0f} s", memory=visit.memory)
         except (BadInput, Unavailable) as error:

@@ -21,20 +21,24 @@ from codeconvoy.orchestrator.actions.pull_requests.usual_checks import read_usua
 from codeconvoy.schemas.errors import BadInput, TooManyJobs
 from codeconvoy.schemas.pull_records import (
     CiOutcome,
+    CommitStatus,
     OpenRequest,
     PullObservation,
     PullReport,
     PullRequestState,
     PullStage,
+    Retest,
 )
 from codeconvoy.schemas.pull_request.ci_verdict import remember, request_for, required_names
 from codeconvoy.schemas.pull_request.life import (
+    AskRetest,
     EndDraft,
     PullSituation,
     PullStep,
     RepeatChecks,
     RequestReview,
     SendReply,
+    ShowStatus,
     StartFix,
     StartUpdate,
     next_step,
@@ -60,6 +64,10 @@ class PullWork(Protocol):
 
     async def start_update(self, record: PullRecord, cause: tuple[str, ...], usd: float) -> None: ...
 
+    async def ask_retest(self, record: PullRecord, retest: Retest, priority: int) -> Retest:
+        """Record a retest, and return it. It has its outcome already if nothing needs to run."""
+        ...
+
 
 class PullVisit:
     """One visit. After an error, `memory` holds what it has done until then."""
@@ -71,6 +79,7 @@ class PullVisit:
         self._redact = redact
         self._unsent: dict[str, str] = {}
         self.memory = record.last_report.memory
+        self.base_tip = ""
 
     async def run(self, forge: Forge, pull: PullRequest) -> PullReport:
         """Return the report, without its number and time.
@@ -86,11 +95,19 @@ class PullVisit:
         self.memory = remember(self.memory, record.last_report.seen, seen, self._now(), observed.inherited)
         self.memory = remember_weakening(self.memory, record, seen)
         await self._learn_usual_checks(forge, observed)
+        self.base_tip = observed.base_tip
+        shown = self.memory.status
         while True:
             self.memory = remember_draft(self.memory, record, seen)
-            situation = PullSituation(record, seen, self.memory, self._now(), frozenset(self._unsent))
+            situation = PullSituation(
+                record, seen, self.memory, self._now(), frozenset(self._unsent), self.base_tip
+            )
             step = next_step(situation)
             match action := step.action:
+                case AskRetest():
+                    record = record.with_retest(await self._work.ask_retest(record, *action))
+                case ShowStatus():
+                    await self._show(forge, pull, action.status)
                 case SendReply():
                     await self._reply(forge, observed, action.key)
                 case RequestReview():
@@ -103,15 +120,20 @@ class PullVisit:
                     seen = replace(seen, is_draft=False)
                 case StartFix() | StartUpdate():
                     return self._report(situation, await self._start(forge, observed, step, action))
+                case None if shown and shown == self.memory.status and self._has_lost(observed, shown):
+                    await self._show(forge, pull, shown)
+                    shown = None
                 case None:
                     return self._report(situation, step)
 
     async def _observe(self, forge: Forge, pull: PullRequest) -> ObservedPull:
         record = self._record
         if pull.state is not PullRequestState.OPEN or record.running:
-            return ObservedPull(PullObservation(state=pull.state, head=pull.commit), pull)
+            seen = PullObservation(state=pull.state, head=pull.commit)
+            return ObservedPull(seen, pull, base_tip=await self._tip_during_job(pull))
         tips = ServerTips(pull.commit)
-        if record.upkeep or record.ci or pull.needs_update or pull.commit != record.link.commit:
+        is_attended = record.upkeep or record.ci or record.retest
+        if is_attended or pull.needs_update or pull.commit != record.link.commit:
             try:
                 tips = await self._work.tips(record)
             except BadInput:  # a merge may just have deleted the branch
@@ -119,7 +141,37 @@ class PullVisit:
                 if pull.state is PullRequestState.OPEN:
                     raise
                 return await self._observe(forge, pull)
-        return await observe(forge, record, pull, tips)
+        observed = await observe(forge, record, pull, tips)
+        if observed.seen.requires_retest and not tips.base:
+            return await observe(forge, record, pull, await self._work.tips(record))
+        return observed
+
+    async def _tip_during_job(self, pull: PullRequest) -> str:
+        """Read the base's tip if a green status may have to be withdrawn while a job works."""
+        shown = self.memory.status
+        is_green = shown is not None and (shown.commit, shown.outcome) == (pull.commit, CiOutcome.SUCCEEDED)
+        if is_green and pull.state is PullRequestState.OPEN:
+            with suppress(BadInput):  # a merge may just have deleted the branch
+                return (await self._work.tips(self._record)).base
+        return ""
+
+    def _has_lost(self, observed: ObservedPull, shown: CommitStatus) -> bool:
+        """Return whether to send a status again, as for a new pipeline on GitLab, or a token's new right."""
+        if shown.commit != observed.seen.head or not self._record.follows_base:
+            return False
+        return observed.seen.requires_retest if self.memory.status_refusal else observed.lacks_status
+
+    async def _show(self, forge: Forge, pull: PullRequest, status: CommitStatus) -> None:
+        problem = ""
+        try:
+            await forge.set_status(pull, status)
+        except ForgeRefusal as refusal:
+            if refusal.status == HTTPStatus.UNAUTHORIZED:
+                raise
+            problem = f"the forge refuses the commit status with HTTP {refusal.status:d}"
+            if refusal.lacks_right:
+                problem = "the git worker's token may not write commit statuses"
+        self.memory = replace(self.memory, status=status, status_refusal=problem)
 
     async def _learn_usual_checks(self, forge: Forge, observed: ObservedPull) -> None:
         ci = self._record.ci
@@ -134,7 +186,9 @@ class PullVisit:
         is_idle = step.action is None and self._record.running is None
         if upkeep is not None and not upkeep.is_lasting and is_idle:
             self.memory = replace(self.memory, served={**self.memory.served, upkeep.id: step.stopped})
-        remarks = situation.verdict.remarks() if step.stage.is_with_reviewers else ()
+        remarks: list[str] = []
+        if step.stage.is_with_reviewers:
+            remarks += (*situation.verdict.remarks(), *situation.retest_remarks())
         return PullReport(
             stage=step.stage,
             detail="; ".join(filter(None, (step.detail, *remarks))),

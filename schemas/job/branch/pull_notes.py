@@ -1,7 +1,21 @@
 """Keeps the facts about a job's pull request. They come after the job's end, and change nothing else."""
 
+from msgspec.structs import replace
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job.state_parts.features import PullNotes
-from codeconvoy.schemas.job_facts import PullFact, PullLinked, PullReported, UpkeepAsked, UpkeepEnded
+from codeconvoy.schemas.job.step import Dispatch, Step
+from codeconvoy.schemas.job_facts import (
+    PullFact,
+    PullLinked,
+    PullReported,
+    RetestAsked,
+    UpkeepAsked,
+    UpkeepEnded,
+)
+from codeconvoy.schemas.pull_records import Retest, RetestOutcome
+from codeconvoy.schemas.tasks import RetestWork, Task
 
 
 def with_fact(notes: PullNotes, fact: PullFact, timestamp: int) -> PullNotes:
@@ -16,3 +30,36 @@ def with_fact(notes: PullNotes, fact: PullFact, timestamp: int) -> PullNotes:
         case PullReported() if notes.report is None or fact.report.number > notes.report.number:
             return notes.updated(report=fact.report, is_over=fact.report.stage.has_ended)
     return notes
+
+
+def on_retest_asked(step: Step, asked: RetestAsked) -> None:
+    """Replace the last retest. The job does not wait for the task: if that is lost, it is asked for again."""
+    job = step.job
+    last = job.pull.retest
+    if job.spec is None or (last is not None and asked.retest.number <= last.number):
+        return
+    step.change(pull=job.pull.updated(retest=asked.retest))
+    if asked.retest.outcome is not RetestOutcome.PENDING:
+        return
+    task = Task(
+        task_id=ids.derived("retest", job.spec.workspace),
+        job_id=job.job_id,
+        workspace=job.spec.workspace,
+        role=RUNNER_ROLE,
+        path="",
+        round=asked.retest.number,
+        goal="",
+        work=RetestWork(retest=asked.retest, checks=asked.checks),
+        deadline_seconds=job.spec.round_seconds,
+        priority=asked.priority,
+        fresh_check=job.spec.fresh_check,
+        owner=job.spec.owner,
+    )
+    step.commands.append(Dispatch(task))
+
+
+def with_verdict(notes: PullNotes, ended: Retest) -> PullNotes:
+    """Keep the first verdict on the latest head and base."""
+    if notes.retest is None or not notes.retest.awaits(ended):
+        return notes
+    return notes.updated(retest=replace(notes.retest, outcome=ended.outcome, cause=ended.cause))

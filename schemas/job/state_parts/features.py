@@ -22,7 +22,7 @@ from codeconvoy.schemas.group_records import (
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
-from codeconvoy.schemas.pull_records import PullReport, Upkeep
+from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.schemas.ticket_records import IssueProgress
 from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
@@ -204,6 +204,7 @@ class PullNotes(Part, frozen=True, kw_only=True):
     report: PullReport | None = None
     is_over: bool = False
     """The pull request has ended, and nothing was asked for since."""
+    retest: Retest | None = None
 
 
 class WorkPause(Part, frozen=True, kw_only=True):

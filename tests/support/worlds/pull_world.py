@@ -10,13 +10,14 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.pull_requests.observing import ServerTips
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
-from codeconvoy.schemas.job.branch.pull_notes import with_fact
+from codeconvoy.schemas.job.branch.pull_notes import with_fact, with_verdict
 from codeconvoy.schemas.job_facts import JobStatus, PullReported
 from codeconvoy.schemas.job_spec import CiSpec, PullRequestSpec, SentFeedback
 from codeconvoy.schemas.job_updates import PullOutcome
-from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewState, Upkeep
+from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, RetestOutcome, ReviewState, Upkeep
 from codeconvoy.schemas.pull_request.polling import MIN_SECONDS, REQUESTS_PER_LOOK
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
+from codeconvoy.schemas.pull_request.retest import STATUS_NAME
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.forge.protocol import (
     NO_LOG,
@@ -66,6 +67,10 @@ class ModelPull:
     told: list = field(default_factory=list)
     budgets: list = field(default_factory=list)
     reports: list = field(default_factory=list)
+    local_check: RetestOutcome = RetestOutcome.NO_CHECK
+    """The outcome with which each retest begins."""
+    retests: list = field(default_factory=list)
+    statuses: list = field(default_factory=list)
     _record: PullRecord | None = None
 
     @property
@@ -127,9 +132,18 @@ class ModelPull:
         job = self.jobs[index]
         self.jobs[index] = replace(job, notes=with_fact(job.notes, fact, self.world.now))
 
+    def end_retest(self, outcome, cause=""):
+        ended = replace(self.record.retest, outcome=RetestOutcome(outcome), cause=cause)
+        self.jobs[0] = replace(self.jobs[0], notes=with_verdict(self.jobs[0].notes, ended))
+
+    async def set_status(self, pull, status):
+        self.statuses.append(status)
+        self.ci(status.commit, **{STATUS_NAME: status.outcome})
+        self.world.after_effect()
+
     async def pull_request(self, number):
         self.world.requests += 1
-        version = f"{len(self.notes)} {self.review} {self.base}"
+        version = f"{len(self.notes)} {self.review}"
         pull = PullRequest(
             number,
             "",
@@ -272,6 +286,15 @@ class PullWorld:
         return ServerTips(
             pull.head, pull.base, pull.lacks_base or pull.conflicts, pull.conflicts, pull.fork_point
         )
+
+    async def ask_retest(self, record, retest, priority):
+        pull = self.pulls[record.workspace]
+        pull.retests.append((retest.base, priority))
+        pull.jobs[:] = pull.record.with_retest(replace(retest, outcome=pull.local_check)).jobs
+        return pull.record.retest
+
+    async def has_runner(self):
+        return False
 
     async def outcomes_of(self, fix):
         return {"author": FixOutcome("Done.")}

@@ -12,7 +12,8 @@ from typing_extensions import override
 
 from codeconvoy.schemas.attachments import PICTURE_SUFFIXES
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState
+from codeconvoy.schemas.pull_request.retest import STATUS_NAME
 from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal, ignoring_absence
 from codeconvoy.workers.git.forge.protocol import (
     CommentKind,
@@ -24,6 +25,7 @@ from codeconvoy.workers.git.forge.protocol import (
 )
 
 T = TypeVar("T")
+_STATUS_STATES = {CiOutcome.RUNNING: "pending", CiOutcome.SUCCEEDED: "success", CiOutcome.FAILED: "failure"}
 _BOT_NAME = re.compile(r"(?:\[bot\]|[-_]bot|\Agitea-actions)\Z|\A(?:project|group)_\d+_bot", re.IGNORECASE)
 
 
@@ -345,6 +347,11 @@ class RestForge(Forge):
     @override
     async def set_title(self, pull: PullRequest, title: str) -> None:
         await self._api.write("PATCH", f"{self._path}/pulls/{pull.number}", {"title": title}, PullJson)
+
+    @override
+    async def set_status(self, pull: PullRequest, status: CommitStatus) -> None:
+        data = {"context": STATUS_NAME, "state": _STATUS_STATES[status.outcome], "description": status.text}
+        await self._api.write("POST", f"{self._path}/statuses/{status.commit}", data, object)
 
     @override
     async def close(self, pull: PullRequest) -> None:

@@ -10,13 +10,14 @@ import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
-from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState
+from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState
 from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, ignoring_absence, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
 from codeconvoy.workers.git.forge.gitlab_pipelines import (
     PIPELINE,
     PipelineJson,
     PipelineReader,
+    post_status,
     script_output,
 )
 from codeconvoy.workers.git.forge.protocol import (
@@ -555,6 +556,17 @@ class GitLabForge(Forge):
                 pipeline = max(pipelines, key=lambda pipeline: (pipeline.source == "push", pipeline.id))
                 return await PipelineReader(self._api, commit, []).read(pipeline)
         return []
+
+    @override
+    async def set_status(self, pull: PullRequest, status: CommitStatus) -> None:
+        pipeline = (await self._read(pull)).head_pipeline
+        reader = PipelineReader(self._api, status.commit, [])
+        if isinstance(pipeline, PipelineJson) and await reader.is_current(pipeline):
+            path = f"/projects/{pipeline.project_id}/statuses/{pipeline.sha}"
+            await post_status(self._api, path, status, pipeline_id=pipeline.id, ref=pipeline.ref)
+        elif not (await self._api.read(self._path, _Project)).only_allow_merge_if_pipeline_succeeds:
+            # The status gets a pipeline of its own, which would satisfy that rule before CI has run.
+            await post_status(self._api, f"{self._path}/statuses/{status.commit}", status)
 
     @override
     async def required_checks(

@@ -6,8 +6,9 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from codeconvoy.schemas.excerpts import last_lines, without_colours
-from codeconvoy.schemas.pull_records import CiOutcome
-from codeconvoy.workers.git.forge.api import LOG_CHARS, ForgeApi, skipping
+from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus
+from codeconvoy.schemas.pull_request.retest import STATUS_NAME
+from codeconvoy.workers.git.forge.api import LOG_CHARS, ForgeApi, ForgeRefusal, skipping
 from codeconvoy.workers.git.forge.protocol import CheckOutput, ForgeCheck
 
 PIPELINE = "pipeline"
@@ -19,6 +20,16 @@ _OUTCOMES = {
     "skipped": CiOutcome.SKIPPED,
     "manual": CiOutcome.UNAPPROVED,
 }
+_STATUS_STATES = {CiOutcome.RUNNING: "pending", CiOutcome.SUCCEEDED: "success", CiOutcome.FAILED: "failed"}
+_PRECEDENCE = (
+    CiOutcome.RUNNING,
+    CiOutcome.UNAPPROVED,
+    CiOutcome.FAILED,
+    CiOutcome.CANCELLED,
+    CiOutcome.SUCCEEDED,
+    CiOutcome.SKIPPED,
+)
+"""A pipeline has the first of these outcomes that one of its jobs has."""
 _MAX_DEPTH = 2
 """GitLab's own limit for the nesting of child pipelines."""
 _CAUSED_BY_CODE = ("script_failure", "job_execution_timeout", "trace_size_exceeded")
@@ -82,7 +93,7 @@ class PipelineReader:
     async def read(self, pipeline: PipelineJson) -> list[ForgeCheck]:
         """List the checks of a pipeline, unless that is of another commit."""
         with skipping("jobs of the pipeline", self.skipped):
-            if await self._is_current(pipeline):
+            if await self.is_current(pipeline):
                 outcome = _OUTCOMES.get(pipeline.status, CiOutcome.RUNNING)
                 whole = ForgeCheck(
                     PIPELINE, self.commit, pipeline.web_url, "", outcome=outcome, attempt=str(pipeline.id)
@@ -90,7 +101,7 @@ class PipelineReader:
                 return await self._with_jobs(whole, pipeline, 0)
         return []
 
-    async def _is_current(self, pipeline: PipelineJson) -> bool:
+    async def is_current(self, pipeline: PipelineJson) -> bool:
         if pipeline.sha == self.commit or not pipeline.ref.startswith("refs/merge-requests/"):
             return pipeline.sha == self.commit
         # A pipeline for merged results runs on a merge of the branch into its base.
@@ -104,6 +115,12 @@ class PipelineReader:
         if pipeline.yaml_errors:
             return [replace(whole, outcome=CiOutcome.FAILED, summary=pipeline.yaml_errors)]
         jobs = await self._jobs_of(pipeline, f"{whole.name}: " if depth else "", depth)
+        of_ci = [job for job in jobs if job.name != STATUS_NAME]
+        if of_ci != jobs:  # GitLab counts the retest's status in that of the pipeline
+            if not of_ci:
+                return jobs
+            outcomes = (CiOutcome.SUCCEEDED if job.may_fail else job.outcome for job in of_ci)
+            whole = replace(whole, outcome=min(outcomes, key=_PRECEDENCE.index))
         if whole.outcome is not CiOutcome.FAILED or not jobs:
             return [*jobs, whole]
         if any(job.outcome is CiOutcome.FAILED and not job.may_fail for job in jobs):
@@ -160,6 +177,15 @@ class PipelineReader:
             may_fail=job.allow_failure,
             obstacle=_OBSTACLES.get(job.failure_reason or "", ""),
         )
+
+
+async def post_status(api: ForgeApi, path: str, status: CommitStatus, **pipeline: object) -> None:
+    data = {"name": STATUS_NAME, "state": _STATUS_STATES[status.outcome], "description": status.text}
+    try:
+        await api.write("POST", path, {**data, **pipeline}, object)
+    except ForgeRefusal as refusal:
+        if "from :pending" not in refusal.reason:  # GitLab refuses to make a pending status pending
+            raise
 
 
 def script_output(log: str) -> CheckOutput:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
-from codeconvoy.schemas.pull_records import CiOutcome, PullRequestState, ReviewState
+from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState, ReviewState
 from codeconvoy.schemas.pull_request.polling import MIN_SECONDS
 
 MERGE_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)
@@ -292,6 +292,10 @@ class Forge(Protocol):
 
     async def checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:
         """List all checks of exactly `pull.commit`. An unreadable source of checks is added to `skipped`."""
+        ...
+
+    async def set_status(self, pull: PullRequest, status: CommitStatus) -> None:
+        """Show the verdict of a retest. `checks` then lists it, and it changes no other check."""
         ...
 
     async def base_checks(self, base: str, commit: str) -> Sequence[ForgeCheck]:

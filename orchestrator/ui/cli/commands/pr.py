@@ -23,8 +23,8 @@ GroupArgument = Annotated[
     str,
     typer.Argument(
         metavar="GROUP",
-        help="A group's name. For one target: GROUP:ROW, or its job's id.",
-        callback=not_empty("GROUP", "Give a group's name"),
+        help="A group's name. For one pull request: its job's id, or GROUP:ROW.",
+        callback=not_empty("GROUP", "Give a group's name or a job's id"),
     ),
 ]
 YesOption = Annotated[bool, typer.Option("--yes", help="Don't ask for confirmation.")]
@@ -102,15 +102,19 @@ def fix(
 
 
 def merge(group: GroupArgument, yes: YesOption = False, output: OutputOption = Output.TEXT) -> None:
-    """Merge the pull requests of a group that are green and finished, if the forge allows it.
+    """Merge the pull requests of a group or a job that are green and finished, if the forge allows it.
 
     They are listed first, and you are asked. Exactly the listed commits are merged, with your token and each
     repository's default method, or one that its rulesets allow. No rule of the forge is bypassed.
+
+    Before each merge, a runner runs the local check on the pull request together with its base as it is then.
+    One that fails is left out.
 
     The exit code is 1 if one stays open, unless its target is dropped.
 
     ```sh
     convoy pr merge httpx
+    convoy pr merge 3f9c2a1b
     ```
     """
     from codeconvoy.orchestrator.ui.cli.pull_ending import end_pulls  # slow to import
@@ -119,7 +123,7 @@ def merge(group: GroupArgument, yes: YesOption = False, output: OutputOption = O
 
 
 def close(group: GroupArgument, yes: YesOption = False, output: OutputOption = Output.TEXT) -> None:
-    """Cancel the open work of a group, and close its pull requests.
+    """Cancel the open work of a group, and close its pull requests, or close that of one job.
 
     They are listed first, and you are asked. Their branches stay. The pull request of a dropped target is
     closed only if you name that target.

@@ -490,6 +490,20 @@ components:
           items:
             type: string
           default: []
+        pr_title:
+          description: The latest title that the agent has written for the pull request.
+          type: string
+          default: ''
+        pr_description:
+          description: The latest description that the agent has written for the pull request, in Markdown.
+          type: string
+          default: ''
+        answers:
+          description: The answers to the comments of the latest follow-up.
+          type: array
+          items:
+            $ref: '#/components/schemas/CommentAnswer'
+          default: []
       required: []
       additionalProperties: false
     AnswerCommand:
@@ -674,6 +688,21 @@ components:
           default: []
       required: []
       additionalProperties: false
+    CommentAnswer:
+      title: CommentAnswer
+      description: An agent's answer to one comment of a review.
+      type: object
+      properties:
+        number:
+          description: The comment's number in the message that has started the follow-up.
+          type: integer
+        text:
+          description: The answer, in Markdown.
+          type: string
+      required:
+      - number
+      - text
+      additionalProperties: false
     Consistency:
       title: Consistency
       description: Whether a proposal lands although files that its author had read have changed since.
@@ -790,6 +819,17 @@ components:
           additionalProperties:
             type: boolean
           default: {}
+        is_from_command:
+          description: The goals come from `convoy run` or the like, so they need neither a check nor a budget.
+            It is cleared when the settings have been read.
+          type: boolean
+          default: false
+        goal_details:
+          description: One for each of the job's `goals`, or none. They move to the tasks.
+          type: array
+          items:
+            $ref: '#/components/schemas/GoalDetails'
+          default: []
       required: []
       additionalProperties: false
     GoalCommand:
@@ -820,6 +860,21 @@ components:
       - command
       - job_id
       - text
+      additionalProperties: false
+    GoalDetails:
+      title: GoalDetails
+      description: What the task of one of a job's `goals` gets besides its text.
+      type: object
+      properties:
+        id:
+          type: string
+          default: ''
+        attachments:
+          type: array
+          items:
+            $ref: '#/components/schemas/Attachment'
+          default: []
+      required: []
       additionalProperties: false
     GoalOutcome:
       title: GoalOutcome
@@ -968,6 +1023,29 @@ components:
           default: ''
       required:
       - issue
+      additionalProperties: false
+    IssueProgress:
+      title: IssueProgress
+      description: How far the intake has followed an issue. Each number only rises, so the order of facts is free.
+      type: object
+      properties:
+        event:
+          description: The id of the last addition of the label that has had its effect.
+          type: integer
+          default: 0
+        comment:
+          description: The id of the last comment that has had its effect.
+          type: integer
+          default: 0
+        approved:
+          description: The `TicketIssue.event` whose text may reach an agent.
+          type: integer
+          default: 0
+        unblocked:
+          description: The `TicketIssue.event` that waits for no other work any more.
+          type: integer
+          default: 0
+      required: []
       additionalProperties: false
     JobEnded:
       title: JobEnded
@@ -1389,6 +1467,17 @@ components:
           description: The model of the agent of `goals`.
           type: string
           default: ''
+        ticket:
+          description: A key such as `12` or `SHOP-12`. In a group, the jobs with one repository and key are a target
+            of their own, with its own goal, branch and pull request. They share the first one's budget.
+          type: string
+          default: ''
+        issue:
+          description: The issue of a ticket. Filled in by `convoy tickets`.
+          anyOf:
+          - $ref: '#/components/schemas/TicketIssue'
+          - type: 'null'
+          default: null
       required:
       - repository
       additionalProperties: false
@@ -1623,8 +1712,7 @@ components:
           type: string
           default: ''
         title:
-          description: 'The title, also of commits that no agent describes. Default: the first line of the first
-            goal.'
+          description: 'The title, also of commits that no agent describes. Default: the agent writes it.'
           type: string
           default: ''
         closes:
@@ -1668,6 +1756,10 @@ components:
           items:
             type: string
           default: []
+        joins:
+          description: Without a `workspace`, new goals join the last pull request of their ref, if open and unapproved.
+          type: boolean
+          default: true
       required: []
       additionalProperties: false
     RejectCommand:
@@ -1957,6 +2049,18 @@ components:
           description: One line that names it in the reply.
           type: string
           default: ''
+        number:
+          description: The number under which the agent answers it; 0 for a CI result.
+          type: integer
+          default: 0
+        objector:
+          description: The login of its author, if that reviewer had requested changes.
+          type: string
+          default: ''
+        missing_log:
+          description: The reason why the agent got no log of the failed check.
+          type: string
+          default: ''
       required:
       - key
       - task_id
@@ -2193,6 +2297,54 @@ components:
       - job_id
       - task_id
       - text
+      additionalProperties: false
+    TicketIssue:
+      title: TicketIssue
+      description: The issue from which a job has its goal.
+      type: object
+      properties:
+        name:
+          description: Its repository and number in lower case, as in `acme/shop#12`.
+          type: string
+        event:
+          description: The id of the addition of the label that has started the work.
+          type: integer
+        labelled_by:
+          type: string
+          default: ''
+        digest:
+          description: Identifies the title and the text that the goal has.
+          type: string
+          default: ''
+        doubt:
+          description: The reason why a writer has to approve the text; empty if its author is trusted.
+          type: string
+          default: ''
+        depends_on:
+          description: The names of the issues whose work has to be merged first. A pull request may have `!` for
+            `#`.
+          type: array
+          items:
+            type: string
+          default: []
+        left_out:
+          description: The comments and files that the goal lacks, each with the reason.
+          type: array
+          items:
+            type: string
+          default: []
+        progress:
+          description: The event or the comment that has caused this job. One record holds both, so no crash parts
+            them.
+          $ref: '#/components/schemas/IssueProgress'
+          default:
+            event: 0
+            comment: 0
+            approved: 0
+            unblocked: 0
+      required:
+      - name
+      - event
       additionalProperties: false
     UncommittedSettings:
       title: UncommittedSettings

@@ -23,8 +23,10 @@ from codeconvoy.schemas import (
     job_updates,
     messages,
     project_setup,
+    reports,
     services,
     submissions,
+    ticket_records,
 )
 from codeconvoy.schemas.encoding.codec import FILES
 from codeconvoy.schemas.job.state import MERGE_ROLE, RUNNER_ROLE
@@ -170,6 +172,8 @@ def _schemas() -> dict[str, Any]:
         answers,
         job_updates,
         job_facts,
+        reports,
+        ticket_records,
     )
     for name, schema in found.items():
         cls = next(getattr(module, name) for module in modules if hasattr(module, name))

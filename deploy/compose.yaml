@@ -330,6 +330,13 @@ services:
       <<: [*environment, *openai]
     command: ["worker", "codex", "--metrics-port", "9100"]
 
+  # Works through labelled issues. TICKETS_ARGUMENTS has the repositories and options of `convoy tickets`.
+  # The owner is fixed, since a group belongs to its owner.
+  tickets:
+    <<: *remote
+    profiles: [tickets]
+    command: tickets --owner tickets ${TICKETS_ARGUMENTS:-} --metrics-port 9100
+
   # At http://127.0.0.1:8080. Without CONVOY_BOARD_TOKEN, its log has a link with a random token.
   board:
     <<: *process

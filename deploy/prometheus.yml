@@ -37,3 +37,5 @@ scrape_configs:
           # Of the profile `agents`.
           - claude-code
           - codex
+          # Of the profile `tickets`.
+          - tickets

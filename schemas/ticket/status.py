@@ -98,8 +98,12 @@ class IssueNotice(NamedTuple):
         return self.kind.key(self.cause)
 
 
+def phase_of_state(state: str) -> TicketPhase:
+    return _PHASES.get(state, TicketPhase.FAILED)
+
+
 def phase_of(record: TicketRecord) -> TicketPhase:
-    phase = _PHASES.get(record.step.state, TicketPhase.FAILED)
+    phase = phase_of_state(record.step.state)
     if phase is TicketPhase.QUEUED and record.target.needs_approval:
         return TicketPhase.UNAPPROVED
     if phase is TicketPhase.QUEUED and record.target.blockers:

@@ -24,7 +24,7 @@ redis:
 # Secrets for private repositories. Each has the key `git-credentials` for HTTPS, or `ssh-privatekey` and
 # `known_hosts` for SSH. All keys are files in /etc/codeconvoy/git.
 git:
-  # May push. Only the git worker gets it.
+  # May push. Only the git worker and `tickets` get it.
   writeSecret: ""
   # May only fetch. The other workers and the board get it: each keeps a mirror of its own.
   readSecret: ""
@@ -139,6 +139,21 @@ board:
     className: ""
     tlsSecret: ""
     annotations: {}
+
+# `convoy tickets`, which works through labelled issues. It also takes pod options: give it the forge's token
+# by `envFromSecrets`, and on a Kafka with ACLs a `kafkaSecret` with the rights of `convoy acl operator`.
+tickets:
+  # OWNER/NAME or URLs, all on one forge. It is deployed if there are any.
+  repositories: []
+  label: convoy
+  # These two identify the group: CONVOY_OWNER=tickets convoy status backlog
+  group: backlog
+  owner: tickets
+  # Further options, such as [--ci, --budget=300, --max-prs=5].
+  extraArgs: []
+  # A second one would only repeat the polls.
+  replicas: 1
+  graceSeconds: 0
 
 monitoring:
   # These two need the Prometheus Operator. `labels` are those by which your Prometheus selects them.

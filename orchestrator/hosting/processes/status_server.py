@@ -4,22 +4,38 @@ import json
 import logging
 import socket
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Protocol
 from urllib.parse import parse_qs
 
 from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Gauge, Info, generate_latest
 
 from codeconvoy.orchestrator.fleet.build import build_name
-from codeconvoy.orchestrator.hosting.processes.components import Component
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.runtime.engine.health import Health
 
 REQUEST_SECONDS = 5.0
 """A connection is closed if its client sends nothing for this long."""
 logger = logging.getLogger(__name__)
+
+
+class Monitored(Protocol):
+    """A component of the fleet, or the intake of tickets."""
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def healths(self) -> Mapping[str, Health]: ...
+
+    @property
+    def is_hanging(self) -> bool: ...
+
+    def problems(self) -> tuple[str, ...]: ...
 
 
 class StatusServer:
@@ -27,7 +43,7 @@ class StatusServer:
     JSON with the reasons), and `/livez` (the same, but 503 only if one hangs, which a restart ends)."""
 
     def __init__(
-        self, registry: CollectorRegistry, components: Sequence[Component], host: str, port: int
+        self, registry: CollectorRegistry, components: Sequence[Monitored], host: str, port: int
     ) -> None:
         """Listen at `port` of `host`; 0 is a free one.
 
@@ -64,15 +80,15 @@ class StatusServer:
         self._thread.join()
 
 
-def _progress_age(component: Component) -> float:
+def _progress_age(component: Monitored) -> float:
     return max(health.progress_age for health in component.healths.values())
 
 
-def _is_healthy(component: Component) -> float:
+def _is_healthy(component: Monitored) -> float:
     return float(not any(health.stall_reasons() for health in component.healths.values()))
 
 
-def _reaches_broker(component: Component) -> float:
+def _reaches_broker(component: Monitored) -> float:
     return float(not any(health.is_broker_down for health in component.healths.values()))
 
 
@@ -80,7 +96,7 @@ class _Handler(BaseHTTPRequestHandler):
     """Answers one request."""
 
     registry: CollectorRegistry
-    components: Sequence[Component]
+    components: Sequence[Monitored]
     timeout = REQUEST_SECONDS
 
     def do_GET(self) -> None:

@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     terminal_control,
     with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.intake_monitor import IntakeMonitor
 from codeconvoy.orchestrator.ui.cli.run_group import group_limits
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec
@@ -67,7 +68,10 @@ class TicketsCommand:
         report = with_fleet(poll) if self._control.may_have_jobs else asyncio.run(poll(None))
         self._end(report, "Nothing was submitted or posted.")
 
-    def run(self, interval: int, *, is_once: bool) -> None:
+    def run(self, interval: int, metrics_port: int | None, *, is_once: bool) -> None:
+        settings = self._control.settings
+        if metrics_port is None and settings.metrics_port:
+            metrics_port = settings.metrics_port
         specs = [preview.spec for preview in self._plan.previews.values()]
 
         async def work(fleet: Fleet) -> PollReport:
@@ -82,7 +86,9 @@ class TicketsCommand:
                 await steering.change(**self._limits)
             async with self._intake(fleet) as intake:
                 if not is_once:
-                    await self._keep_polling(intake, interval)
+                    monitor = IntakeMonitor(self._plan.group.name, interval, fleet.now())
+                    with monitor.serving(settings.metrics_host, metrics_port):
+                        await self._keep_polling(intake, interval, monitor)
                 report = await intake.poll()
                 while is_own_fleet and report.backlog.is_busy(fleet.now()):  # it stops with this command
                     await _await_rest(intake, fleet, interval)
@@ -127,7 +133,7 @@ class TicketsCommand:
                 is_dry_run=self._is_dry_run,
             )
 
-    async def _keep_polling(self, intake: Intake, interval: int) -> None:
+    async def _keep_polling(self, intake: Intake, interval: int, monitor: IntakeMonitor) -> None:
         print_note(
             f"Polling {', '.join(intake.repositories)} for the label {self._label!r} every {interval} s. "
             f"For the table: convoy status {self._plan.group.name}"
@@ -138,6 +144,7 @@ class TicketsCommand:
             except (ConvoyError, RedisError, OSError) as error:
                 report = PollReport(problems={"the poll has failed, and will be repeated": str(error)})
             self._print_problems(report)
+            monitor.record(report)
             await asyncio.sleep(interval)
 
     def _print_news(self, name: str, line: str) -> None:

@@ -22,6 +22,7 @@ MONITORED = {
     "keda": {"prometheusAddress": "http://prometheus.invalid:9090"},
 }
 BOARD = {"board": {"enabled": True, "existingSecret": "board"}}
+TICKETS = {"tickets": {"repositories": ["acme/shop", "acme/api"], "extraArgs": ["--ci", "--budget=300"]}}
 SCALED = {"autoscaling": {"maxReplicas": 4}}
 OURS = 'job="fleet/convoy"'
 THEIRS = 'job="other/convoy"'
@@ -54,7 +55,7 @@ def test_the_default_is_what_every_fleet_needs(tmp_path):
 def test_commands_and_settings_exist_and_pods_outlast_their_grace(tmp_path):
     values = {"board": {"readOnly": True}, "kafka": {"existingSecret": "kafka"}}
     settings = {f"CONVOY_{name.upper()}" for name in Settings.model_fields}
-    for pod in pods(render(tmp_path, REQUIRED, BOARD, values)).values():
+    for pod in pods(render(tmp_path, REQUIRED, BOARD, TICKETS, values)).values():
         check_command(container(pod)["args"])
         assert variables(pod).keys() <= settings
         assert pod["terminationGracePeriodSeconds"] == int(variables(pod)["CONVOY_GRACE_SECONDS"]) + 60
@@ -104,6 +105,16 @@ def test_each_secret_reaches_only_its_pods(tmp_path):
     } == expected
 
 
+def test_one_intake_runs_under_a_fixed_owner_with_secrets_of_its_own(tmp_path):
+    own = {"envFromSecrets": ["s-forge"], "kafkaSecret": "s-operator"}
+    objects = render(tmp_path, REQUIRED, TICKETS, {"defaults": {"replicas": 3}, "tickets": own})
+    assert objects["Deployment"]["convoy-tickets"]["spec"]["replicas"] == 1
+    command = "tickets acme/shop acme/api --label convoy --name backlog --owner tickets --ci --budget=300"
+    assert container(pods(objects)["tickets"])["args"] == command.split()
+    for secret in ("s-forge", "s-operator"):
+        assert [name for name, pod in pods(objects).items() if secret in json.dumps(pod)] == ["tickets"]
+
+
 def test_pod_options_are_merged_and_text_stays_text(tmp_path):
     text = 'a: "b" {{ .Values }}\n#c'
     values = {
@@ -149,6 +160,8 @@ def test_long_names_stay_apart_and_fit_keda(tmp_path):
         ({"redis": {"existingSecret": ""}}, "Set either redis.url"),
         ({"redis": {"url": "redis://redis.invalid"}}, "Set either redis.url"),
         ({"redis": {"existingSecret": "", "url": "redis://:password@redis.invalid"}}, "redis/url"),
+        ({"tickets": {"repositories": ["shop"]}}, "repositories"),
+        ({**TICKETS, "workers": {"tickets": {}}}, "Rename that role"),
         ({"worker": {}}, "'worker'"),
         ({"workers": {"git": {"replica": 2}}}, "'replica'"),
         ({"workers": {"Claude": {}}}, "'Claude'"),

@@ -76,7 +76,7 @@ def test_every_variable_is_a_setting() -> None:
     assert {"CONVOY_KAFKA", "CONVOY_REDIS", "CONVOY_PREFIX", "CONVOY_PARTITIONS"} <= set_here
 
 
-def test_only_the_command_and_the_git_worker_get_forges_and_credentials() -> None:
+def test_only_the_commands_and_the_git_worker_get_forges_and_credentials() -> None:
     read = set(re.findall(r'"((?:GH|GL|GIT[A-Z]+|CI)_[A-Z_]+)"', Path(hosts.__file__).read_text()))
     needed = read - {"GH_NO_UPDATE_NOTIFIER", "GH_PROMPT_DISABLED"}
     assert {"GH_TOKEN", "GITLAB_HOST"} <= needed
@@ -84,7 +84,7 @@ def test_only_the_command_and_the_git_worker_get_forges_and_credentials() -> Non
         passed = {key for key, value in service.get("environment", {}).items() if value == f"${{{key}:-}}"}
         has_secrets = any(":/etc/codeconvoy/git:" in volume for volume in service.get("volumes", []))
         assert (passed & needed, has_secrets) == (
-            (needed, True) if name in ("convoy", "git") else (set(), False)
+            (needed, True) if name in ("convoy", "tickets", "git") else (set(), False)
         )
 
 
@@ -97,6 +97,13 @@ def test_a_clouds_credentials_come_with_the_variables_that_move_its_endpoint() -
 
 def test_the_command_of_the_board_is_one() -> None:
     check_command(compose()["services"]["board"]["command"])
+
+
+def test_the_command_of_the_intake_is_one() -> None:
+    command = compose()["services"]["tickets"]["command"]
+    words = command.replace("${TICKETS_ARGUMENTS:-}", "acme/shop --budget 300").split()
+    check_command(words)
+    assert words[-2:] == METRICS
 
 
 def test_one_service_builds_each_image() -> None:
@@ -164,7 +171,7 @@ def test_prometheus_scrapes_every_container_of_every_process() -> None:
     config = yaml.safe_load((DEPLOY / "prometheus.yml").read_text())
     [[names]] = [job["dns_sd_configs"] for job in config["scrape_configs"]]
     assert (names["type"], names["port"]) == ("A", 9100)
-    assert sorted(names["names"]) == sorted(processes())
+    assert sorted(names["names"]) == sorted([*processes(), "tickets"])
 
 
 def test_what_is_mounted_and_built_from_is_there() -> None:

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.service.ceiling_watch import CeilingMetrics
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.pull_metrics import PullMetrics
 from codeconvoy.orchestrator.service.submission_metrics import SubmissionMetrics
+from codeconvoy.orchestrator.service.ticket_metrics import TicketMetrics
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.gate_metrics import GateMetrics
@@ -91,6 +92,7 @@ def exposed() -> str:
     Families(registry)
     GateMetrics(registry)
     PullMetrics(registry)
+    TicketMetrics(registry, "backlog", 0)
     CeilingMetrics(registry)
     RedisMetrics(registry)
     SubmissionMetrics(registry, Topics("p"))

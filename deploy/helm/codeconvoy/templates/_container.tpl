@@ -10,6 +10,9 @@
     {{- $args = concat $args (list "--allowed-host" .) -}}
   {{- end -}}
   {{- toYaml (ternary (append $args "--read-only") $args $process.readOnly) -}}
+{{- else if eq $process.kind "tickets" -}}
+  {{- $options := list "--label" $process.label "--name" $process.group "--owner" $process.owner -}}
+  {{- toYaml (concat (list "tickets") $process.repositories $options $process.extraArgs) -}}
 {{- else if eq $process.kind "worker" -}}
   {{- toYaml (list "worker" $process.name) -}}
 {{- else -}}

@@ -1,6 +1,6 @@
 {{/*
 All processes of the release, as a JSON object by name. Each has its merged pod options, and:
-  name, kind (component, worker or board), fullname, namespace, sandbox, gitSecret
+  name, kind (component, worker, board or tickets), fullname, namespace, sandbox, gitSecret
 */}}
 {{- define "codeconvoy.processes" -}}
 {{- $all := dict -}}
@@ -14,6 +14,13 @@ All processes of the release, as a JSON object by name. Each has its merged pod 
 {{- end -}}
 {{- if .Values.board.enabled -}}
   {{- $_ := set $all "board" (include "codeconvoy.process" (list $ "board" "board" .Values.board) | fromJson) -}}
+{{- end -}}
+{{- /* `helm upgrade --reuse-values` leaves out the defaults of a newer chart. */ -}}
+{{- if (.Values.tickets).repositories -}}
+  {{- if hasKey $all "tickets" -}}
+    {{- fail "workers.tickets has the name of the Deployment for tickets.repositories. Rename that role" -}}
+  {{- end -}}
+  {{- $_ := set $all "tickets" (include "codeconvoy.process" (list $ "tickets" "tickets" .Values.tickets) | fromJson) -}}
 {{- end -}}
 {{- toJson $all -}}
 {{- end -}}
@@ -42,7 +49,7 @@ All processes of the release, as a JSON object by name. Each has its merged pod 
 {{- end -}}
 {{- $gitSecret := "" -}}
 {{- if ne $kind "component" -}}
-  {{- $gitSecret = ternary $values.git.writeSecret "" (eq $name "git") | default $values.git.readSecret -}}
+  {{- $gitSecret = ternary $values.git.writeSecret "" (or (eq $name "git") (eq $kind "tickets")) | default $values.git.readSecret -}}
 {{- end -}}
 {{- $_ := set $process "name" $name -}}
 {{- $_ := set $process "kind" $kind -}}

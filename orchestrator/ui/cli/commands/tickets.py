@@ -6,6 +6,7 @@ import typer
 
 from codeconvoy.orchestrator.ui.cli.job_flags import JobFlags
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.options.table import JobOptions
 
 _FLAGS = JobFlags("agent", "model", "owner", "trust", "ci", "ci_check", "pr_base", "pr_label", "pr_reviewer")
@@ -36,6 +37,15 @@ def tickets(
     interval: Annotated[
         int, typer.Option(min=1, max=86_400, metavar="SECONDS", help="The pause between two polls.")
     ] = 60,
+    metrics_port: Annotated[
+        int | None,
+        typer.Option(
+            min=0,
+            max=65_535,
+            metavar="PORT",
+            help="Port of /metrics and /healthz; 0: a free one. Default: CONVOY_METRICS_PORT, or none.",
+        ),
+    ] = None,
     is_once: Annotated[
         bool, typer.Option("--once", help="Poll once. Without a standing fleet, also wait for the work.")
     ] = False,
@@ -57,9 +67,11 @@ def tickets(
     """
     from codeconvoy.orchestrator.ui.cli.run_tickets import TicketsCommand  # the forges are slow to import
 
+    if metrics_port is not None and (is_once or is_dry_run):
+        raise BadInput("--metrics-port", "a single poll serves no metrics", "Leave it out")
     given = {"name": name, "budget": budget, "max_targets": max_targets, "max_prs": max_prs}
     command = TicketsCommand(repositories, label, given, options, is_dry_run=is_dry_run)
     if is_dry_run:
         command.rehearse()
     else:
-        command.run(interval, is_once=is_once)
+        command.run(interval, metrics_port, is_once=is_once)

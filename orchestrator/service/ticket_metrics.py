@@ -1,0 +1,69 @@
+"""The Prometheus metrics of one group's tickets. Its intake renews them with each poll."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from cachetools import LRUCache
+from prometheus_client import CollectorRegistry, Gauge, Histogram
+from prometheus_client import Counter as CounterMetric
+
+from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.schemas.ticket.seen import TicketRecord
+from codeconvoy.schemas.ticket.status import TicketPhase, phase_of, phase_of_state
+
+_MINUTES = (1, 2, 5, 10, 20, 30, 60, 120, 240, 480, 1_440, 4_320, 10_080)
+_REMEMBERED_PULLS = 10_000
+
+
+class TicketMetrics:
+    """The gauges follow from the log, so they survive a restart. They have no value before the first poll."""
+
+    def __init__(self, registry: CollectorRegistry, group: str, started_at: int) -> None:
+        self._group = group
+        self._started_at = started_at
+        self._timed = LRUCache[str, bool](_REMEMBERED_PULLS)
+        text = "Tickets by state, including the finished ones"
+        self._tickets = Gauge("convoy_tickets", text, ["group", "state"], registry=registry)
+        text = "The merged share of the tickets whose pull request was merged or rejected"
+        self._merged = Gauge("convoy_tickets_merged_ratio", text, ["group"], registry=registry)
+        self._seconds = Histogram(
+            "convoy_ticket_pull_request_seconds",
+            "Time from the poll that has found a label to the ticket's pull request",
+            ["group"],
+            buckets=[60 * minutes for minutes in _MINUTES],
+            registry=registry,
+        ).labels(group)
+        text = "Polls of the issue tracker, by whether they could handle every repository and issue"
+        polls = CounterMetric("convoy_ticket_polls", text, ["group", "outcome"], registry=registry)
+        self._complete = polls.labels(group, "complete")
+        self._incomplete = polls.labels(group, "incomplete")
+
+    def count_poll(self, *, has_problems: bool) -> None:
+        polls = self._incomplete if has_problems else self._complete
+        polls.inc()
+
+    def count_tickets(self, records: Iterable[TicketRecord], earlier: Mapping[str, int]) -> None:
+        """Set the gauges. `earlier` has the tickets that have left the working set, by state."""
+        counts = Counter(map(phase_of, records))
+        for state, number in earlier.items():
+            counts[phase_of_state(state)] += number
+        for phase in TicketPhase:
+            self._tickets.labels(self._group, phase).set(counts[phase])
+        if decided := counts[TicketPhase.MERGED] + counts[TicketPhase.REJECTED]:
+            self._merged.labels(self._group).set(counts[TicketPhase.MERGED] / decided)
+
+    def time_pulls(self, records: Iterable[TicketRecord], pulls: Mapping[str, PullRecord]) -> None:
+        """Observe each new pull request once. An earlier process may have observed those before the start."""
+        for record in records:
+            pull = record.target.present_pull
+            if pull is None or pull.url not in pulls or self._timed.get(pull.url):
+                continue
+            opened_at = _opened_at(pulls[pull.url])
+            if opened_at >= self._started_at:
+                self._timed[pull.url] = True
+                self._seconds.observe(max(0, opened_at - record.target.attempt[0].submitted_at) / 1000)
+
+
+def _opened_at(pull: PullRecord) -> int:
+    linked = (job for job in pull.jobs if job.link and job.link.number)
+    return min((max(job.ended_at, job.notes.linked_at) for job in linked), default=0)

@@ -295,9 +295,8 @@ def test_each_goal_gets_one_pull_request_however_often_it_is_given(world, tmp_pa
     assert rows(*command) == first
 
     name = min(first).removesuffix(":1")
-    world.fleet.convoy("tell", f"ann/{name}:1", "Look again").good()
-    (follow_up,) = rows("status", f"ann/{name}:1").values()
-    assert world.fleet.ended(follow_up).purpose.is_follow_up
+    assert "A new job continues goal" in world.fleet.convoy("tell", f"ann/{name}:1", "Look again").good().err
+    assert list(rows("status", f"ann/{name}:1")) == [f"{name}:1"]
 
     record = JobSpec(
         repository=url,

@@ -108,6 +108,8 @@ def run_continuation(continuation: Continuation, output: Output, *, is_verbose: 
     spec, job_id = continuation.next_job
     if not job_id:
         budget = f", with a budget of {dollars(spec.budget.usd)}" if spec.budget.usd else ""
+        if budget and spec.ticket:
+            budget = ", with what is left of its ticket's budget"
         if (state := continuation.state) is None:
             subject = "its work"
         else:

@@ -1,6 +1,8 @@
 """`apply` and `update` judge a result as the gate does, with the settings that the user's branch has now."""
 
+import os
 from functools import partial
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -8,10 +10,15 @@ from codeconvoy.orchestrator.actions.applying.apply import ApplyOptions, prepare
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, check_here
 from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.upkeep.pull_requests.ending import PullEnding
+from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
+from codeconvoy.orchestrator.upkeep.pull_requests.merge_retest import MergeRetest
+from codeconvoy.orchestrator.upkeep.pull_requests.polls import HostPolls
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings, PullRequestSpec
+from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
@@ -308,3 +315,43 @@ def test_the_update_that_apply_names_runs_the_checks_of_all_directories(jobs):
     files = apply(jobs, last)
     assert [files[f"{folder}/a.call"] for folder in folders] == ["sum\n"] * 3
     assert len(jobs.rounds) == 3
+
+
+@pytest.mark.node
+def test_a_pull_request_is_merged_only_if_it_passes_on_the_present_base(jobs, forge, server):
+    job = succeeded(jobs.run("call a", check="sh all.sh", pull_request=PullRequestSpec()))
+    head = git(server, "rev-parse", job.published.branch)
+    work = FleetPullWork(jobs.fleet, os.environ)
+    work.has_runner = AsyncMock(return_value=True)
+    ending = PullEnding(work, PullRequestState.MERGED, jobs.fleet.now)
+
+    def record():
+        return jobs.wait(work.current(job.spec.workspace))
+
+    def merge():
+        return jobs.wait(ending.end(jobs.wait(ending.look(record()))))
+
+    def status_after_poll():
+        jobs.wait(HostPolls(work, jobs.fleet.now, str).poll([record()]))
+        [status] = forge.statuses[head]
+        assert git(server, "rev-parse", "main")[:12] in status["description"]
+        return status["state"]
+
+    push_as_a_colleague(server, RENAMED)
+    assert "it fails the local check on main" in merge()
+    push_as_a_colleague(server, RED)
+    assert "fails the local check by itself" in merge()
+    other_project = {"web/convoy.toml": b'check = "test ! -e ../a.call"\n'}
+    push_as_a_colleague(server, NEW_SCRIPT | other_project | {"api": FILES["api"], "old.call": None})
+    assert "in web/" in merge()
+    assert not forge.merged_by
+
+    forge.protection = {"enabled": True, "required_status_checks": {"contexts": ["convoy/base"]}}
+    assert status_after_poll() == "failure"
+    push_as_a_colleague(server, {"web/convoy.toml": None})
+    assert status_after_poll() == "pending"
+    jobs.wait(MergeRetest(work, record(), jobs.fleet.now, print).verdict_on(head, record().retest.base))
+    assert status_after_poll() == "success"
+    assert (merge(), forge.merged_by) == ("", "squash")
+    assert (len(jobs.rounds), len(record().jobs)) == (1, 1)
+    assert jobs.audit().clean

@@ -66,7 +66,7 @@ def _group_of_job(argument: str, output: Output) -> tuple[GroupCommands | None, 
     spec = with_fleet(lambda fleet: find_job(fleet.jobs(), argument)).spec
     if spec is None or spec.group is None:
         return None, ""
-    return GroupCommands(spec.owner, spec.group.name, output), target_of(spec)
+    return GroupCommands(spec.owner, spec.group.name, output, [spec.ticket]), target_of(spec)
 
 
 def _end_pull_of_job(job: str, wanted: PullRequestState, output: Output, *, is_confirmed: bool) -> None:

@@ -121,6 +121,7 @@ class GitHubStub(ForgeStub):
             ("GET", comments): lambda _: Reply(200, self.comments),
             ("POST", comments): self._comment,
             ("GET", f"{REPO}/commits/{{ref}}/status"): listed("statuses", self.statuses),
+            ("POST", f"{REPO}/statuses/{{sha}}"): self._set_status,
             ("GET", f"{REPO}/commits/{{ref}}/check-runs"): listed("check_runs", self.check_runs),
             ("GET", f"{REPO}/check-runs/{{check_run_id}}/annotations"): lambda _: Reply(
                 200, self.annotations
@@ -191,6 +192,12 @@ class GitHubStub(ForgeStub):
         pull = self.pulls[int(asked["pull_number"]) - 1]
         pull |= {name: asked[name] for name in ("body", "title", "state") if name in asked}
         return Reply(200, self._shown(pull))
+
+    def _set_status(self, asked: dict[str, Any]) -> Reply:
+        status = {key: asked[key] for key in ("context", "state", "description")}
+        others = [one for one in self.statuses.get(asked["sha"], []) if one["context"] != status["context"]]
+        self.statuses[asked["sha"]] = [*others, status]
+        return Reply(201, status)
 
     def _merge(self, asked: dict[str, Any]) -> Reply:
         """Merge as for an administrator, whatever the rules are."""

@@ -148,6 +148,7 @@ class GitLabStub(ForgeStub):
                 200, {"parent_ids": self.parents[asked["sha"]]}
             ),
             ("GET", "/projects/{id}/repository/commits/{sha}/statuses"): self._statuses,
+            ("POST", "/projects/{id}/statuses/{sha}"): self._set_status,
             ("GET", "/projects/{id}/repository/files/{file_path}"): self._file,
         }
 
@@ -264,6 +265,20 @@ class GitLabStub(ForgeStub):
         keys = ("id", "name", "status", "allow_failure")
         jobs = [{key: one[key] for key in keys} for one in self.jobs[number]]
         return Reply(200, [{**one, "pipeline_id": number} for one in (*jobs, *self.external)])
+
+    def _set_status(self, asked: Json) -> Reply:
+        """Add a status to its pipeline. If it names none exactly, a new one replaces the head pipeline."""
+        if asked["state"] == "pending" and self.external and self.external[-1]["status"] == "pending":
+            return Reply(400, {"message": "Cannot transition status via :enqueue from :pending"})
+        named = (asked.get("pipeline_id"), asked["sha"], asked.get("ref"))
+        pipeline = next((one for one in self.pipelines if (one["id"], one["sha"], one["ref"]) == named), None)
+        if pipeline is None:
+            pipeline = self.pipeline(asked["sha"])
+            self.merge_requests[-1]["head_pipeline"] = pipeline
+        if all(job["status"] == "success" for job in self.jobs[pipeline["id"]]):
+            pipeline["status"] = asked["state"]
+        self.external.append({"id": next(self._ids), "name": asked["name"], "status": asked["state"]})
+        return Reply(201, self.external[-1])
 
     def _file(self, asked: Json) -> Reply:
         content = self.files.get((asked["ref"], asked["file_path"]))

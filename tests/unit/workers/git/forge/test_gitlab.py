@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.actions.pull_requests.failures import read_failure
 from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import CodeLocation, RepositoryName
@@ -413,3 +413,26 @@ def test_a_confidential_issue_of_a_public_project_is_no_ticket(stub):
     stub.add_issue(1, "ann", "A leak", "Text", labels=["convoy"], confidential=True)
     stub.add_issue(2, "ann", "A typo", "Text", labels=["convoy"])
     assert [issue.number for issue in ask(stub, lambda forge: forge.labelled_issues("convoy"))] == [2]
+
+
+def set_status(stub, pull, outcome):
+    ask(stub, lambda forge: forge.set_status(pull, CommitStatus(commit=TIP, outcome=outcome, text="Text")))
+    return outcomes(stub, pull)
+
+
+def test_the_status_of_a_retest_joins_the_pipeline_and_leaves_its_verdict(stub):
+    pull, pipeline = with_pipeline(stub, "2" * 40, status="success", ref="refs/merge-requests/1/merge")
+    stub.parents["2" * 40] = [BASE, TIP]
+    stub.job(pipeline, "tests", status="success")
+    for outcome in (CiOutcome.RUNNING, CiOutcome.RUNNING, CiOutcome.FAILED):
+        assert set_status(stub, pull, outcome) == [
+            "tests succeeded",
+            f"convoy/base {outcome}",
+            "pipeline succeeded",
+        ]
+
+
+@pytest.mark.parametrize(("must_succeed", "listed"), [(True, []), (False, ["convoy/base succeeded"])])
+def test_the_status_of_a_retest_never_stands_for_a_pipeline(stub, must_succeed, listed):
+    stub.must_succeed = must_succeed
+    assert set_status(stub, opened(stub), CiOutcome.SUCCEEDED) == listed

@@ -90,8 +90,8 @@ class Retest(_PullRecord, frozen=True, kw_only=True):
     number: int = 0
     """Counts the retests of a pull request. Of two requests with one number, the first applies."""
     asked_at: int = 0
-    is_first: bool = False
-    """No earlier retest had this head."""
+    delays_green: bool = False
+    """Its head is new, or has failed the previous retest."""
     outcome: RetestOutcome = RetestOutcome.PENDING
     cause: str = ""
 

@@ -459,8 +459,8 @@ def _lacks_retest(situation: PullSituation) -> PullStep | None:
         return PullStep(PullStage.PERSON, f"{state}. Push a fix, or use `convoy tell`")
     if situation.seen.requires_retest and situation.memory.status_refusal:
         return PullStep(PullStage.PERSON, f"{STATUS_NAME} is required, but {situation.memory.status_refusal}")
-    # Later retests keep the stage, or each commit of the base would notify the submitter twice.
-    if retest.outcome is RetestOutcome.PENDING and retest.is_first and situation.follows_base:
+    # Other retests keep the stage, or each commit of the base would notify the submitter twice.
+    if retest.outcome is RetestOutcome.PENDING and retest.delays_green and situation.follows_base:
         return PullStep(PullStage.CI, state)
     return None
 

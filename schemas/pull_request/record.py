@@ -23,6 +23,7 @@ from codeconvoy.schemas.pull_records import (
     PullReport,
     PullStage,
     Retest,
+    RetestOutcome,
     Upkeep,
 )
 from codeconvoy.schemas.pull_request.ci_verdict import CHECK_KEY
@@ -325,7 +326,8 @@ class PullRecord:
 
     def next_retest(self, head: str, base: str, now: int) -> Retest:
         last = self.retest or Retest(head="", base="")
-        return Retest(head=head, base=base, number=last.number + 1, asked_at=now, is_first=last.head != head)
+        delays_green = last.head != head or last.outcome is RetestOutcome.FAILED
+        return Retest(head=head, base=base, number=last.number + 1, asked_at=now, delays_green=delays_green)
 
     def has_retitled(self, job: PullJob) -> bool:
         """Return whether a job has changed the title."""

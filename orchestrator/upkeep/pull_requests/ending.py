@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.upkeep.pull_requests.merge_retest import MergeRetest
 from codeconvoy.orchestrator.upkeep.pull_requests.polls import PolledFleet
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.pull_records import PullRequestState, RetestOutcome, ReviewState
+from codeconvoy.schemas.pull_records import PullRequestState, Retest, RetestOutcome, ReviewState
 from codeconvoy.schemas.pull_request.ci_verdict import remember
 from codeconvoy.schemas.pull_request.life import PullSituation, remember_weakening
 from codeconvoy.schemas.pull_request.merge_verdict import why_not_ready
@@ -53,7 +53,7 @@ class PullEnding:
 
     async def end(self, listed: ListedPull, on_note: Callable[[str], None] = lambda note: None) -> str:
         """Return why the pull request was not merged or closed; empty if it was."""
-        passed_on: list[str] = []
+        passed: Retest | None = None
         for retests_left in range(MAX_RETESTS, -1, -1):
             # The question may have been open for long, and an earlier merge may have moved the base.
             latest = await self.look(await self.fleet.current(listed.record.workspace) or listed.record)
@@ -66,27 +66,22 @@ class PullEnding:
                 return await self._carry_out(latest)
             if (pull.commit, pull.base) != (listed.pull.commit, listed.pull.base):
                 return "its head or its base branch has changed since it was listed"
-            if latest.base_tip in passed_on:
+            if passed and passed.base == latest.base_tip:
                 return await self._carry_out(latest)
-            if retests_left and (failure := await self._retest(latest, passed_on, on_note)):
-                return failure
+            if retests_left and (retest := await self._retest(latest, on_note)):
+                if not allows_merge(retest):
+                    return _refusal(latest, retest)
+                passed = retest
         return f"{listed.pull.base} has moved during each of {MAX_RETESTS} checks. Try again"
 
-    async def _retest(self, latest: ListedPull, passed_on: list[str], on_note: Callable[[str], None]) -> str:
-        """Return why the local check forbids the merge. If it allows that, add the base to `passed_on`."""
+    async def _retest(self, latest: ListedPull, on_note: Callable[[str], None]) -> Retest | None:
         waits = MergeRetest(self.fleet, latest.record, self.now, on_note)
-        if (retest := await waits.verdict_on(latest.pull.commit, latest.base_tip)) is None:
-            return ""
-        verdict = describe_retest(retest, latest.pull.base)
-        if retest.outcome is RetestOutcome.FAILED:
-            return f"{verdict}. To repair it: convoy update {latest.record.jobs[0].job_id[:SHORT_ID]}"
-        if not allows_merge(retest):
-            return verdict
-        on_note(verdict)
-        if latest.awaits_status:
-            await waits.await_status(retest)
-        passed_on.append(retest.base)
-        return ""
+        retest = await waits.verdict_on(latest.pull.commit, latest.base_tip)
+        if retest and allows_merge(retest):
+            on_note(describe_retest(retest, latest.pull.base))
+            if latest.awaits_status:
+                await waits.await_status(retest)
+        return retest
 
     async def _carry_out(self, latest: ListedPull) -> str:
         pull = latest.pull
@@ -122,3 +117,10 @@ class PullEnding:
         if seen.review is ReviewState.AWAITED:
             remarks.append("a requested review is missing")
         return ListedPull(record, observed.pull, obstacle, tuple(remarks), observed.base_tip, awaits_status)
+
+
+def _refusal(listed: ListedPull, retest: Retest) -> str:
+    verdict = describe_retest(retest, listed.pull.base)
+    if retest.outcome is RetestOutcome.FAILED:
+        return f"{verdict}. To repair it: convoy update {listed.record.jobs[0].job_id[:SHORT_ID]}"
+    return verdict

@@ -129,6 +129,8 @@ def test_without_an_upkeep_only_a_required_status_is_set_and_nothing_is_repaired
     move_base(pull, "failed")
     assert (pull.statuses[-1].outcome, pull.budgets) == ("failed", [])
     assert "convoy update" in pull.record.report.detail
+    move_base(pull)
+    assert pull.record.report.stage is PullStage.CI
 
 
 def test_a_refused_status_needs_a_person_only_while_it_is_required(pull):

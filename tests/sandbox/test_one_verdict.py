@@ -355,3 +355,16 @@ def test_a_pull_request_is_merged_only_if_it_passes_on_the_present_base(jobs, fo
     assert (merge(), forge.merged_by) == ("", "squash")
     assert (len(jobs.rounds), len(record().jobs)) == (1, 1)
     assert jobs.audit().clean
+
+
+@pytest.mark.node
+def test_a_failed_retest_is_repaired_even_if_it_looks_like_a_missing_tool(jobs, server):
+    job = jobs.run("call a", check="sh all.sh || old_name", preflight=True, pull_request=PullRequestSpec())
+    push_as_a_colleague(server, RENAMED)
+    work = FleetPullWork(jobs.fleet, os.environ)
+    work.has_runner = AsyncMock(return_value=True)
+    ending = PullEnding(work, PullRequestState.MERGED, jobs.fleet.now)
+    listed = jobs.wait(ending.look(jobs.wait(work.current(job.spec.workspace))))
+    assert "To repair it: convoy update" in jobs.wait(ending.end(listed))
+    succeeded(jobs.update(job))
+    assert texts_of(server, job.published.branch)["a.call"] == "sum\n"

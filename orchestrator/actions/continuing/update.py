@@ -23,6 +23,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.steering.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode, JobSpec, Retry
+from codeconvoy.schemas.pull_records import RetestOutcome
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, open_source
@@ -151,6 +152,9 @@ def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequen
     spec = with_limits_of(on_result[0], held_to(spec, view.base, on_result))
     spec = replace(spec, internet=False)  # it also covers the goals of jobs that have not asked for the web
     spec = replace(spec, gate=True)  # only a gate finds the goal that is at fault
+    if any(one.pull.retest and one.pull.retest.outcome is RetestOutcome.FAILED for one in on_result):
+        # The check runs on the base alone. A preflight could take the broken merge for a missing tool.
+        spec = replace(spec, preflight=False)
     link = view.published.pull_request if view.published else None
     if link is not None and link.commit:
         return replace(spec, pull_request=link.settings)

@@ -4,6 +4,7 @@
 while that is missing. So an intake that is killed at any point repeats nothing.
 """
 
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.pull_records import PullRequestState, PullStage
@@ -94,8 +95,10 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
             return DeleteComment(comment.id)
     if record is None:
         return _first_action(seen)
-    rules = (_follow_label, _release, _follow_command, _announce) if seen.is_wanted else (_withdraw,)
-    for rule in (*rules, _show_status):
+    rules: Sequence[Callable[[SeenIssue, TicketRecord], TicketAction | None]] = (_withdraw, _show_status)
+    if seen.is_wanted:
+        rules = (_follow_label, _release, _follow_command, _announce, _show_status)
+    for rule in rules:
         if (action := rule(seen, record)) is not None:
             return action
     return None
@@ -193,14 +196,15 @@ def _await_go(seen: SeenIssue, request: IssueNotice, release: IssueProgress) -> 
 
 
 def _follow_command(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
-    pending = (command for command in seen.commands if command.id > record.target.progress.comment)
-    if (command := next(pending, None)) is None or (record.target.is_dropped and record.has_open_job):
+    if (command := record.next_command(seen)) is None or (record.target.is_dropped and record.has_open_job):
         return None
     cause = IssueProgress(comment=command.id)
     phase = phase_of(record)
     is_release = command.verb is Verb.GO and phase is not TicketPhase.ASKING
     if is_release or seen.comment(NoticeKind.DECLINED.key(command.id)):
         return RecordProgress(cause)
+    if seen.pull_state not in (None, PullRequestState.OPEN) and not record.has_open_job:
+        return RefreshPull()  # people close a pull request, and comment right away
     if reason := _objection(command, phase):
         return IssueNotice(NoticeKind.DECLINED, command.id, reason)
     if command.verb is Verb.RETRY and (phase in _HALTED or not command.text):

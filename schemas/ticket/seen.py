@@ -74,7 +74,7 @@ class SeenIssue:
     last_comment: int = 0
     blockers: Mapping[str, BlockerState] = field(default_factory=dict)
     pull_state: PullRequestState | None = None
-    """The state of its pull request, which is read before the ticket is dropped or labelled anew."""
+    """The state of its pull request, which is read before a drop, a new label or a command is followed."""
 
     def comment(self, key: str) -> OwnComment | None:
         return next((comment for comment in self.own if comment.key == key), None)
@@ -107,6 +107,9 @@ class TicketRecord:
     @property
     def has_open_pull(self) -> bool:
         return self.pull_stage is not None and not self.pull_stage.has_ended
+
+    def next_command(self, seen: SeenIssue) -> IssueCommand | None:
+        return next((command for command in seen.commands if command.id > self.target.progress.comment), None)
 
     def is_new(self, labelling: Labelling | None) -> bool:
         return labelling is not None and labelling.event > self.target.progress.event

@@ -118,7 +118,7 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
     phase = phase_of(record)
     details = {
         TicketPhase.UNAPPROVED: record.issue.doubt,
-        TicketPhase.QUEUED: record.step.reason,
+        TicketPhase.QUEUED: f"it waits {record.step.reason}" if record.step.limit else "",
         TicketPhase.PROPOSED: record.pull_phrase,
         TicketPhase.DROPPED: record.step.reason,
     }

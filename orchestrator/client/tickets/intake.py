@@ -215,7 +215,8 @@ class _Poll:
         if seen.is_wanted and phase_of(record) is TicketPhase.BLOCKED:
             states = {name: await self._blocker(name, record) for name in record.target.blockers}
             seen = replace(seen, blockers=states)
-        if record.has_open_pull and (not seen.is_wanted or record.is_new(seen.labelling)):
+        has_wish = record.is_new(seen.labelling) or record.next_command(seen) is not None
+        if record.has_open_pull and (has_wish or not seen.is_wanted):
             seen = replace(seen, pull_state=await self._pull_state(forge, record))
         return seen
 

@@ -11,6 +11,7 @@ import typer
 from cachetools import LRUCache
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report
 from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.client.tickets.fleet_log import FleetTickets
 from codeconvoy.orchestrator.client.tickets.forges import OpenForges
@@ -78,12 +79,17 @@ class TicketsCommand:
             is_own_fleet = kind is not FleetKind.STANDING
             for spec in specs:
                 check_ci_allowed(
-                    spec.pull_request and spec.pull_request.ci, allows_ci=fleet.settings.allow_ci
+                    spec.pull_request.ci if spec.pull_request else None, allows_ci=fleet.settings.allow_ci
                 )
                 await report_costs(fleet, spec, self._control.on_note, is_own_fleet=is_own_fleet)
             steering = self._steering(fleet)
             if await steering.find():
                 await steering.change(**self._limits)
+                if is_own_fleet and await steering.request_reports():  # it has missed what happened meanwhile
+                    print_note("Looking at the pull requests…")
+                    for pull in (await steering.read()).pulls:
+                        if not await await_report(fleet, pull.workspace):
+                            break
             async with self._intake(fleet) as intake:
                 if not is_once:
                     monitor = IntakeMonitor(self._plan.group.name, interval, fleet.now())

@@ -123,6 +123,13 @@ def test_a_withdrawn_issue_is_dropped_once_the_forge_shows_that(world, change):
     assert headlines(world) == ["Dropped"]
 
 
+def test_a_retry_may_come_before_the_fleet_has_seen_the_rejection(world):
+    worked(world, "pull")
+    world.shop.end_pull(1, PullRequestState.CLOSED)
+    world.shop.say(1, "/convoy retry")
+    assert headlines(world) == ["Working"]
+
+
 def test_a_merge_that_closes_the_issue_is_no_drop(world):
     worked(world, "pull")
     world.shop.end_pull(1, PullRequestState.MERGED)

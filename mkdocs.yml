@@ -45,6 +45,7 @@ nav:
           - guides/team.md
           - guides/campaigns.md
           - guides/separate.md
+          - guides/tickets.md
           - guides/groups.md
           - guides/gate.md
           - guides/several-projects.md

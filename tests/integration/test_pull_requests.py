@@ -488,7 +488,7 @@ def test_a_job_on_the_topic_gets_a_pull_request_and_a_watch_has_its_limits(world
             lambda: watch.output() + watch.errors(),
             300,
         )
-        assert dict(project.replies(project.pull(job)))[1].startswith("It is **2** now.")
+        assert re.match(r"> RUN .*\n\nIt is \*\*2\*\* now\.", dict(project.replies(project.pull(job)))[1])
         project.review(world.ann, project.pull(job), ("one.txt", 1, "RUN echo 3 > one.txt"))
         ended = watch.end()
     finally:

@@ -34,6 +34,7 @@ from codeconvoy.workers.git.forge.github_and_gitea import (
     issues_with_label,
     summaries_of,
 )
+from codeconvoy.workers.git.forge.markdown import quoted_start
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
     NO_LOG,
@@ -54,6 +55,7 @@ from codeconvoy.workers.git.forge.uploads import (
     gitea_upload,
 )
 
+_QUOTE_CHARS = 160
 _LIMIT = "limit=50"
 _DRAFT = "WIP: "
 _DRAFT_PREFIX = re.compile(r"\A(?:WIP:|\[WIP\])\s*", re.IGNORECASE)
@@ -371,6 +373,8 @@ class GiteaForge(RestForge):
         if to is not None and to.location is not None:
             line = int(to.thread.partition(":")[0])
             side = "new_position" if line > 0 else "old_position"
+            # The API can't add to a thread, so the conversation shows the reply as a review of its own.
+            body = f"{quoted_start(to.body, _QUOTE_CHARS)}\n\n{body}"
             comment = {"path": to.location.path, side: abs(line), "body": body}
             data = {"event": "COMMENT", "commit_id": to.location.commit, "comments": [comment]}
         await self._api.write("POST", f"{self._path}/pulls/{pull.number}/reviews", data, PostJson)
@@ -421,7 +425,10 @@ class GiteaForge(RestForge):
         approved = approved_ids(reviews)
         for review in reviews:
             if review.comments_count and review.state != "PENDING":
-                for comment in await self._api.read(f"{path}/{review.id}/comments", list[_LineComment]):
+                listed = await self._api.read(f"{path}/{review.id}/comments", list[_LineComment])
+                # The API lists them in any order, and the page by file and line.
+                listed.sort(key=lambda one: (one.path, one.position or -one.original_position, one.id))
+                for comment in listed:
                     # The comment's own commit is the one that wrote the line, where it may have had
                     # another number.
                     location = CodeLocation(

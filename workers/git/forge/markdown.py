@@ -6,10 +6,14 @@ from collections.abc import Mapping, Sequence
 from markdown_it import MarkdownIt
 
 from codeconvoy.schemas.ids import sha256
+from codeconvoy.workers.git.forge.checkboxes import carry_ticks, ticks_of, with_ticks
 from codeconvoy.workers.git.references import defuse, defuse_quick_actions
 from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
+_OUTDATED = (
+    "> **The next part may be outdated:** it was edited by hand, so later changes have not updated it."
+)
 _MARKUP = re.compile(r"[\\`*_\[\]<>&|~$]")
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
 _COMMENT = re.compile(r"(?<!`)<!--(?:(?!\n\n#|<!--).)*?-->", re.DOTALL)
@@ -65,6 +69,12 @@ def prose_line(text: str, limit: int) -> str:
     return _inert(one_line(_cleaned(text, limit), limit))
 
 
+def quoted_start(text: str, limit: int) -> str:
+    """Return the start of a comment as a quote of one line, without what it quotes itself."""
+    own = re.sub(r"(?m)^ *(?:>|```).*", "", _COMMENT.sub(" ", text))
+    return f"> {prose_line(' '.join(own.split()), limit)}"
+
+
 def bounded(items: Sequence[str], limit: int, separator: str = "\n") -> str:
     """Join the first items that fit into `limit` characters, and count the others."""
     size = 0
@@ -92,23 +102,33 @@ def new_body(sections: Mapping[str, str]) -> str:
 
 
 def updated_body(body: str, sections: Mapping[str, str]) -> tuple[str, list[str]]:
-    """Replace the sections that no person has edited. Return the text, and the outdated sections that
-    stay."""
+    """Replace the sections that no person has edited, and put a warning above other outdated ones.
+
+    Return the text, and the outdated sections that stay.
+    """
     kept = []
     for name, text in sections.items():
-        if marker("begin", name, _digest(text)) in body:
+        begin = f"<!-- convoy:begin {name} "
+        body = re.sub(rf"{re.escape(_OUTDATED)}\s*(?={begin})", "", body)
+        if f"{begin}{_digest(text)} " in body:
             continue
         if match := unedited_section(body, name):
-            body = body[: match.start()] + _marked(name, text) + body[match.end() :]
-        elif text:
+            shown = carry_ticks(match["text"], match["ticks"], text)
+            body = body[: match.start()] + _marked(name, text, shown) + body[match.end() :]
+            continue
+        if (edited := _section(body, name)) and edited["text"].strip():
+            body = body.replace(begin, f"{_OUTDATED}\n\n{begin}", 1)
+        if text:
             kept.append(name)
     return body, kept
 
 
 def unedited_section(body: str, name: str) -> re.Match[str] | None:
-    """Find a section with its markers, unless a person has edited or removed it."""
-    match = re.search(rf"<!-- convoy:begin {name} (\w+) -->(.*?)<!-- convoy:end {name} -->", body, re.DOTALL)
-    return match if match and match[1] == _digest(match[2]) else None
+    """Find a section with its markers, unless a person has edited or removed it. A tick is no edit."""
+    match = _section(body, name)
+    if match and match["digest"] == _digest(with_ticks(match["text"], match["ticks"])):
+        return match
+    return None
 
 
 def has_sections(body: str, name: str = "") -> bool:
@@ -126,8 +146,15 @@ def _inert(text: str) -> str:
     return _ACTIVE.sub("\\g<0>\N{ZERO WIDTH SPACE}", defuse(visible))
 
 
-def _marked(name: str, text: str) -> str:
-    return "\n\n".join(filter(None, (marker("begin", name, _digest(text)), text, marker("end", name))))
+def _section(body: str, name: str) -> re.Match[str] | None:
+    begin = rf"<!-- convoy:begin {name} (?P<digest>\w+) (?P<ticks>\w*) ?-->"
+    return re.search(rf"{begin}(?P<text>.*?)<!-- convoy:end {name} -->", body, re.DOTALL)
+
+
+def _marked(name: str, text: str, shown: str = "") -> str:
+    """Put a text between markers. `shown` is the same text with people's ticks."""
+    begin = marker(*filter(None, ("begin", name, _digest(text), ticks_of(text))))
+    return "\n\n".join(filter(None, (begin, shown or text, marker("end", name))))
 
 
 def _digest(text: str) -> str:

@@ -4,6 +4,7 @@ import asyncio
 from unittest.mock import AsyncMock, Mock
 
 import httpx2
+import msgspec
 import pytest
 
 from codeconvoy.schemas.errors import Unavailable
@@ -163,3 +164,27 @@ def test_the_jobs_of_one_run_are_known_by_their_pages():
     )
     assert first == second != other
     assert external == ""
+
+
+def test_comments_are_in_the_order_of_the_page_and_a_reply_quotes_its_comment():
+    post = {
+        "user": {"login": "ann"},
+        "body": "> Earlier\n\nWhy `bool`, @bob?",
+        "html_url": "",
+        "commit_id": "c",
+    }
+    review = {**post, "id": 1, "body": "", "state": "COMMENT", "comments_count": 3}
+    lines = [{**post, "id": line, "path": "a.py", "position": line} for line in (9, 20, 3)]
+
+    async def read(path, kind):
+        if "/issues/" in path:
+            return []
+        return msgspec.convert(lines if path.endswith("/comments") else [review], kind)
+
+    api = Mock(read=read, write=AsyncMock())
+    forge = GiteaForge(api, RepositoryName("ann", "shop"))
+    comments = [one for one in asyncio.run(forge.comments(Mock(number=1), [])) if one.location]
+    assert [one.location.line for one in comments] == [3, 9, 20]
+    asyncio.run(forge.reply(Mock(number=1), comments[0], "It is an int."))
+    [reply] = api.write.call_args.args[2]["comments"]
+    assert reply["body"] == "> Why `bool`, @\u200bbob?\n\nIt is an int."

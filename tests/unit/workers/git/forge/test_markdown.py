@@ -7,6 +7,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 
+from codeconvoy.schemas.ids import sha256
 from codeconvoy.workers.git.forge.layout import laid_out, with_present_layout
 from codeconvoy.workers.git.forge.markdown import block, inline, new_body, prose, updated_body
 from codeconvoy.workers.git.references import defuse
@@ -111,3 +112,29 @@ def test_the_text_of_an_earlier_version_gets_the_present_layout_and_keeps_edits(
     assert with_present_layout(body, sections) == body
     without_description = laid_out({"goals": "one"})
     assert with_present_layout(without_description, sections) == without_description
+
+
+def test_ticks_are_no_edit_and_survive_revisions():
+    boxes = "- [x] Tested\n- [ ] Seen\n- [ ] Seen\n- [ ] Docs"
+    ticked = "- [ ] Tested\n- [ ] Seen\n- [x] Seen\n- [ ] Docs"
+    body = new_body({"description": f"one\n{boxes}"}).replace(boxes, ticked).replace("\n", "\r\n")
+    for start in ("two", "- [ ] three"):
+        revised = f"{start}\n{boxes}".replace("[ ] Docs", "[x] Docs")
+        body, kept = updated_body(body, {"description": revised})
+        assert kept == []
+        assert f"{start}\n{ticked}".replace("[ ] Docs", "[x] Docs") in body
+
+
+def test_a_marker_without_ticks_still_matches():
+    old = f"<!-- convoy:begin goals {sha256(b'- [x] a')[:12]} -->\n\n- [x] a\n\n<!-- convoy:end goals -->"
+    assert updated_body(old, {"goals": "- [ ] a"}) == (new_body({"goals": "- [ ] a"}), [])
+
+
+@pytest.mark.parametrize("revised", ["Ugly", ""])
+def test_an_edited_section_has_a_warning_while_it_is_outdated(revised):
+    edited = new_body({"caveats": "Slow"}).replace("Slow", "Mine")
+    body, _ = updated_body(edited, {"caveats": revised})
+    assert "may be outdated" in body
+    assert body.endswith(edited)
+    assert updated_body(body, {"caveats": revised})[0] == body
+    assert updated_body(body, {"caveats": "Slow"}) == (edited, [])

@@ -48,6 +48,8 @@ class WorkspaceReport:
     """The tasks that have changed a file which is in the pull request's diff."""
     changes: Sequence[Change] = ()
     """The published changes of the workspace."""
+    added_tests: Collection[str] = ()
+    """The changed tests that the base does not have."""
 
     @property
     def is_draft(self) -> bool:
@@ -231,7 +233,8 @@ class WorkspaceReport:
 
     def _changed_tests(self) -> str:
         states = (state for job in self.jobs for state in _in_order(job) if state.task.task_id in self.landed)
-        lines = [f"- {inline(name, _FINDING_CHARS)}" for state in states for name in state.changed_tests]
+        names = dict.fromkeys(name for state in states for name in state.changed_tests)
+        lines = [f"- {inline(name, _FINDING_CHARS)}" for name in names if name not in self.added_tests]
         if lines:
             return f"\n\nTests that changed with the code:\n\n{_listed(lines)}"
         return ""

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AsyncExitStack
 from typing import Protocol
 
+import pygit2
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import (
@@ -36,6 +37,7 @@ from codeconvoy.workers.git.references import defuse_ci_skips
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
 from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, WorkspaceView
+from codeconvoy.workers.tasks.git_work.added_tests import added_tests
 from codeconvoy.workers.tasks.git_work.labels_and_reviewers import apply_names, with_note
 from codeconvoy.workers.tasks.git_work.merged_early import has_missed_merge, missed_changes
 from codeconvoy.workers.tasks.git_work.publish_changes import publish_changes
@@ -69,9 +71,12 @@ class Description(Protocol):
     def sections(self) -> dict[str, str]: ...
 
 
-Describe = Callable[[Sequence[JobState], Published, Collection[str], Sequence[Change]], Description]
-"""Takes a workspace's jobs, what is published, the tasks in the diff, and the changes. The process that hosts
-the worker provides it, so that a pull request shows the same goals as the terminal and the board."""
+Describe = Callable[
+    [Sequence[JobState], Published, Collection[str], Sequence[Change], Collection[str]], Description
+]
+"""Takes a workspace's jobs, what is published, the tasks in the diff, the changes, and the tests that they
+have added. The process that hosts the worker provides it, so that a pull request shows the same goals as the
+terminal and the board."""
 
 
 async def publish_pull_request(
@@ -166,9 +171,8 @@ class _Update:
     async def run(self, remote: PullRequestRemote) -> None:
         repo = remote.source.repo
         tip = self._published.commit
-        paths = await asyncio.to_thread(
-            lambda: changed_files(repo, fork_point(repo, tip, remote.base_tip), tip)
-        )
+        base = await asyncio.to_thread(fork_point, repo, tip, remote.base_tip)
+        paths = await asyncio.to_thread(changed_files, repo, base, tip)
         pull = await remote.find(self._view)
         if not self._published.change or (pull is None and not paths):
             self.link = replace(self.link, note="there is no change to propose")
@@ -200,7 +204,11 @@ class _Update:
         if pull is not None and self._task.job_id:
             wanted = without_inherited(wanted, jobs[-1], jobs[:-1])
         self.link = replace(self.link, settings=with_presentation(settings, wanted))
-        report = self._describe(jobs, replace(self._published, pull_request=self.link), landed, changes)
+        tests = {name for job in jobs for state in job.tasks.values() for name in state.changed_tests}
+        added = await asyncio.to_thread(added_tests, repo[base].peel(pygit2.Tree), tests, described)
+        report = self._describe(
+            jobs, replace(self._published, pull_request=self.link), landed, changes, added
+        )
         if pull is None:
             pull = await self._open(remote, remote.forge, report)
         else:

@@ -24,6 +24,7 @@ PROPOSALS = {
         "summary": "feat: add a tax",
         "message": "feat: add a tax\n\nThe law\nwants it.\n\nAcked-by: Ann",
     },
+    "a.txt": {"changed_tests": ("a.txt::a[one]", "a.txt::added", "Suite::other")},
     "retitle": {"edits": ()},
     "rename": {"role": SCRIPT_AUTHOR},
 }
@@ -51,7 +52,9 @@ def jobs(github, tmp_path, monkeypatch):
     server = repository(github.root / "acme" / "shop", {"a.txt": b"a"}, bare=True)
     git(tmp_path, "clone", "--quiet", str(server), "clone")
     git(tmp_path / "clone", "remote", "set-url", "origin", f"{github.url}/acme/shop.git")
-    with goal_jobs(tmp_path / "clone", lambda task, request, files: {request: request}, "") as running:
+    with goal_jobs(
+        tmp_path / "clone", lambda task, request, files: {request: request + task.task_id}, ""
+    ) as running:
         yield running
 
 
@@ -94,3 +97,9 @@ def test_a_script_is_shown_and_a_persons_title_stays(jobs, github):
     pull["title"] = "Mine"
     jobs.tell(goal_ids(job)["rename"], "retitle")
     assert pull["title"] == "Mine"
+
+
+def test_only_tests_of_the_base_are_listed_as_changed(jobs, github):
+    job = jobs.run("a.txt", pull_request=PullRequestSpec())
+    jobs.tell(goal_ids(job)["a.txt"], "a.txt")
+    assert re.findall(r"(?m)^- (\S+::.*)", github.pulls[0]["body"]) == [r"a.txt::a\[one\]", "Suite::other"]

@@ -7,10 +7,12 @@ from typing import NamedTuple
 from codeconvoy.schemas.reports import Section
 
 ANSWER_FORM = (
+    "A reviewer's request may override the task. "
     f"Under '{Section.ANSWER}', answer each numbered comment in a paragraph that begins with its label, such "
     "as 'Comment 1:'. Each answer is shown alone below its comment, so write one to three sentences to the "
     "reviewer, without the numbers of other comments: what you changed, or why you did not. "
-    "A question needs only its answer, and no edit."
+    "A question needs only its answer, and no edit. "
+    "Leave out a review's summary that asks nothing, unless it is the only comment."
 )
 _LABEL = re.compile(
     r" {0,3}(?:#{1,6} |[-*+] |\d{1,3}[.)] )?(?P<markup>[*_]{0,3})comments? #?"

@@ -11,6 +11,7 @@ from codeconvoy.schemas.job.state import Stage
 from codeconvoy.schemas.job_spec import SentFeedback
 from codeconvoy.workers.agents.comment_answers import BatchAnswers
 from codeconvoy.workers.git.forge.markdown import block, inline, marker, prose
+from codeconvoy.workers.git.forge.protocol import CommentKind
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 _ANSWER_CHARS = 4_000
@@ -37,6 +38,7 @@ class FixReply(NamedTuple):
 
     keys: tuple[str, ...]
     text: str
+    """Empty if the feedback needs no comment."""
 
 
 def outcome_of(work: PullRequestWork, job_id: str, task_id: str) -> FixOutcome:
@@ -76,6 +78,10 @@ def reply_for(
         outcomes: the outcome for each of their task ids.
         in_threads: the keys of the comments that take a reply in their thread.
     """
+    left_out = tuple(item.key for item in sent if _is_left_out(item, outcomes[item.task_id]))
+    if key in left_out:
+        return FixReply(left_out, "")
+    sent = [item for item in sent if item.key not in left_out]
     # An answer without a number is posted once: in the conversation, if the fix writes there anyway.
     ordered = sorted(sent, key=lambda item: item.key in in_threads)
     if key in in_threads:
@@ -94,6 +100,14 @@ def reply_for(
         parts += _paragraphs(items[0], ordered, outcomes[items[0].task_id], limit)
     keys = tuple(item.key for item in covered)
     return FixReply(keys, "\n\n".join((*filter(None, parts), marker("reply", *keys))))
+
+
+def _is_left_out(item: SentFeedback, outcome: FixOutcome) -> bool:
+    """Return whether this is a review's summary, and its agent has succeeded and answered only the others."""
+    by_number, general = outcome.answers
+    if general or not by_number or not outcome.signature:
+        return False
+    return item.key.startswith(f"{CommentKind.REVIEW}-") and item.number not in by_number
 
 
 def _paragraphs(

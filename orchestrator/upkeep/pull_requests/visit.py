@@ -205,7 +205,8 @@ class PullVisit:
         in_threads = {key_of(comment): comment for comment in observed.feedback.comments if comment.thread}
         reply = reply_for(key, fix.feedback, await self._work.outcomes_of(fix), in_threads)
         try:
-            await forge.reply(observed.pull, in_threads.get(key), reply.text)
+            if reply.text:
+                await forge.reply(observed.pull, in_threads.get(key), reply.text)
         except ForgeRefusal as refusal:
             if refusal.status == HTTPStatus.UNAUTHORIZED:
                 raise

@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from codeconvoy.schemas.reports import Section
+
 
 @dataclass(slots=True)
 class Refusals:
@@ -22,5 +24,6 @@ class Refusals:
         return (
             "Requests from your sandbox have failed, and the user gets this report of them:\n"
             f"{listed}Continue without these requests. If the task can't be done without them, explain that "
-            "in your last message."
+            "in your last message. If you have already written your report, it is kept, and your reply is "
+            f"added to it: write only the heading '{Section.CAVEATS}', and below it 'None' or a new caveat."
         )

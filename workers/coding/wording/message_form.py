@@ -11,7 +11,7 @@ _AFTER_EDITS = {
     "first, or 'None'. The user may read nothing else.",
     Section.COMMIT: "the commit message of your whole change, in plain text: a title of at most 72 "
     "characters in the style of the project's history, an empty line, and a few sentences on what changed "
-    "and why. In later turns, give it again only if it is no longer true.",
+    "and why. Until it is committed, give it again only if it is no longer true.",
 }
 _IF_NEEDED = {
     Section.ANSWER: "your answer, if the task asks a question or asks for a text that goes into no file; or "

@@ -9,6 +9,7 @@ from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.workers.agents.comment_answers import ANSWER_FORM
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.checks.runs.causes import digest_of, find_cause
 from codeconvoy.workers.coding.wording.other_changes import OtherChanges, list_changes
@@ -34,6 +35,7 @@ _BOTH_SIDES = (
 )
 OVERTAKEN = "Check that your work fits the changes below, and end your turn to hand it in again."
 FOLLOW_UP = "Go on with the task, and follow the user's message below."
+_AFTER_REVIEW = "Go on with the task, and address the comments below."
 NO_MORE_QUESTIONS = "You can't ask the user any more. Decide yourself, and finish the task."
 CONTINUED = "You have worked on this task before, and your copy of the project holds your edits."
 
@@ -53,22 +55,35 @@ def scope_of(task: Task, work: EditWork) -> str:
 
 def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
     """Return the user's messages. A resumed conversation holds the agent's own question already."""
-    texts = (
-        f"The user's answer:\n{message.text}" if is_resumed and message.question else str(message)
-        for message in sent
-    )
-    advice = f"If the user expects a reply, write it under '{Section.ANSWER}'."
-    only_answers = all(message.question for message in sent)
-    return "\n\n".join((*texts, *(() if only_answers else (advice,))))
+    texts = [_labelled(message, is_resumed) for message in sent]
+    if not all(message.question or _is_review(message) for message in sent):
+        texts.append(f"If the user expects a reply, write it under '{Section.ANSWER}'.")
+    return "\n\n".join(texts)
+
+
+def _labelled(message: UserMessage, is_resumed: bool) -> str:
+    if is_resumed and message.question:
+        return f"The user's answer:\n{message.text}"
+    if _is_review(message):
+        return f"Comments from the review of your work:\n{message.text}"
+    return str(message)
+
+
+def _is_review(message: UserMessage) -> bool:
+    return message.text.endswith(ANSWER_FORM)
 
 
 def continuation_message(unread: Sequence[UserMessage]) -> str:
     """Ask an agent that has no feedback to continue its conversation."""
     if not unread:
         return INTERRUPTED
+    request = _AFTER_REVIEW if all(map(_is_review, unread)) else FOLLOW_UP
     if any(message.is_follow_up for message in unread):
-        return f"{FOLLOW_UP} Further edits become a new commit, so describe only those in its message."
-    return FOLLOW_UP
+        return (
+            f"{request} Your earlier work is committed. Further edits become a new commit, so write a new "
+            f"message under '{Section.COMMIT}' that describes only those."
+        )
+    return request
 
 
 def again_message(task: Task) -> str:

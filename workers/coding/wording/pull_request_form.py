@@ -7,6 +7,10 @@ from textwrap import indent
 from codeconvoy.schemas.reports import AgentReport, Section
 from codeconvoy.workers.coding.wording.messages import listed
 
+_CAVEAT_READERS = (
+    "Reviewers read your caveats first, so state them as facts about the change, without addressing the user "
+    "or referring to your task."
+)
 _DEFAULT_TEMPLATE = re.compile(
     r"(?:(?:\.github|\.gitea|docs)/)?pull_request_template(?:\.(?:md|txt|ya?ml))?"
     r"|\.gitlab/merge_request_templates/default\.md",
@@ -32,15 +36,17 @@ def description_request(templates: Sequence[str]) -> str:
         f"* '{Section.PR_TITLE}': one line of plain text.\n"
         f"* '{Section.PR_DESCRIPTION}': what changes, why, and how you tested it, for a reviewer who has not "
         "seen your task. Keep it as short as the change allows, in Markdown without HTML. Your caveats and "
-        f"the issues to close are added for you.{_template_note(templates)}"
+        f"the issues to close are added for you. {_CAVEAT_READERS}{_template_note(templates)}"
     )
 
 
 def revision_request(report: AgentReport | None, templates: Sequence[str]) -> str:
     """Return the addition to a later request, such as a reviewer's comment or a failed check."""
     request = (
+        f"{_CAVEAT_READERS} "
         "If the pull request's title is at fault, or becomes wrong, write a new one under "
-        f"'{Section.PR_TITLE}'. That needs no edit, but mention it under '{Section.ANSWER}'. "
+        f"'{Section.PR_TITLE}'. That needs no edit. Only if you have neither an edit nor another answer, "
+        f"mention it under '{Section.ANSWER}'. "
         "It must fit the whole pull request, which may also hold the work of others. "
         "If its description is at fault, or becomes untrue, end your message with a "
         f"new one under '{Section.PR_DESCRIPTION}'. It replaces the former one, so describe all of your "

@@ -5,10 +5,11 @@ import pytest
 from codeconvoy.orchestrator.actions.continuing.comments import CommentBatch
 from codeconvoy.orchestrator.actions.pull_requests.replies import FixOutcome, reply_for
 from codeconvoy.schemas.job_spec import SentFeedback
-from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, UserMessage
 from codeconvoy.workers.agents.comment_answers import split_answers
 from codeconvoy.workers.agents.last_message import read_last_message
 from codeconvoy.workers.coding.rounds.reporting import report_after
+from codeconvoy.workers.coding.wording.messages import continuation_message, user_messages
 
 NUMBERS = {"line-1": 1, "line-2": 2, "check-a": 0, "check-b": 0}
 SENT = [SentFeedback(key=key, task_id="task", title=key, number=number) for key, number in NUMBERS.items()]
@@ -62,3 +63,29 @@ def test_an_answer_without_numbers_is_posted_once():
 
 def test_a_failure_comes_before_the_agents_own_claim():
     assert replies("Comments 1 and 2: Done.", signature="")[1].startswith("The facts.\n\nDone.")
+
+
+@pytest.mark.parametrize(
+    ("answer", "signature", "is_posted"),
+    [
+        ("Comment 2: Done.", "agent", False),
+        ("Comment 2: Done.", "", True),
+        ("Comments 1 and 2: Done.", "agent", True),
+        ("I disagree.\nComment 2: Done.", "agent", True),
+        ("", "agent", True),
+    ],
+)
+def test_a_summary_that_the_agent_leaves_out_gets_no_comment(answer, signature, is_posted):
+    sent = [SentFeedback(key="review-1", task_id="task", number=1), SENT[1]]
+    outcomes = {"task": FixOutcome("The facts.", split_answers(answer), signature)}
+    reply = reply_for("review-1", sent, outcomes, ["line-2"])
+    assert (reply.keys, bool(reply.text)) == (("review-1",), is_posted)
+
+
+def test_a_review_is_not_presented_as_the_users_message():
+    batch = CommentBatch()
+    batch.add("a", "Rename it")
+    sent = [UserMessage(number=1, text=batch.messages["a"], is_follow_up=True)]
+    text = continuation_message(sent) + user_messages(sent, is_resumed=True)
+    assert "user" not in text
+    assert text.count("## Answer") == 1

@@ -13,6 +13,7 @@ from codeconvoy.workers.agents.last_message import read_last_message
 from codeconvoy.workers.coding.programs.presets import presets
 from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 from codeconvoy.workers.coding.rounds.reporting import report_after
+from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording.pull_request_form import find_templates
 from codeconvoy.workers.tasks.redact_results import redact_payload
@@ -179,3 +180,9 @@ def test_a_description_keeps_the_headings_of_its_template_until_it_is_replaced(w
 )
 def test_the_template_is_found_where_the_forge_looks(used, unused):
     assert find_templates([unused, used]) == (used,)
+
+
+def test_a_late_notice_of_failed_requests_asks_for_a_reply_that_is_no_caveat():
+    assert "'## Caveats', and below it 'None'" in Refusals(["can't connect"]).take()
+    report = after(HALF, "My report stands.\n## Caveats\nNone")
+    assert (report.caveats, report.notes) == (REPORT.caveats, ())

@@ -228,9 +228,16 @@ class WorkspaceAccess:
             agent_id=author,
             role=GIT_ROLE,
             summary=subject,
-            message=f"Merge commit '{tip[:12]}'\n\n{subject}",
+            message=f"{_merge_title(origin, tip)}\n\n{subject}",
             taken_from=origin,
         )
+
+
+def _merge_title(origin: str, tip: str) -> str:
+    if tip.startswith(origin):  # it is unknown, or the job's ref is a commit
+        return f"Merge commit '{tip[:12]}'"
+    name = origin.removeprefix("refs/heads/").removeprefix("refs/remotes/")
+    return f"Merge {name} at {tip[:12]}"
 
 
 def _recent_commits(repo: pygit2.Repository, tip: str, heads: Sequence[str]) -> list[str]:

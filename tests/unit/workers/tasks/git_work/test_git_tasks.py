@@ -170,6 +170,7 @@ def test_a_commit_to_the_ref_is_taken_in_once_and_published_as_a_merge(repo: Pat
     world.edit({"text": line(3, b"more\n")})
     world.publish()
     assert git(repo, "rev-parse", "out~1^2") == theirs
+    assert git(repo, "log", "--format=%s", "-1", "out~1") == f"Merge main at {theirs[:12]}"
     assert contents(repo) == {
         "a.py": b"1\n",
         "text": line(3, b"more\n"),
@@ -187,7 +188,7 @@ def test_what_is_pushed_to_the_branch_is_taken_in_before_publishing(repo: Path, 
     merged = line(3).replace(b"line 9\n", b"nine\n").replace(b"line 15\n", b"fifteen\n")
     assert contents(repo) == {**FILES, "text": merged, "z": b"z\n"}
     assert git(repo, "rev-parse", "out^2") == theirs
-    assert git(repo, "log", "--format=%s", "-1", "--first-parent", "out") == f"Merge commit '{theirs[:12]}'"
+    assert git(repo, "log", "--format=%s", "-1", "--first-parent", "out") == f"Merge out at {theirs[:12]}"
 
 
 def world_text(world: GitWorld) -> bytes:

@@ -270,3 +270,5 @@ class PullReport(_PullRecord, frozen=True, kw_only=True):
     memory: PullMemory = PullMemory()
     optional_failures: tuple[str, ...] = ()
     """The names of the red checks that are not required."""
+    remarks: tuple[str, ...] = ()
+    """What the person who merges should know, although it is not the reason for the stage."""

@@ -131,7 +131,7 @@ class CiVerdict:
             yield f"{first_names(self.optional_failures, _NAMED)} failed (not required)"
         if skipped := set(self.skipped) & {*self._named, *self.memory.usual_checks}:
             yield f"CI has skipped {first_names(sorted(skipped), _NAMED)}"
-        if self._absent:
+        if self._absent and self.is_accepted:  # until then, it may still report
             yield f"{self._absent} did not report, unlike on recent pull requests"
         if not self._named:
             yield from (f"judged without the {source}" for source in self.seen.unreadable)

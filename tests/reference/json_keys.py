@@ -1274,7 +1274,7 @@ class GroupPreview(Shape):
 OUTPUTS = (
     (("run", "watch"), "a line for each update", WatchedJob),
     (("retry", "update", "tell", "answer", "plan", "pr fix"), "while it follows a job", WatchedJob),
-    (("cancel",), "for a job", WatchedJob),
+    (("cancel", "status"), "for a job", WatchedJob),
     (("submit",), "", SubmittedJob),
     (("run",), "with `--detach`", SubmittedJob),
     (("run", "submit"), "with `--dry-run`", Preview),

@@ -175,8 +175,9 @@ def _notes_on(report: PullReport) -> Iterator[str]:
     for line in report.seen.ignored if report.seen else ():
         yield f"Ignoring the {line}. --trust LOGIN overrides that"
     for title in report.seen.remarks if report.seen else ():
-        yield f"Ignoring the {title}: it does not ask with /convoy"
+        yield f"The {title} is for your information. For a change, ask with /convoy"
     yield from (f"Skipping the {line}" for line in _skipped(report))
+    yield from report.remarks
     yield from report.unsent.values()
 
 
@@ -200,7 +201,7 @@ def _print_outcome(request: FixRequest, output: Output) -> None:
         return
     parts = [f"{record.link.url} is {request.state}"]
     if rounds or request.replies:
-        parts.append(f"{counted(rounds, 'round')}, {counted(request.replies, 'comment')} written")
+        parts.append(f"{counted(rounds, 'round')}, {counted(request.replies, 'request')} answered")
     elif not (request.ending or report.unsent):
         parts.append("no new feedback")
     if request.ending:

@@ -77,7 +77,7 @@ async def wait_for_ci(fleet: Fleet, job_id: str, first: CiState, show: ShowJob) 
             f"End it: convoy cancel {short}"
         )
         raise
-    for line in status_of(state.record).not_followed:
+    for line in status_of(state.record).further_lines:
         print_note(line)
     return state
 

@@ -180,6 +180,19 @@ async def _print_summary(fleet: Fleet, job: JobState, live: "LiveView | None") -
         console.print(f"{name:<{NAME_WIDTH}}{wrapped(value, console, NAME_WIDTH)}", soft_wrap=True)
 
 
+def show_job(wanted: str, output: Output) -> None:
+    """Print the summary of a job as it is now, without waiting for its end."""
+
+    async def work(fleet: Fleet) -> None:
+        job = await find_job(fleet.jobs(), wanted)
+        if output is Output.JSON:
+            await print_watched_job(fleet, job)
+        else:
+            await _print_summary(fleet, job, None)
+
+    with_fleet(work)
+
+
 def offer_review(job: JobState, output: Output, *, is_verbose: bool, waits: bool = True) -> None:
     """End the summary of the live view with the way to the review. If it `waits`, one key opens that."""
     if has_live_view(output, is_verbose=is_verbose) and is_worth_review(job):

@@ -294,7 +294,7 @@ class ToolResults:
         return _result(own | {"cut": cut}, data)
 
     def _pull(self, pull: PullStatus) -> Json:
-        state = self._text("; ".join((pull.describe(now_ms()), *pull.not_followed)), TEXT_BYTES)
+        state = self._text("; ".join((pull.describe(now_ms()), *pull.further_lines)), TEXT_BYTES)
         return {"url": self._text(pull.url), "stage": pull.stage, "state": state}
 
     def _question(self, question: OpenQuestion, room: int, cut: list[str]) -> Json:

@@ -187,11 +187,12 @@ class PullVisit:
         if upkeep is not None and not upkeep.is_lasting and is_idle:
             self.memory = replace(self.memory, served={**self.memory.served, upkeep.id: step.stopped})
         remarks: list[str] = []
-        if step.stage.is_with_reviewers:
+        if not step.stage.has_ended:
             remarks += (*situation.verdict.remarks(), *situation.retest_remarks())
         return PullReport(
             stage=step.stage,
-            detail="; ".join(filter(None, (step.detail, *remarks))),
+            detail=step.detail,
+            remarks=tuple(remark for remark in remarks if remark not in step.detail),
             optional_failures=situation.verdict.optional_failures,
             is_green=situation.verdict.is_green,
             stopped=step.stopped,

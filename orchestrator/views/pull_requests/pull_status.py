@@ -77,6 +77,13 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The names of the red checks that are not required."""
     turn: PullTurn | None = None
     """Who has to act next, unless it has ended or its state is unknown."""
+    remarks: tuple[str, ...] = ()
+    """What the person who merges should know, although the pull request does not wait for it."""
+
+    @property
+    def further_lines(self) -> tuple[str, ...]:
+        """The lines that follow the phrase. They are not escaped."""
+        return (*self.remarks, *self.not_followed)
 
     @property
     def lacks_ci(self) -> bool:
@@ -103,6 +110,7 @@ def status_of(record: PullRecord) -> PullStatus:
         stage=report.stage,
         turn=_turn_of(record),
         detail=report.detail,
+        remarks=report.remarks,
         reported_at=report.at,
         optional_failures=report.optional_failures,
         ci=outcome if record.ci else None,
@@ -134,13 +142,13 @@ def _not_followed(record: PullRecord) -> Iterator[str]:
     if seen.ignored:
         yield f"{_name_comments(seen.ignored)}. To trust an author: {fix} --trust LOGIN"
     if seen.remarks:
-        yield f"{_name_comments(seen.remarks)}. In an approval or the conversation, ask with /convoy"
+        yield f"{_name_comments(seen.remarks, 'for your information')}. For a change, ask with /convoy"
     yield from (f"could not read the {source}" for source in seen.skipped)
 
 
-def _name_comments(titles: Sequence[str]) -> str:
+def _name_comments(titles: Sequence[str], label: str = "not followed") -> str:
     latest = first_names(list(dict.fromkeys(reversed(titles))), _COMMENTS_NAMED)
-    return f"{counted(len(titles), 'comment')} not followed ({latest})"
+    return f"{counted(len(titles), 'comment')} {label} ({latest})"
 
 
 def asks_for_ci(job: JobState) -> bool:

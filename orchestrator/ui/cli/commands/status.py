@@ -1,5 +1,6 @@
 """`convoy status`: shows the result of the user's branch, and the fleet."""
 
+import re
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
@@ -48,6 +49,7 @@ from codeconvoy.orchestrator.views.results.user_branch import jobs_in_view, mean
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 
 ENDED_SHOWN = 5
+_JOB_ID = re.compile(r"[0-9a-f-]+")
 _KINDS = {
     "on_demand": "on demand{process}; it stops after its last job",
     "standing": "standing{process}; `convoy down` stops it",
@@ -67,7 +69,7 @@ def status(
     name: Annotated[
         str | None,
         typer.Argument(
-            metavar="[GROUP]", help="Show the targets of this group instead, or one as GROUP:ROW."
+            metavar="[JOB|GROUP]", help="Show this job instead, or a group's targets, or one as GROUP:ROW."
         ),
     ] = None,
 ) -> None:
@@ -77,12 +79,13 @@ def status(
 
     ```sh
     convoy status
+    convoy status 5f0c
     convoy status --review
     convoy status -o json | jq -r .result.next
     ```
     """
     if name is not None:
-        _show_group(name, output, is_review=is_review)
+        _show_named(name, output, is_review=is_review)
         return
     settings = load_settings()
     has_jobs = has_fleet(settings) or has_history(settings)
@@ -127,18 +130,23 @@ def status(
         _print_row("fleet", described.format(process=pid, left=duration(left or 0)))
 
 
-def _show_group(name: str, output: Output, *, is_review: bool) -> None:
+def _show_named(name: str, output: Output, *, is_review: bool) -> None:
     if is_review:
-        raise BadInput("--review", "it is for the result of one branch", "Read a target: convoy diff JOB")
+        raise BadInput("--review", "it is for the result of one branch", "Read a job's work: convoy diff JOB")
     name, _, row = name.partition(":")
     with named_group(name, output) as group:
-        if group is None:
-            remedy = "For a job, use `convoy watch JOB`. Name another owner's group as OWNER/NAME"
-            raise BadInput("GROUP", f"there is no group {name!r}", remedy)
-        if row:
-            group.show_row(row)
-        else:
-            group.status()
+        if group is not None:
+            if row:
+                group.show_row(row)
+            else:
+                group.status()
+            return
+    if row or not _JOB_ID.fullmatch(name):
+        remedy = "`convoy jobs` lists the jobs. Name another owner's group as OWNER/NAME"
+        raise BadInput("GROUP", f"there is no group or job {name!r}", remedy)
+    from codeconvoy.orchestrator.ui.cli.watching import show_job  # slow to import
+
+    show_job(name, output)
 
 
 def _review(output: Output, *, has_jobs: bool) -> None:

@@ -43,7 +43,7 @@ def group_lines(view: GroupView, now: int) -> Iterator[str]:
         if row.pull_status and row.pull_status.note:
             yield plain(f"Warning: {row.name}: {row.pull_status.note}")
         if row.pull_status:
-            yield from (plain(f"{row.name}: {line}") for line in row.pull_status.not_followed)
+            yield from (plain(f"{row.name}: {line}") for line in row.pull_status.further_lines)
     if view.warning:
         yield plain(f"Warning: {view.warning}")
     if view.next:

@@ -1,5 +1,6 @@
 """Formats the results of the user's branches, for `convoy status`."""
 
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 
 from rich.text import Text
@@ -13,11 +14,14 @@ from codeconvoy.orchestrator.ui.cli.terminal.reports import report_lines
 from codeconvoy.orchestrator.views.jobs.cost import spending
 from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.results.next_step import NextStep
+from codeconvoy.orchestrator.views.results.result_goals import closed_phrase
 from codeconvoy.orchestrator.views.tasks.waiting import job_delays
 from codeconvoy.orchestrator.views.titles import quoted_titles
+from codeconvoy.schemas.pull_request.record import PullRecord
 
 REVIEW_COMMAND = "convoy status --review"
 OTHERS_SHOWN = 5
@@ -56,17 +60,14 @@ def _requests(inbox: BranchInbox) -> Iterator[str]:
 
 
 def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
+    records = {view.pull.link.url: view.pull for view in inbox.views if view.pull}
+    # Among several pull requests, a job stands with its own.
+    urls = {records[pull.url].workspace: pull.url for pull in inbox.pulls} if len(inbox.pulls) > 1 else {}
+    job_rows: defaultdict[str | None, list[tuple[str, str]]] = defaultdict(list)
     for view in inbox.open_views or inbox.views[-1:]:
-        parts = (
-            f"{view.job.job_id[:SHORT_ID]} {view.status}",
-            count_line(campaign) if (campaign := view.campaign) else "",
-            spending(view),
-            clock(view.elapsed_seconds(now)),
-        )
-        yield "job", " · ".join(filter(None, parts))
-        if reason := view.job.pause_reason(now):
-            yield "paused", one_line(reason)
-        yield from (("delayed", one_line(delay)) for delay in job_delays(view.job) if delay != reason)
+        url = urls.get(view.job.spec.workspace) if view.job.spec else None
+        job_rows[url] += _job_rows(view, now)
+    yield from job_rows[None]
     if inbox.problem:
         yield "problem", one_line(inbox.problem)
     if inbox.is_idle:
@@ -74,13 +75,43 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
     for pull in inbox.pulls:
         yield "pr", one_line(pull.url)
         yield "", one_line(pull.describe(now))
-        yield from (("", one_line(line)) for line in pull.not_followed)
+        yield from (("", line) for line in _pull_notes(pull))
+        yield from _pull_goal_rows(inbox, records[pull.url])
+        yield from job_rows[pull.url]
         if pull.turn:
             yield "turn", pull.turn.phrase
     if inbox.pull_request is not None and all(pull.url != inbox.pull_request.url for pull in inbox.pulls):
         yield "pr", one_line(inbox.pull_request.url)
     yield from (("note", one_line(note)) for note in (*inbox.presumptions, *_lost_branch_notes(inbox)))
     yield from next_rows(inbox)
+
+
+def _job_rows(view: JobView, now: int) -> Iterator[tuple[str, str]]:
+    parts = (
+        f"{view.job.job_id[:SHORT_ID]} {view.status}",
+        count_line(campaign) if (campaign := view.campaign) else "",
+        spending(view),
+        clock(view.elapsed_seconds(now)),
+    )
+    yield "job", " · ".join(filter(None, parts))
+    if reason := view.job.pause_reason(now):
+        yield "paused", one_line(reason)
+    yield from (("delayed", one_line(delay)) for delay in job_delays(view.job) if delay != reason)
+
+
+def _pull_notes(pull: PullStatus) -> list[str]:
+    return [one_line(line) for line in (*pull.further_lines, pull.note) if line]
+
+
+def _pull_goal_rows(inbox: BranchInbox, record: PullRecord) -> Iterator[tuple[str, str]]:
+    """Name the goals of a pull request, unless they are just those of the table above."""
+    kept = [goal.title for goal in inbox.kept_goals if goal.workspace == record.workspace]
+    if kept and (len(inbox.pulls) > 1 or len(kept) < len(inbox.kept_goals)):
+        yield "goals", one_line(quoted_titles(kept))
+    if closed := [goal for goal in inbox.goals if goal.detail == closed_phrase(record)]:
+        titles = one_line(quoted_titles(goal.title for goal in closed))
+        last = max((goal.jobs[-1] for goal in closed), key=lambda job: job.submitted_at)
+        yield "dropped", f"{titles}. To keep that work: convoy apply {last.job_id[:SHORT_ID]}"
 
 
 def _lost_branch_notes(inbox: BranchInbox) -> Iterator[str]:
@@ -144,6 +175,6 @@ def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, now: int, wid
         yield from (named_row("", one_line(note)) for note in _lost_branch_notes(inbox))
         for pull in inbox.open_pulls:
             yield named_row("", one_line(f"{pull.url} {pull.describe(now)}"))
-            yield from (named_row("", one_line(line)) for line in pull.not_followed)
+            yield from (named_row("", line) for line in _pull_notes(pull))
     if (more := len(pending) - OTHERS_SHOWN) > 0:
         yield named_row("also", f"{counted(more, 'more result')}: convoy jobs")

@@ -121,9 +121,9 @@ def _whereabouts(view: JobView, now: int) -> Iterator[tuple[str, str]]:
         yield "pr", plain(described)
     elif view.pull is not None:
         yield "pr", plain(view.pull.link.url)
-    if (pull := view.pull_status) and (pull.reported_at or pull.ci):
+    if (pull := view.pull_status) and pull.reported_at:
         yield "", plain(pull.describe(now))
-        yield from (("", plain(line)) for line in pull.not_followed)
+        yield from (("", plain(line)) for line in pull.further_lines)
     if published is not None:
         yield "diff", f"convoy diff {short}"
 

@@ -1,6 +1,7 @@
 """What screens and groups make of the reports on a pull request. There is no forge that they could ask."""
 
 import asyncio
+import json
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -11,7 +12,8 @@ from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.service.pull_metrics import PullMetrics
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.visit import PageView
-from codeconvoy.orchestrator.ui.cli import group_commands
+from codeconvoy.orchestrator.ui.cli import fix_watching, group_commands, watching
+from codeconvoy.orchestrator.ui.cli.commands import status
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
@@ -201,3 +203,50 @@ def test_the_forge_decides_the_state_of_goals_and_not_the_clone(jobs):
     ):
         inbox = inbox_after(jobs, job, stage, seen=seen)
         assert (inbox.goals[0].state, inbox.pulls[0].turn, len(inbox.to_update)) == expected
+
+
+def linked_job(jobs, path, number, **fields):
+    job = jobs.end_of(jobs.submit(path, workspace=f"shop{number}", branch=f"out{number}"))
+    link = replace(LINK, number=number, url=f"pulls/{number}", commit=job.published.commit, **fields)
+    jobs.wait(jobs.fleet.tell(job.job_id, PullLinked(link=link)))
+    jobs.wait(jobs.fleet.settle())
+    return job
+
+
+def test_each_pull_request_has_its_own_remarks_goals_and_job(jobs):
+    first = linked_job(jobs, "a.txt", 1, note="a person has edited the title")
+    second = linked_job(jobs, "b.txt", 2)
+    inbox_after(jobs, first, "review", remarks=("lint failed (not required)",))
+    lines = inbox_lines(inbox_after(jobs, second, "closed"), 1, 200, 50, can_review=False)
+    rows = [line.plain.partition(" · ")[0] for line in lines]
+    assert rows[rows.index("pr        pulls/1") :][:10] == [
+        "pr        pulls/1",
+        "          waits for a review (reported just now)",
+        "          lint failed (not required)",
+        "          a person has edited the title",
+        "goals     “a.txt”",
+        "turn      the reviewer's",
+        "pr        pulls/2",
+        "          closed (reported just now)",
+        f"dropped   “b.txt”. To keep that work: convoy apply {second.job_id[:8]}",
+        f"job       {second.job_id[:8]} closed",
+    ]
+
+
+def test_status_shows_a_job_whose_pull_request_has_no_report_yet(jobs, monkeypatch, capsys):
+    job = linked_job(jobs, "a.txt", 1)
+    activities = Mock(read=AsyncMock(return_value={}))
+    monkeypatch.setattr(jobs.fleet, "activities", lambda: activities, raising=False)
+    monkeypatch.setattr(watching, "with_fleet", lambda work: jobs.wait(work(jobs.fleet)))
+    status.status(name=job.job_id[:8])
+    shown = capsys.readouterr().out
+    assert "status    waiting for CI" in shown
+    assert "pr        pulls/1\ndiff " in shown
+    status.status(Output.JSON, name=job.job_id)
+    assert json.loads(capsys.readouterr().out)["job_id"] == job.job_id
+
+
+def test_a_fix_counts_what_it_has_answered_since_answers_can_share_a_comment(capsys):
+    request = Mock(record=reported("review"), upkeep=Upkeep(id="u"), state="open", replies=3, ending="")
+    fix_watching._print_outcome(request, Output.TEXT)
+    assert "3 requests answered" in capsys.readouterr().out

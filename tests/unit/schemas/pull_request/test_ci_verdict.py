@@ -23,8 +23,18 @@ def test_other_checks_are_not_waited_for_and_red_ones_are_named(world):
     pull.ci(approval="running")
     world.wait(120)
     status = status_of(pull.record)
-    assert status.phrase == "CI is green; waits for a review: audit failed (not required)"
+    assert status.phrase == "CI is green; waits for a review"
+    assert status.remarks == ("audit failed (not required)",)
     assert (status.optional_failures, pull.told) == (("audit",), [])
+
+
+def test_a_red_check_that_is_not_required_is_named_while_ci_runs(world):
+    pull = world.open()
+    pull.ci(workflow="ci", tests="running")
+    pull.ci(workflow="slow", audit="failed")
+    world.wait(120)
+    status = status_of(pull.record)
+    assert (status.stage, status.remarks) == ("ci", ("audit failed (not required)",))
 
 
 def test_pr_fix_takes_every_red_check_unless_ci_is_the_last_check(world):
@@ -70,7 +80,7 @@ def test_a_persons_draft_with_skipped_jobs_is_judged_once_they_end_it(world):
     pull = world.open()
     pull.ci(workflow="ci", tests="skipped", lint="succeeded")
     world.wait(120)
-    assert pull.record.report.detail == "CI has skipped tests"
+    assert pull.record.report.remarks == ("CI has skipped tests",)
     pull.is_draft = True
     world.wait()
     assert pull.record.report.detail.endswith("mark it as ready")
@@ -108,9 +118,10 @@ def test_the_checks_of_recent_pull_requests_get_ten_minutes(world):
     pull.ci(lint="succeeded")
     world.wait(600)
     assert pull.record.report.detail.startswith("recent pull requests also had jenkins;")
+    assert not pull.record.report.remarks
     world.wait(180)
     assert pull.outcome is PullOutcome.GREEN
-    assert pull.record.report.detail.startswith("jenkins did not report")
+    assert pull.record.report.remarks[0].startswith("jenkins did not report")
 
 
 def test_a_late_run_gets_the_whole_deadline_beside_a_pending_status(world):

@@ -119,7 +119,7 @@ def test_without_names_the_forge_decides_or_else_every_check_counts(world):
     pull.unreadable = ("check runs",)
     pull.ci(late="succeeded")
     world.wait(300)
-    assert pull.record.report.detail == "judged without the check runs"
+    assert pull.record.report.remarks == ("judged without the check runs",)
     assert pull.outcome is PullOutcome.GREEN
     pull.ci(late="running")
     pull.required = ("lint",)

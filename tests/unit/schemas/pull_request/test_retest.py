@@ -78,7 +78,7 @@ def test_a_failure_starts_one_update_within_the_budget(pull):
 )
 def test_other_outcomes_are_named_and_call_no_agent(pull, outcome, status, words):
     move_base(pull, outcome)
-    assert words in pull.record.report.detail
+    assert words in pull.record.report.remarks[0]
     assert (pull.statuses[-1].outcome, pull.budgets) == (status, [])
 
 
@@ -137,7 +137,7 @@ def test_a_refused_status_needs_a_person_only_while_it_is_required(pull):
     with patch.object(pull, "set_status", AsyncMock(side_effect=ForgeRefusal(403, "No", "Ask"))) as refusing:
         move_base(pull, "passed")
         pull.world.wait(120)
-        assert pull.record.report.detail == "the git worker's token may not write commit statuses"
+        assert pull.record.report.remarks == ("the git worker's token may not write commit statuses",)
         assert (pull.outcome, refusing.call_count) == (PullOutcome.GREEN, 2)
         pull.required = ("convoy/base",)
         pull.world.wait()

@@ -73,7 +73,8 @@ def test_a_comment_is_followed_or_named(pull, author, text, reason):
     assert len(pull.told) == (0 if reason else 1)
     if reason:
         [line] = status_of(pull.record).not_followed
-        assert line.startswith(f"1 comment not followed (comment of {author}")
+        words = "not followed" if reason == "--trust" else "for your information"
+        assert line.startswith(f"1 comment {words} (comment of {author}")
         assert reason in line
 
 

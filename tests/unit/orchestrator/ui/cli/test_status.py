@@ -64,10 +64,10 @@ def test_an_active_agent_is_not_shown_as_paused(paused):
     assert "working" in status_text(active)
 
 
-def test_an_unknown_group_may_be_a_job(monkeypatch):
+def test_an_unknown_group_may_be_another_owners(monkeypatch):
     monkeypatch.setattr(status, "named_group", lambda *_: nullcontext())
-    with pytest.raises(BadInput, match="convoy watch JOB"):
-        status.status(name="ee375b97")
+    with pytest.raises(BadInput, match="OWNER/NAME"):
+        status.status(name="types")
 
 
 def test_results_in_different_repositories_name_them(paused, capsys):

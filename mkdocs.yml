@@ -84,6 +84,7 @@ nav:
       - reference/models.md
       - reference/roles.md
       - reference/checkouts.md
+      - reference/pull-requests.md
       - reference/ci-checks.md
       - reference/metrics.md
       - reference/compatibility.md

@@ -603,6 +603,7 @@ def test_commands_wait_for_ci_until_it_is_green_or_cancelled(world, project):
     with ExitStack() as started:
         run = waiting("run", "--agent", "script", "--pr", "--ci-check", "test", "-o", "json", "RUN touch one")
         job = json.loads(run.output().splitlines()[-1])
+        assert "test is missing" in project.convoy("status", job["job_id"][:8]).good().out
         fix = waiting("pr", "fix", "--watch")
         fix.signal(signal.SIGINT)
         assert fix.end().returncode == 130

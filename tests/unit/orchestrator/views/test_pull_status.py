@@ -236,7 +236,7 @@ def test_each_pull_request_has_its_own_remarks_goals_and_job(jobs):
 def test_status_shows_a_job_whose_pull_request_has_no_report_yet(jobs, monkeypatch, capsys):
     job = linked_job(jobs, "a.txt", 1)
     activities = Mock(read=AsyncMock(return_value={}))
-    monkeypatch.setattr(jobs.fleet, "activities", lambda: activities, raising=False)
+    monkeypatch.setattr(type(jobs.fleet), "activities", lambda _: activities, raising=False)
     monkeypatch.setattr(watching, "with_fleet", lambda work: jobs.wait(work(jobs.fleet)))
     status.status(name=job.job_id[:8])
     shown = capsys.readouterr().out
@@ -244,6 +244,8 @@ def test_status_shows_a_job_whose_pull_request_has_no_report_yet(jobs, monkeypat
     assert "pr        pulls/1\ndiff " in shown
     status.status(Output.JSON, name=job.job_id)
     assert json.loads(capsys.readouterr().out)["job_id"] == job.job_id
+    status.status(name=jobs.submit("b.txt"))
+    assert "next      convoy watch" in capsys.readouterr().out
 
 
 def test_a_fix_counts_what_it_has_answered_since_answers_can_share_a_comment(capsys):

@@ -36,8 +36,9 @@ case "$told" in *"Sign it"*) echo '# signed' >> app.sh ;; esac
 if [ -e ../stray ]; then rm ../stray; else echo 1 > ../stray; fi"""
 """An agent that writes outside its folder, until that is sent back."""
 ARGV = json.dumps(["sh", "-c", STRAYING])
+EDITOR_ARGV = json.dumps(["sh", "-c", f"{EDIT}; echo '# edited' >> app.sh"])
 ROLES = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = {ARGV}\n'
-ROLES += f'[roles.editor]\nkind = "edit"\nprovider = "agent"\noptions.argv = ["sh", "-c", "{EDIT}"]\n'
+ROLES += f'[roles.editor]\nkind = "edit"\nprovider = "agent"\noptions.argv = {EDITOR_ARGV}\n'
 
 
 @pytest.fixture(scope="module")

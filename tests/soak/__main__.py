@@ -6,7 +6,7 @@ Faults and jobs are drawn from the seed. With `--brokers 3` one broker after the
 else is done. With `--scaling`, workers come and go and Redis fails over, while coding agents work. With
 `--own-fleet`, the fleet that `convoy run` starts has to recover without help. With `--owners`, three owners
 share a fleet and its ceilings. With `--hosts`, two hosts and their git server get each of their faults once,
-however many minutes that takes.
+however many minutes that takes. With `--tickets`, twelve issues on a Gitea go to their end.
 
 The exit status is 1 if anything was lost, doubled, half visible or standing still, or if there was no fault
 or no audit; the logs of the run are kept then.
@@ -26,6 +26,7 @@ from rich.console import Console
 
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
+from tests.soak.backlog.scenario import run_backlog
 from tests.soak.hosts.scenario import run_hosts
 from tests.soak.own_fleet import run_own_fleet
 from tests.soak.owners import run_owners
@@ -45,6 +46,9 @@ def main() -> int:
     scenario.add_argument("--own-fleet", action="store_true", help="strike the fleet of `convoy run`")
     scenario.add_argument("--owners", action="store_true", help="three owners spend up to the ceilings")
     scenario.add_argument("--hosts", action="store_true", help="hosts fall sick, and the git server fails")
+    scenario.add_argument(
+        "--tickets", action="store_true", help="labelled issues become merged pull requests"
+    )
     given = parser.parse_args()
     console = Console(stderr=given.output == "json")
     began = time.monotonic()
@@ -60,6 +64,7 @@ def main() -> int:
             soak = run_own_fleet if given.own_fleet else soak
             soak = run_owners if given.owners else soak
             soak = run_hosts if given.hosts else soak
+            soak = run_backlog if given.tickets else soak
             report = soak(given.seed, given.minutes, directory, say)
     except ConvoyError as error:
         print(error, file=sys.stderr)

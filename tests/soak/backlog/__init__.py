@@ -1,0 +1,1 @@
+"""The soak of tickets: twelve issues go to their end with no terminal."""

@@ -9,6 +9,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 from typing_extensions import override
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput, Outage, RateLimited
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.pull_records import ReviewState
@@ -309,7 +310,7 @@ class GitHubForge(RestForge):
     async def reviews(self, pull: PullRequest) -> Reviews:
         with skipping("reviews", []):
             node = (await self._graphql(_REVIEWS, id=pull.node_id))["node"]
-            opinions = msgspec.convert(node["latestOpinionatedReviews"]["nodes"], list[_Opinion])
+            opinions = decoding.convert(node["latestOpinionatedReviews"]["nodes"], list[_Opinion])
             states = [opinion.state for opinion in opinions]
             if decision := node["reviewDecision"]:
                 state = _DECISIONS.get(decision, ReviewState.AWAITED)

@@ -11,8 +11,9 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable
 from codeconvoy.schemas.pull_records import CiOutcome, CommitStatus, PullRequestState
-from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, ignoring_absence, skipping
+from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, skipping
 from codeconvoy.workers.git.forge.github_and_gitea import has_bot_name
+from codeconvoy.workers.git.forge.gitlab_issues import GitLabIssues
 from codeconvoy.workers.git.forge.gitlab_pipelines import (
     PIPELINE,
     PipelineJson,
@@ -20,26 +21,27 @@ from codeconvoy.workers.git.forge.gitlab_pipelines import (
     post_status,
     script_output,
 )
+from codeconvoy.workers.git.forge.gitlab_replies import (
+    GitLabDiscussion,
+    GitLabNote,
+    GitLabPosition,
+    GitLabPost,
+    GitLabProject,
+    GitLabUser,
+)
 from codeconvoy.workers.git.forge.protocol import (
     MERGE_PAUSES,
     NO_LOG,
     CheckOutput,
-    CodeLocation,
     CommentKind,
-    Forge,
     ForgeCheck,
     ForgeComment,
-    ForgeIssue,
-    LabelEvent,
     PullRequest,
     RepositoryName,
     Reviews,
 )
 from codeconvoy.workers.git.forge.repeats import repeat_failed
 from codeconvoy.workers.git.forge.reviews import judge_reviews
-from codeconvoy.workers.git.forge.uploads import (
-    gitlab_upload,
-)
 
 _DEVELOPER = 30
 """The lowest access level that may push."""
@@ -51,13 +53,6 @@ _HUNK_LINES = 4
 _UNKNOWN_BRANCH = re.compile(r"source_branch\W+does not exist")
 _BRANCH_WAITS = (1, 2, 4, 8, 15, 30, 30, 30)
 """Seconds between tries. GitLab learns of a push in the background, and refuses its branch until then."""
-
-
-class _User(msgspec.Struct, frozen=True):
-    id: int = 0
-    username: str = ""
-    bot: bool = False
-    """Whether the user is a bot. GitLab reports that only in the reply for a single user."""
 
 
 class _Member(msgspec.Struct):
@@ -75,76 +70,7 @@ class _Token(msgspec.Struct):
     granular: bool = False
 
 
-class _Project(msgspec.Struct):
-    id: int
-    visibility: str = ""
-    archived: bool = False
-    can_create_merge_request_in: bool = True
-    only_allow_merge_if_pipeline_succeeds: bool | None = None
-    squash_option: str = ""
-    forked_from_project: dict[str, object] | None = None
-
-
-class _Post(msgspec.Struct):
-    """An issue or a merge request."""
-
-    iid: int
-    title: str
-    state: str
-    web_url: str
-    description: str | None = None
-    author: _User | None = None
-    updated_at: str = ""
-    user_notes_count: int = 0
-    labels: tuple[str, ...] = ()
-
-    @property
-    def login(self) -> str:
-        if self.author:
-            return self.author.username
-        return ""
-
-
-class _Issue(_Post):
-    confidential: bool = False
-
-    def convert(self) -> ForgeIssue:
-        return ForgeIssue(
-            number=self.iid,
-            url=self.web_url,
-            title=self.title,
-            body=self.description or "",
-            author=self.login,
-            is_open=self.state == "opened",
-            is_pull_request=False,
-            labels=self.labels,
-            version=f"{self.updated_at} {self.user_notes_count}",
-            is_by_bot=has_bot_name(self.login),
-        )
-
-
-class _Label(msgspec.Struct):
-    name: str
-
-
-class _LabelChange(msgspec.Struct):
-    id: int
-    action: str
-    user: _User | None = None
-    label: _Label | None = None
-    """None if the label was deleted."""
-
-    def adds(self, label: str) -> bool:
-        return self.action == "add" and self.label is not None and self.label.name.lower() == label.lower()
-
-
-class _StateChange(msgspec.Struct):
-    id: int
-    source_commit: str | None = None
-    source_merge_request_id: int | None = None
-
-
-class _MergeRequest(_Post):
+class _MergeRequest(GitLabPost):
     draft: bool = False
     sha: str | None = None
     source_project_id: int | None = None
@@ -154,7 +80,7 @@ class _MergeRequest(_Post):
     detailed_merge_status: str | None = None
     """`need_rebase` if the target branch requires its newest commits."""
     target_branch: str = ""
-    reviewers: list[_User] | None = None
+    reviewers: list[GitLabUser] | None = None
     squash_on_merge: bool = False
 
     @property
@@ -187,57 +113,28 @@ class _Approvals(msgspec.Struct):
 
 class _Reviewer(msgspec.Struct):
     state: str
-    user: _User = _User()
-
-
-class _Position(msgspec.Struct):
-    base_sha: str | None = None
-    head_sha: str | None = None
-    old_path: str | None = None
-    new_path: str | None = None
-    old_line: int | None = None
-    new_line: int | None = None
-
-    def convert(self) -> CodeLocation:
-        return CodeLocation(self.head_sha or "", self.new_path or self.old_path or "", self.new_line or 0)
-
-
-class _Note(msgspec.Struct):
-    id: int
-    body: str | None = None
-    author: _User | None = None
-    system: bool = False
-    resolved: bool | None = None
-    position: _Position | None = None
-    internal: bool = False
-
-
-class _Discussion(msgspec.Struct):
-    id: str
-    notes: list[_Note]
+    user: GitLabUser = GitLabUser()
 
 
 class _File(msgspec.Struct):
     content: bytes
 
 
-class GitLabForge(Forge):
+class GitLabForge(GitLabIssues):
     """A project on GitLab."""
 
     look_seconds = 15.0
     """The limit announced for gitlab.com's free plan is 100 requests a minute, including the browser's."""
 
     def __init__(self, api: ForgeApi, repository: RepositoryName) -> None:
-        self.repository = repository
-        self._api = api
-        self._path = _path_of(repository)
+        super().__init__(api, repository, _path_of(repository))
         self.url = f"{api.host.url}/{repository}"
-        self._positions: dict[str, _Position] = {}
+        self._positions: dict[str, GitLabPosition] = {}
         """The place of each discussion on the diff, by its id."""
 
     @override
     async def check_access(self, base: str) -> None:
-        own = await self._api.read(self._path, _Project)
+        own = await self._api.read(self._path, GitLabProject)
         source = self._api.host.token_source
         if own.archived or not own.can_create_merge_request_in:
             reason = f"{self.repository} is archived, or takes no merge requests from the user of {source}"
@@ -253,12 +150,14 @@ class GitLabForge(Forge):
     @override
     async def check_head(self, head: RepositoryName) -> None:
         if head != self.repository:
-            own, other = [await self._api.read(_path_of(name), _Project) for name in (self.repository, head)]
+            own, other = [
+                await self._api.read(_path_of(name), GitLabProject) for name in (self.repository, head)
+            ]
             if other.id != own.id and not (other.forked_from_project or own.forked_from_project):
                 reason = f"{head} is not a fork of {self.repository}"
                 raise BadInput("pull_request.fork", reason, "Fork it on the forge, and add that as a remote")
         # git may push with the key of another user. An administrator has access without being a member.
-        user = await self._api.read("/user", _User)
+        user = await self._api.read("/user", GitLabUser)
         member = None
         with suppress(ForgeRefusal):
             member = await self._api.read(f"{_path_of(head)}/members/all/{user.id}", _Member)
@@ -269,7 +168,7 @@ class GitLabForge(Forge):
 
     @override
     async def own_login(self) -> str:
-        return (await self._api.read("/user", _User)).username
+        return (await self._api.read("/user", GitLabUser)).username
 
     @override
     async def can_write(self, login: str) -> bool | None:
@@ -288,106 +187,12 @@ class GitLabForge(Forge):
         return False
 
     @override
-    async def issue(self, number: int) -> ForgeIssue:
-        issue = await self._api.read(f"{self._path}/issues/{number}", _Issue)
-        if issue.confidential and not await self._is_private():
-            reason = f"{issue.web_url} is confidential, and commits and merge requests would show its text"
-            raise BadInput("pull_request", reason, "Give a goal in your own words")
-        return issue.convert()
-
-    @override
-    async def issue_comments(self, issue: ForgeIssue, skipped: list[str]) -> Sequence[ForgeComment]:
-        discussions = await self._api.read_pages(
-            f"{self._path}/issues/{issue.number}/discussions", _Discussion
-        )
-        bots = await self._bots_among(discussions)
-        comments = []
-        for note in (note for discussion in discussions for note in discussion.notes if not note.system):
-            login = note.author.username if note.author else ""
-            if note.internal:
-                skipped.append("internal notes: commits and merge requests could show their text")
-                continue
-            url = f"{issue.url}#note_{note.id}"
-            is_bot = login in bots or has_bot_name(login)
-            comments.append(
-                ForgeComment(CommentKind.CONVERSATION, note.id, login, note.body or "", url, is_bot=is_bot)
-            )
-        return sorted(comments, key=lambda comment: comment.id)  # a reply is listed with its thread
-
-    @override
-    async def has_label(self, label: str) -> bool:
-        return bool(await self._spellings(label))
-
-    @override
-    async def labelled_issues(self, label: str) -> Sequence[ForgeIssue]:
-        issues = dict[int, _Issue]()
-        for name in await self._spellings(label):
-            query = urlencode({"state": "opened", "labels": name, "sort": "asc"})
-            listed = await self._api.read_pages(f"{self._path}/issues?{query}", _Issue)
-            issues |= {issue.iid: issue for issue in listed if name in issue.labels}
-        if any(issue.confidential for issue in issues.values()) and not await self._is_private():
-            # Commits and merge requests would show their text.
-            issues = {number: issue for number, issue in issues.items() if not issue.confidential}
-        return [issues[number].convert() for number in sorted(issues)]
-
-    @override
-    async def label_event(self, issue: ForgeIssue, label: str) -> LabelEvent | None:
-        path = f"{self._path}/issues/{issue.number}/resource_label_events"
-        additions = [
-            change for change in await self._api.read_pages(path, _LabelChange) if change.adds(label)
-        ]
-        if not additions:
-            return None
-        last = max(additions, key=lambda change: change.id)
-        if last.user is None:
-            return LabelEvent(last.id, "")
-        return LabelEvent(last.id, last.user.username, await self._is_bot(last.user))
-
-    @override
-    async def has_merged_work(self, issue: ForgeIssue) -> bool:
-        if issue.is_open:
-            return False
-        path = f"{self._path}/issues/{issue.number}"
-        changes = await self._api.read_pages(f"{path}/resource_state_events", _StateChange)
-        last = max(changes, key=lambda change: change.id, default=None)
-        if last and (last.source_commit or last.source_merge_request_id):
-            return True
-        # Older versions name no source, and a project can leave the closing to people.
-        requests = await self._api.read_pages(f"{path}/closed_by", _Post)
-        return any(request.state == "merged" for request in requests)
-
-    @override
-    async def add_issue_comment(self, issue: ForgeIssue, body: str) -> None:
-        await self._api.write("POST", f"{self._path}/issues/{issue.number}/notes", {"body": body}, object)
-
-    @override
-    async def edit_issue_comment(self, issue: ForgeIssue, comment_id: int, body: str) -> None:
-        path = f"{self._path}/issues/{issue.number}/notes/{comment_id}"
-        await self._api.write("PUT", path, {"body": body}, object)
-
-    @override
-    async def delete_issue_comment(self, issue: ForgeIssue, comment_id: int) -> None:
-        path = f"{self._path}/issues/{issue.number}/notes/{comment_id}"
-        with ignoring_absence():
-            await self._api.write("DELETE", path, None, object)
-
-    @override
-    def upload_url(self, link: str) -> str:
-        host = self._api.host
-        path = gitlab_upload(link, host.url, str(self.repository))
-        return f"{host.api}{self._path}/{path}" if path else ""
-
-    @override
-    async def download(self, issue: ForgeIssue, url: str, limit: int) -> bytes:
-        return await self._api.download(url, limit)
-
-    @override
     async def pull_request(self, number: int) -> PullRequest:
         return (await self._api.read(self._path_to(number), _MergeRequest)).convert()
 
     @override
     async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
-        source = await self._api.read(_path_of(head), _Project)
+        source = await self._api.read(_path_of(head), GitLabProject)
         query = urlencode({"source_branch": branch, "state": "all"})
         requests = await self._api.read_pages(f"{self._path}/merge_requests?{query}", _MergeRequest)
         return [request.convert() for request in requests if request.source_project_id == source.id]
@@ -408,7 +213,7 @@ class GitLabForge(Forge):
             "source_branch": branch,
             "target_branch": base,
             # Without it, a fork's merge request may go to the project that it was forked from.
-            "target_project_id": (await self._api.read(self._path, _Project)).id,
+            "target_project_id": (await self._api.read(self._path, GitLabProject)).id,
         }
         path = f"{_path_of(head)}/merge_requests"
         waits = iter(_BRANCH_WAITS)
@@ -475,7 +280,7 @@ class GitLabForge(Forge):
 
     @override
     async def merge(self, pull: PullRequest) -> None:
-        option = (await self._api.read(self._path, _Project)).squash_option
+        option = (await self._api.read(self._path, GitLabProject)).squash_option
         squashes = option in ("always", "default_on") or (await self._read(pull)).squash_on_merge
         data = {"sha": pull.commit, "squash": squashes}
         await self._api.write("PUT", f"{self._path_to(pull.number)}/merge", data, object)
@@ -489,7 +294,9 @@ class GitLabForge(Forge):
         discussions = []
         comments = []
         with skipping("discussions", skipped):
-            discussions = await self._api.read_pages(f"{self._path_to(pull.number)}/discussions", _Discussion)
+            discussions = await self._api.read_pages(
+                f"{self._path_to(pull.number)}/discussions", GitLabDiscussion
+            )
         bots = await self._bots_among(discussions)
         approvals = _last_approvals(discussions)
         for discussion in discussions:
@@ -564,7 +371,7 @@ class GitLabForge(Forge):
         if isinstance(pipeline, PipelineJson) and await reader.is_current(pipeline):
             path = f"/projects/{pipeline.project_id}/statuses/{pipeline.sha}"
             await post_status(self._api, path, status, pipeline_id=pipeline.id, ref=pipeline.ref)
-        elif not (await self._api.read(self._path, _Project)).only_allow_merge_if_pipeline_succeeds:
+        elif not (await self._api.read(self._path, GitLabProject)).only_allow_merge_if_pipeline_succeeds:
             # The status gets a pipeline of its own, which would satisfy that rule before CI has run.
             await post_status(self._api, f"{self._path}/statuses/{status.commit}", status)
 
@@ -573,7 +380,7 @@ class GitLabForge(Forge):
         self, base: str, checks: Sequence[ForgeCheck], skipped: list[str]
     ) -> Sequence[str]:
         with skipping("the settings of the project", skipped):
-            if (await self._api.read(self._path, _Project)).only_allow_merge_if_pipeline_succeeds:
+            if (await self._api.read(self._path, GitLabProject)).only_allow_merge_if_pipeline_succeeds:
                 checks = [check for check in checks if not check.may_fail]
                 # A pipeline succeeds without its skipped jobs, such as those that only run after a failure.
                 names = {check.name for check in checks if check.outcome is not CiOutcome.SKIPPED}
@@ -616,35 +423,12 @@ class GitLabForge(Forge):
     @override
     async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:
         thread = f"/discussions/{_quoted(to.thread)}" if to else ""
-        await self._api.write("POST", f"{self._path_to(pull.number)}{thread}/notes", {"body": body}, _Note)
-
-    async def _bots_among(self, discussions: Sequence[_Discussion]) -> set[str]:
-        """Return the bots that have written in open discussions. Each user takes a request."""
-        notes = (
-            note
-            for discussion in discussions
-            for note in discussion.notes
-            if not (note.resolved or note.system)
+        await self._api.write(
+            "POST", f"{self._path_to(pull.number)}{thread}/notes", {"body": body}, GitLabNote
         )
-        users = dict.fromkeys(note.author for note in notes if note.author)
-        return {user.username for user in users if await self._is_bot(user)}
 
-    async def _is_bot(self, user: _User) -> bool:
-        with suppress(ForgeRefusal):  # then the name decides
-            if (await self._api.read(f"/users/{user.id}", _User)).bot:
-                return True
-        return has_bot_name(user.username)
-
-    async def _is_private(self) -> bool:
-        return (await self._api.read(self._path, _Project)).visibility == "private"
-
-    async def _spellings(self, label: str) -> set[str]:
-        """Return the names of a label in the project and its groups. A filter needs the exact case."""
-        labels = await self._api.read_pages(f"{self._path}/labels?{urlencode({'search': label})}", _Label)
-        return {known.name for known in labels if known.name.lower() == label.lower()}
-
-    async def _find_user(self, login: str) -> _User | None:
-        users = await self._api.read(f"/users?{urlencode({'username': login})}", list[_User])
+    async def _find_user(self, login: str) -> GitLabUser | None:
+        users = await self._api.read(f"/users?{urlencode({'username': login})}", list[GitLabUser])
         return next((user for user in users if user.username.lower() == login.lower()), None)
 
     async def _read(self, pull: PullRequest) -> _MergeRequest:
@@ -657,7 +441,7 @@ class GitLabForge(Forge):
         return f"{self._path}/merge_requests/{number}"
 
 
-def _last_approvals(discussions: Sequence[_Discussion]) -> dict[str, int]:
+def _last_approvals(discussions: Sequence[GitLabDiscussion]) -> dict[str, int]:
     """Return the id of the note that records each user's approval. It follows the notes of the review."""
     approvals = {}
     for note in (note for discussion in discussions for note in discussion.notes if note.system):

@@ -1,0 +1,81 @@
+"""The parts of GitLab's replies that issues and merge requests share."""
+
+import msgspec
+
+from codeconvoy.workers.git.forge.protocol import (
+    CodeLocation,
+)
+
+
+class GitLabUser(msgspec.Struct, frozen=True):
+    """A user in a reply."""
+
+    id: int = 0
+    username: str = ""
+    bot: bool = False
+    """Whether the user is a bot. GitLab reports that only in the reply for a single user."""
+
+
+class GitLabProject(msgspec.Struct):
+    """A project in a reply."""
+
+    id: int
+    visibility: str = ""
+    archived: bool = False
+    can_create_merge_request_in: bool = True
+    only_allow_merge_if_pipeline_succeeds: bool | None = None
+    squash_option: str = ""
+    forked_from_project: dict[str, object] | None = None
+
+
+class GitLabPost(msgspec.Struct):
+    """An issue or a merge request."""
+
+    iid: int
+    title: str
+    state: str
+    web_url: str
+    description: str | None = None
+    author: GitLabUser | None = None
+    updated_at: str = ""
+    user_notes_count: int = 0
+    labels: tuple[str, ...] = ()
+
+    @property
+    def login(self) -> str:
+        if self.author:
+            return self.author.username
+        return ""
+
+
+class GitLabPosition(msgspec.Struct):
+    """The place of a note on the diff."""
+
+    base_sha: str | None = None
+    head_sha: str | None = None
+    old_path: str | None = None
+    new_path: str | None = None
+    old_line: int | None = None
+    new_line: int | None = None
+
+    def convert(self) -> CodeLocation:
+        return CodeLocation(self.head_sha or "", self.new_path or self.old_path or "", self.new_line or 0)
+
+
+class GitLabNote(msgspec.Struct):
+    """A comment, or an event that GitLab has noted."""
+
+    id: int
+    body: str | None = None
+    author: GitLabUser | None = None
+    system: bool = False
+    resolved: bool | None = None
+    position: GitLabPosition | None = None
+    internal: bool = False
+
+
+class GitLabDiscussion(msgspec.Struct):
+    """A thread of notes."""
+
+    id: str
+    notes: list[GitLabNote]

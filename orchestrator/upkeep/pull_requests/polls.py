@@ -162,6 +162,7 @@ class HostPolls:
                 last.glances = 0
                 last.pull = pull
                 report = await visit.run(forge, pull)
+                last.retest = visit.retest  # its own request needs no further look
                 if report.stage is PullStage.MERGED:
                     self._note_base(last, None)
                 elif visit.base_tip:

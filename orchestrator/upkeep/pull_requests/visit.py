@@ -80,6 +80,7 @@ class PullVisit:
         self._unsent: dict[str, str] = {}
         self.memory = record.last_report.memory
         self.base_tip = ""
+        self.retest = record.retest
 
     async def run(self, forge: Forge, pull: PullRequest) -> PullReport:
         """Return the report, without its number and time.
@@ -105,7 +106,8 @@ class PullVisit:
             step = next_step(situation)
             match action := step.action:
                 case AskRetest():
-                    record = record.with_retest(await self._work.ask_retest(record, *action))
+                    self.retest = await self._work.ask_retest(record, *action)
+                    record = record.with_retest(self.retest)
                 case ShowStatus():
                     await self._show(forge, pull, action.status)
                 case SendReply():

@@ -329,7 +329,14 @@ def test_an_update_and_a_watch_merge_the_base_without_a_force_push(world, projec
         pull = project.pull(job)
         assert git(project.clone, "rev-list", f"{pull['head']['sha']}..{pushed}") == ""
         assert pull["body"].count("- [x] ") == 2
-        project.merge(pull)
+        status = f"{project.api}/commits/{git(project.clone, 'rev-parse', branch)}/status"
+        until(lambda: world.ann("GET", status)["state"] == "success", watch.errors)
+        push_to_main("line 6", "sixth")
+        merged = project.convoy("pr", "merge", job["job_id"], "--yes", "-o", "json").good()
+        assert (
+            f"passes the local check on main at {git(project.clone, 'rev-parse', 'main')[:12]}" in merged.err
+        )
+        assert merged.json()["stage"] == "merged"
         ended = watch.end()
     finally:
         watch.kill()

@@ -177,7 +177,7 @@ def test_options_override_a_job_file(repo):
 def test_the_client_takes_every_option_that_shapes_a_job(repo):
     names = {field.name for field in fields(RunOptions)}
     assert names == {
-        *("each", "name", "max_targets", "max_prs", "agent_setup"),  # they shape a group
+        *("each", "is_separate", "name", "max_targets", "max_prs", "agent_setup"),  # they shape a group
         "is_dry_run",
         "is_detached",
         "is_verbose",

@@ -34,7 +34,7 @@ GROUP = JobGroup([GroupMember(job_id=target, target=target, group=HTTPX) for tar
 
 def job_of(row):
     jobs = Mock(
-        group=AsyncMock(side_effect=lambda *key: {("ann", "httpx"): GROUP}[key]),
+        group=AsyncMock(side_effect=lambda *key, tickets=(): {("ann", "httpx"): GROUP}[key]),
         job=AsyncMock(side_effect=str),
     )
     return asyncio.run(find_job(jobs, f"ann/httpx:{row}"))

@@ -189,6 +189,8 @@ class _Poll:
             if not is_fresh:  # the cache only ever decides that there is nothing to do
                 seen = None
                 continue
+            if isinstance(action, StartTicket) and digest_of(await forge.issue(number)) != seen.digest:
+                return  # it was edited after the listing, perhaps for this very label
             if action in taken:  # its effect is still to come, or this is a dry run
                 return
             taken.append(action)

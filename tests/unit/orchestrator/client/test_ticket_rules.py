@@ -130,6 +130,18 @@ def test_a_retry_may_come_before_the_fleet_has_seen_the_rejection(world):
     assert headlines(world) == ["Working"]
 
 
+def test_a_label_during_a_poll_starts_the_text_that_it_was_added_to(world):
+    def edit(request):
+        if request == "label_event" and world.shop.issues[1].body == "Old":
+            world.shop.change(1, body="New")
+            world.shop.label(1)
+
+    world.shop.file("Old")
+    world.strike = edit
+    world.settle()
+    assert list(world.jobs.goals.values()) == ["Refunds\n\nNew"]
+
+
 def test_a_merge_that_closes_the_issue_is_no_drop(world):
     worked(world, "pull")
     world.shop.end_pull(1, PullRequestState.MERGED)

@@ -16,6 +16,7 @@ from codeconvoy.schemas.job_facts import (
     StopRequested,
     VoteCast,
 )
+from codeconvoy.schemas.messages import ReviewComment
 
 _Id = Annotated[str, msgspec.Meta(min_length=1, max_length=100)]
 
@@ -39,6 +40,8 @@ class TellCommand(_OfTask, frozen=True, kw_only=True, tag="tell"):
 
     text: str
     attachments: tuple[Attachment, ...] = ()
+    comments: tuple[ReviewComment, ...] = ()
+    """If the message is a review, the comments that its text asks the agent to answer."""
 
 
 class AnswerCommand(_OfTask, frozen=True, kw_only=True, tag="answer"):
@@ -130,4 +133,5 @@ def action_of(command: TaskCommand) -> CommandAction:
                 by=by,
                 question=question,
                 attachments=command.attachments,
+                comments=command.comments if isinstance(command, TellCommand) else (),
             )

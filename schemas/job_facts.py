@@ -23,6 +23,7 @@ from codeconvoy.schemas.group_records import (
     WantedVersion,
 )
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, TaskSpec
+from codeconvoy.schemas.messages import ReviewComment
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.pull_records import PullReport, Retest, Upkeep
 from codeconvoy.schemas.results import PullRequestLink, Result
@@ -314,6 +315,8 @@ class MessageSent(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     question: int = 0
     """If set, the message counts only as the answer to the question with this number."""
     attachments: tuple[Attachment, ...] = ()
+    comments: tuple[ReviewComment, ...] = ()
+    """If the message is a review, the comments that its text asks the agent to answer."""
 
 
 class StopRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.StopRequested"):

@@ -1,5 +1,7 @@
 """What users and agents write to each other during a task: messages and questions."""
 
+from collections.abc import Iterable
+
 import msgspec
 
 from codeconvoy.schemas.attachments import Attachment
@@ -12,6 +14,41 @@ MAX_RULES_BYTES = 20_000
 MAX_QUESTION_CHARS = 4_000
 MAX_QUESTIONS = 3
 """Questions that the agent of one task may ask."""
+
+
+class ReviewComment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A comment on a goal, or on a line of its diff. One from a forge stays there, and has only a number."""
+
+    number: int = 0
+    """The number under which the agent answers the comment; 0 until it is sent."""
+    id: str = ""
+    """Chosen by the sender. A comment that the task has already is not sent again."""
+    text: str = ""
+    path: str = ""
+    """The file; empty for a comment on the whole goal."""
+    line: int = 0
+    """The line's number in the new file, or in the old one if it was removed."""
+    quote: str = ""
+    """The line as in a diff, with its sign."""
+    workspace: str = ""
+    change: int = 0
+    """The last change of the workspace that the reviewer has seen."""
+
+    @property
+    def is_on_removed_line(self) -> bool:
+        return self.quote.startswith("-")
+
+    def __str__(self) -> str:
+        """Return the comment as agents get it. Its first line may become the title of a commit."""
+        if not self.path:
+            return self.text
+        which = "the removed line" if self.is_on_removed_line else "line"
+        place = f"This is about {which} {self.line} of `{self.path}`"
+        return f"{self.text}\n\n{place}:\n\n    {self.quote[1:].strip()}"
+
+
+def size_of_comments(comments: Iterable[ReviewComment]) -> int:
+    return sum(len(msgspec.json.encode(comment)) for comment in comments)
 
 
 class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -29,6 +66,8 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The message went to all agents of the job."""
     attachments: tuple[Attachment, ...] = ()
     """The files that were sent with the message."""
+    comments: tuple[ReviewComment, ...] = ()
+    """If the message is a review, the comments that its text asks the agent to answer."""
 
     def __str__(self) -> str:
         """Return the message as agents and reviewers get it."""

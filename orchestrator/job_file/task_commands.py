@@ -9,7 +9,7 @@ from codeconvoy.schemas import decoding
 from codeconvoy.schemas.attachments import check_attachments
 from codeconvoy.schemas.commands import AnswerCommand, GoalCommand, RuleCommand, TaskCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_UNREAD_BYTES, size_of_comments
 
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 _FIELDS = (
@@ -37,6 +37,8 @@ def read_command(fields: Mapping[str, object]) -> TaskCommand:
     ):
         check_text(text)
     check_attachments(getattr(command, "attachments", ()))
+    if size_of_comments(getattr(command, "comments", ())) > MAX_UNREAD_BYTES:
+        raise BadInput("comments", f"they have more than {MAX_UNREAD_BYTES:,} bytes", "Send them in parts")
     return command
 
 

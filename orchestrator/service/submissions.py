@@ -24,7 +24,7 @@ from codeconvoy.schemas.commands import action_of
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.group.record import LABEL, with_ticket_workspace
-from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, Submission
+from codeconvoy.schemas.job_facts import CommandAction, CommandSubmitted, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.submissions import answer_to
@@ -169,8 +169,7 @@ class Submissions(FoldConsumer[int]):
         if isinstance(fields, dict) and "command" in fields:
             command = read_command(fields)
             action = action_of(command)
-            digest = ids.sha256(msgspec.json.encode(action))[:16]
-            submitted = CommandSubmitted(submission=submission, action=action, digest=digest)
+            submitted = CommandSubmitted(submission=submission, action=action, digest=_digest_of(action))
             return _fact(command.job_id, submitted, now)
         job_id = ids.job_id(submission.key, submission.partition, submission.offset)
         spec = read_job(value, self._roles)
@@ -196,3 +195,9 @@ class Submissions(FoldConsumer[int]):
 
 def _submission_of(record: Record) -> Submission:
     return Submission(key=key_bytes(record.key), partition=record.partition, offset=record.offset)
+
+
+def _digest_of(action: CommandAction) -> str:
+    fields = msgspec.to_builtins(action)
+    fields.pop("comments", None)  # the text has them too, and the digests on older logs lack this field
+    return ids.sha256(msgspec.json.encode(fields))[:16]

@@ -1,12 +1,15 @@
 """Gives the comments of a review to their agents, in one message each, and reads the answer to each comment.
 
-Pass a batch's `messages` to `plan_follow_up`. A comment is then known by its task in that job and its number.
+Pass a batch's `messages` and `comments` to `plan_follow_up`. A comment is then known by its task and number.
 """
 
 from collections import Counter
+from collections.abc import Mapping
+
+from msgspec.structs import replace
 
 from codeconvoy.schemas.job.state import TaskState
-from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, ReviewComment
 from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.comment_answers import ANSWER_FORM, BatchAnswers, split_answers, with_number
@@ -19,29 +22,36 @@ _CUT = "\n[The rest is left out.]"
 
 
 class CommentBatch:
-    """The comments for one follow-up. Those of each task are numbered from 1."""
+    """The comments that are sent together. Those of each task are numbered from 1, or after its `last`."""
 
-    def __init__(self) -> None:
+    def __init__(self, last: Mapping[str, int] | None = None) -> None:
+        self.comments: dict[str, tuple[ReviewComment, ...]] = {}
+        """The numbered comments for each task id."""
         self._texts: dict[str, str] = {}
-        self._counts = Counter[str]()
+        self._last = Counter(last)
 
-    def add(self, task_id: str, text: str, *, needs_answer: bool = True) -> int | None:
+    def add(
+        self, task_id: str, text: str, *, needs_answer: bool = True, record: ReviewComment | None = None
+    ) -> int | None:
         """Return the comment's number: 0 if it needs no answer of its own, None if the message is full."""
         number = 0
         if needs_answer:
-            number = self._counts[task_id] + 1
+            number = self._last[task_id] + 1
             text = with_number(text, number)
         joined = _SEPARATOR.join(filter(None, (self._texts.get(task_id), _bounded(text))))
         if len(joined.encode()) > _MAX_BYTES:
             return None
         self._texts[task_id] = joined
-        self._counts[task_id] = max(number, self._counts[task_id])
+        if needs_answer:
+            self._last[task_id] = number
+            numbered = replace(record or ReviewComment(), number=number)
+            self.comments[task_id] = (*self.comments.get(task_id, ()), numbered)
         return number
 
     @property
     def messages(self) -> dict[str, str]:
         """The message for each task id."""
-        return {task: text + _ENDING if self._counts[task] else text for task, text in self._texts.items()}
+        return {task: text + _ENDING if task in self.comments else text for task, text in self._texts.items()}
 
 
 def answers_of(state: TaskState) -> BatchAnswers:

@@ -29,7 +29,7 @@ from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job.user_rules import check_rules
 from codeconvoy.schemas.job_facts import JobStatus, MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.messages import new_rule
+from codeconvoy.schemas.messages import ReviewComment, new_rule
 from codeconvoy.workers.result.identity import BranchFinder
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_for_task
 
@@ -156,6 +156,7 @@ def plan_follow_up(
     by: str,
     usd: float | None = None,
     attachments: tuple[Attachment, ...] = (),
+    comments: Mapping[str, tuple[ReviewComment, ...]] | None = None,
 ) -> JobSpec:
     """Return one job in which each of some finished tasks gets a message, in its stored conversation.
 
@@ -165,6 +166,7 @@ def plan_follow_up(
         by: the sender's name.
         usd: the new job's budget; None: the same amount again.
         attachments: the stored files that go with each message.
+        comments: the comments in the message of each task id, if the messages are a review.
 
     Raises:
         BadInput: a task is unknown, still running, or can't take its message.
@@ -179,6 +181,8 @@ def plan_follow_up(
                 "TASK", f"job {job.job_id} has not ended", f"Wait for it: convoy watch {job.job_id}"
             )
         sent = MessageSent(task_id=state.task.task_id, text=text, by=by, attachments=attachments)
+        if comments:
+            sent = replace(sent, comments=comments.get(task_id, ()))
         states[sent.task_id] = with_message(states.get(sent.task_id, state), sent)
         sources.append(job)
     if len(set(map(BranchFinder().repository_of, sources))) != 1:

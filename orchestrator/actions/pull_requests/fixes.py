@@ -186,7 +186,7 @@ async def plan_fix(
             )
     logs = logs_for([fleet.roles.get(latest[task_id][1].task.role) for task_id in batch.messages], items)
     jobs = await jobs_around(fleet.jobs(), workspaces=[work.view.name])
-    spec = plan_follow_up(jobs, batch.messages, by, usd, without_contents(logs))
+    spec = plan_follow_up(jobs, batch.messages, by, usd, without_contents(logs), batch.comments)
     await store_uploads(fleet, logs)
     wanted = work.link.settings
     spec = redirect(spec, work.view.base)

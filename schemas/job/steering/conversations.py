@@ -26,8 +26,10 @@ from codeconvoy.schemas.messages import (
     MAX_QUESTIONS,
     MAX_UNREAD_BYTES,
     AgentQuestion,
+    ReviewComment,
     UserMessage,
     new_rule,
+    size_of_comments,
 )
 from codeconvoy.schemas.reasons import AgentBlocked, UnansweredQuestion
 from codeconvoy.schemas.results import Asked, Worked
@@ -44,10 +46,11 @@ def with_message(state: TaskState, sent: MessageSent) -> TaskState:
         BadInput: the task can't take the message.
     """
     _check_recipient(state, sent)
-    if sum(map(_size, state.unread)) + len(sent.text.encode()) > MAX_UNREAD_BYTES:
+    size = len(sent.text.encode()) + size_of_comments(sent.comments)
+    if sum(map(_size, state.unread)) + size > MAX_UNREAD_BYTES:
         reason = f"the messages of this round would have more than {MAX_UNREAD_BYTES:,} bytes"
         raise BadInput("text", reason, "Send it when the agent has finished")
-    return _append(state, sent.text, sent.by, sent.attachments)
+    return _append(state, sent.text, sent.by, sent.attachments, sent.comments)
 
 
 def with_result(state: TaskState, result: Worked | Asked) -> TaskState:
@@ -83,7 +86,13 @@ def _check_recipient(state: TaskState, sent: MessageSent) -> None:
         raise BadInput("task_id", f"task {task.task_id} was {state.status}", remedy)
 
 
-def _append(state: TaskState, text: str, by: str, attachments: tuple[Attachment, ...] = ()) -> TaskState:
+def _append(
+    state: TaskState,
+    text: str,
+    by: str,
+    attachments: tuple[Attachment, ...] = (),
+    comments: tuple[ReviewComment, ...] = (),
+) -> TaskState:
     question = state.question.text if state.question else ""
     new = UserMessage(
         number=state.task.last_message + 1,
@@ -92,6 +101,7 @@ def _append(state: TaskState, text: str, by: str, attachments: tuple[Attachment,
         question=question,
         is_follow_up=state.status is TaskStatus.DONE,
         attachments=attachments,
+        comments=comments,
     )
     messages = (*state.task.messages, new)
     # Read messages stay while there is room, for reviewers and for agents without a conversation.
@@ -104,7 +114,7 @@ def _append(state: TaskState, text: str, by: str, attachments: tuple[Attachment,
 
 def _size(message: UserMessage) -> int:
     names = "".join(file.name + file.sha256 for file in message.attachments)
-    return len(f"{message}{message.by}{names}".encode())
+    return len(f"{message}{message.by}{names}".encode()) + size_of_comments(message.comments)
 
 
 def on_message(step: Step, state: TaskState, sent: MessageSent) -> None:

@@ -9,7 +9,6 @@ from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.reports import Section
 from codeconvoy.schemas.tasks import EditWork, Task
-from codeconvoy.workers.agents.comment_answers import ANSWER_FORM
 from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.checks.runs.causes import digest_of, find_cause
 from codeconvoy.workers.coding.wording.other_changes import OtherChanges, list_changes
@@ -56,7 +55,7 @@ def scope_of(task: Task, work: EditWork) -> str:
 def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
     """Return the user's messages. A resumed conversation holds the agent's own question already."""
     texts = [_labelled(message, is_resumed) for message in sent]
-    if not all(message.question or _is_review(message) for message in sent):
+    if not all(message.question or message.comments for message in sent):
         texts.append(f"If the user expects a reply, write it under '{Section.ANSWER}'.")
     return "\n\n".join(texts)
 
@@ -64,20 +63,16 @@ def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
 def _labelled(message: UserMessage, is_resumed: bool) -> str:
     if is_resumed and message.question:
         return f"The user's answer:\n{message.text}"
-    if _is_review(message):
+    if message.comments:
         return f"Comments from the review of your work:\n{message.text}"
     return str(message)
-
-
-def _is_review(message: UserMessage) -> bool:
-    return message.text.endswith(ANSWER_FORM)
 
 
 def continuation_message(unread: Sequence[UserMessage]) -> str:
     """Ask an agent that has no feedback to continue its conversation."""
     if not unread:
         return INTERRUPTED
-    request = _AFTER_REVIEW if all(map(_is_review, unread)) else FOLLOW_UP
+    request = _AFTER_REVIEW if all(message.comments for message in unread) else FOLLOW_UP
     if any(message.is_follow_up for message in unread):
         return (
             f"{request} Your earlier work is committed. Further edits become a new commit, so write a new "

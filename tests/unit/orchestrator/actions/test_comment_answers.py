@@ -85,7 +85,7 @@ def test_a_summary_that_the_agent_leaves_out_gets_no_comment(answer, signature, 
 def test_a_review_is_not_presented_as_the_users_message():
     batch = CommentBatch()
     batch.add("a", "Rename it")
-    sent = [UserMessage(number=1, text=batch.messages["a"], is_follow_up=True)]
+    sent = [UserMessage(number=1, text=batch.messages["a"], comments=batch.comments["a"], is_follow_up=True)]
     text = continuation_message(sent) + user_messages(sent, is_resumed=True)
     assert "user" not in text
     assert text.count("## Answer") == 1

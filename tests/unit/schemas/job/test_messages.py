@@ -5,15 +5,18 @@ from itertools import count
 import pytest
 from typing_extensions import override
 
+from codeconvoy.orchestrator.actions.continuing.review import ReviewPlan, plan_review, sent_comments
 from codeconvoy.orchestrator.actions.continuing.tell import plan_follow_up
 from codeconvoy.orchestrator.job_file.task_commands import read_command
+from codeconvoy.schemas.commands import action_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.steering.conversations import NO_ANSWER
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, StartFollowUp
 from codeconvoy.schemas.job_facts import CommandSubmitted, JobStatus, MessageSent, Submission
 from codeconvoy.schemas.job_spec import HumanSpec, JobSpec, TaskSpec
-from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_QUESTIONS
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES, MAX_QUESTIONS, ReviewComment
+from codeconvoy.schemas.reports import AgentReport, CommentAnswer
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import Task
 from tests.support.worlds.job_world import JobWorld, spec
@@ -170,6 +173,41 @@ def test_one_follow_up_serves_several_tasks_with_a_budget():
     job = plan_follow_up([world.state], texts, "ann", 2.5)
     assert {one.continues[0]: one.messages[0].text for one in job.retry.tasks} == texts
     assert job.budget.usd == 2.5
+
+
+def comments(*texts: str) -> list[ReviewComment]:
+    return [ReviewComment(id=text[:9], text=text) for text in texts]
+
+
+def test_a_review_is_one_follow_up_with_one_message_for_each_agent():
+    world = JobWithMessages()
+    world.finish("abc")
+    world.ends(JobStatus.SUCCEEDED)
+    review = {world.task("a").goal_id: comments("Why?", "Rename"), world.task("b").goal_id: comments("Test")}
+    plan = plan_review([world.state], review, "ann")
+    assert not plan.commands
+    assert [[len(one.comments) for one in task.messages] for task in plan.follow_up.retry.tasks] == [[2], [1]]
+    review[world.task("b").goal_id] = comments("x" * 30_000, "y" * 30_000)
+    with pytest.raises(BadInput, match="exceed one message"):
+        plan_review([world.state], review, "ann")
+
+
+def test_each_review_of_a_running_job_is_sent_once_and_keeps_its_own_answers():
+    world = JobWithMessages()
+    goal_id = world.task("b").goal_id
+    for review in ({goal_id: comments("Why?")}, {goal_id: comments("Why?", "Rename")}):
+        plan = plan_review([world.state], review, "ann")
+        assert plan.follow_up is None
+        (action,) = map(action_of, plan.commands)
+        world.say(
+            CommandSubmitted(submission=Submission(key=b"", offset=next(OFFSETS)), action=action, digest="")
+        )
+        assert plan_review([world.state], review, "ann") == ReviewPlan()
+    assert [sent.is_done for sent in sent_comments([world.state], [goal_id])] == [False, False]
+    report = AgentReport(answers=(CommentAnswer(number=2, text="Renamed."),))
+    world.answer(world.task("b"), result=Worked(delivered=2, report=report), changed=["b"])
+    shown = [(one.comment.text, one.answer, one.is_done) for one in sent_comments([world.state], [goal_id])]
+    assert shown == [("Why?", "", True), ("Rename", "Renamed.", True)]
 
 
 def test_unread_messages_are_limited_and_read_ones_make_room():

@@ -139,6 +139,10 @@ class LocalFleet:
             self._skip_grace.set()
         self.stopping.set()
 
+    def stay_for_visitor(self) -> None:
+        """Linger as after a command, because somebody uses the board."""
+        self._linger(self._settings.linger_seconds)
+
     @asynccontextmanager
     async def running(self) -> AsyncIterator[Fleet]:
         """Run the processes until the block ends or a signal arrives. Yields once the topics exist.
@@ -416,8 +420,12 @@ class LocalFleet:
                     await self._copy.let_projector_catch_up()
                 if self._is_idle:  # a command may have come meanwhile
                     self.stopping.set()
-            elif self._workers and await self._may_have_open_job() and not await self._is_catching_up():
+            elif self._workers and await self._may_get_tasks() and not await self._is_catching_up():
                 await self._stop_processes(self._workers)
+
+    async def _may_get_tasks(self) -> bool:
+        has_own_broker = self._has_own_logs or self._connection.embedded
+        return not has_own_broker or await self._may_have_open_job()
 
     async def _may_have_open_job(self) -> bool:
         if (fleet := self._fleet) is None:

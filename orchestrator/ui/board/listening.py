@@ -50,6 +50,8 @@ class BoardOptions:
     """Raises if this board may not start a job."""
     on_note: Callable[[str], None]
     """Gets the notes and warnings of starting a job."""
+    on_use: Callable[[], None] = lambda: None
+    """Called, in the board's thread, whenever a visitor with the token does something."""
 
     @property
     def is_personal(self) -> bool:

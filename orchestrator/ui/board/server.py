@@ -93,6 +93,7 @@ class _Board:
         app = web.Application(middlewares=[self._admit], client_max_size=MAX_REQUEST_BYTES)
         app.on_response_prepare.append(_add_headers)
         app.router.add_get("/livez", _report_alive)
+        app.router.add_get("/in-use", _report_alive)
         app.router.add_static("/static", Path(__file__).with_name("static"))
         for path, view in VIEWS.items():
             app.router.add_get(path, partial(self._show, view))
@@ -111,6 +112,9 @@ class _Board:
         if not (request.path.startswith("/static/") or self._guard.is_signed_in(request)):
             view = PageView("sign_in.html", "Sign in", {"is_wrong": "token" in request.query})
             return _html(self._renderer.page(view, is_live=False), 401)
+        # A forgotten tab reconnects its stream by itself.
+        if self._guard.is_signed_in(request) and not _wants_stream(request):
+            self._options.on_use()
         try:
             return await handler(request)
         except web.HTTPNotFound:
@@ -148,7 +152,7 @@ class _Board:
 
     async def _show(self, view: View, request: web.Request) -> web.StreamResponse:
         render = partial(self._render, view, request)
-        if request.headers.get("Accept") == "text/event-stream":
+        if _wants_stream(request):
             return await LivePage(request, render, self._renderer, self.access).stream(self._stop)
         rendered = await render()
         problem = describe(rendered.error) if isinstance(rendered.error, Unavailable) else ""
@@ -175,6 +179,10 @@ class _Board:
         message = displayed(done.message, self._renderer.redact)
         url = done.url if done.leaves_page else ""
         return web.json_response({"message": message, "url": url, "is_warning": done.is_warning})
+
+
+def _wants_stream(request: web.Request) -> bool:
+    return request.headers.get("Accept") == "text/event-stream"
 
 
 def _error_view(error: ConvoyError) -> PageView:

@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.ui.board.background import in_background
@@ -18,9 +19,17 @@ from codeconvoy.schemas.job_spec import JobSpec
 
 
 @contextmanager
-def fleet_board(settings: Settings, check_job: Callable[[JobSpec], None] = allow_job) -> Iterator[BoardLink]:
+def fleet_board(
+    settings: Settings,
+    check_job: Callable[[JobSpec], None] = allow_job,
+    on_use: Callable[[], None] = lambda: None,
+) -> Iterator[BoardLink]:
     """Serve a board whose link other commands print. `check_job` raises if it may not start a job."""
-    with listening(settings, check_job) as options, announced(options), in_background(options):
+    with (
+        listening(settings, check_job) as options,
+        announced(options),
+        in_background(replace(options, on_use=on_use)),
+    ):
         yield options.link
 
 

@@ -93,5 +93,6 @@ def _run_in_background(settings: Settings, force: Force) -> None:
         starter = socket.socket(fileno=os.dup(sys.stdin.fileno()))
         with open(os.devnull, "rb") as nothing:  # otherwise this copy would keep the socket open
             os.dup2(nothing.fileno(), sys.stdin.fileno())
-        with fleet_board(settings):
-            asyncio.run(LocalFleet(settings, connection).run_until_idle(starter, follow_detached))
+        fleet = LocalFleet(settings, connection)
+        with fleet_board(settings, on_use=fleet.stay_for_visitor):
+            asyncio.run(fleet.run_until_idle(starter, follow_detached))

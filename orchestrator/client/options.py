@@ -31,6 +31,7 @@ from codeconvoy.schemas.job_settings import OVERRIDABLE
 from codeconvoy.schemas.job_spec import (
     CiSpec,
     GivenSettings,
+    GoalDetails,
     IssueLink,
     JobSpec,
     PullRequestSpec,
@@ -98,7 +99,7 @@ def make_job(
     )
     given = replace(_given_settings(options), is_from_command=True)
     spec = _with_typed_settings(replace(spec, pull_request=pull_request, given=given), chosen, options)
-    spec = _with_attachments(spec, attached, pictures)
+    spec = with_attachments(spec, attached, pictures)
     spec = with_uncommitted_settings(spec, cache, Path(start.repository))
     return _over_job(with_issues(spec, tuple(issues)), options)
 
@@ -142,6 +143,16 @@ def make_job_at(
     spec = job_of_goals(start, chosen, [goal], plan=options.get("plan", False), until=options.get("until"))
     spec = replace(spec, repository=start.repository, pull_request=pull_request_of(None, options))
     return _over_job(replace(spec, given=_given_settings(options)), options)
+
+
+def make_remote_job(repository: str, ref: str, goals: Sequence[str], options: JobOptions) -> JobSpec:
+    """Return the job of goals for a repository without a clone here. The git worker reads its defaults."""
+    plan = options.get("plan", False)
+    if plan and len(goals) != 1:
+        raise BadInput("goals", f"a plan has one goal, not {len(goals)}", "Join them")
+    chosen = _over_defaults(JobDefaults(), options)
+    spec = JobSpec(repository=repository, ref=ref, goals=tuple(goals), plans_goals=plan)
+    return _over_job(_with_typed_settings(spec, chosen, options), options)
 
 
 def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn, here: Path | None = None) -> JobSpec:
@@ -248,10 +259,13 @@ def _for_start(
     return find_remotes(source.repo, ref_name(source, ref), wanted)
 
 
-def _with_attachments(
+def with_attachments(
     spec: JobSpec, shared: tuple[Attachment, ...], by_goal: Sequence[tuple[Attachment, ...]]
 ) -> JobSpec:
     """Give each task the files of its goal. If the tasks are still to be made, all of them get all files."""
+    if spec.goals and spec.given and not spec.plans_goals:
+        details = tuple(GoalDetails(attachments=own) for own in by_goal)
+        return replace(spec, attachments=shared, given=replace(spec.given, goal_details=details))
     if not spec.tasks:
         return replace(spec, attachments=joined(shared, *by_goal))
     tasks = tuple(replace(task, attachments=own) for task, own in zip(spec.tasks, by_goal, strict=True))

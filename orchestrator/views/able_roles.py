@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.roles.factory import check_role
+from codeconvoy.workers.roles.factory import check_declared
 
 
 async def why_roles_cannot_run(
@@ -14,7 +14,8 @@ async def why_roles_cannot_run(
 ) -> Mapping[str, str]:
     """Return why each of these roles can't work now, with the remedy. Roles that can are left out.
 
-    `starts_workers`: a missing worker is started on this machine, as in a fleet on demand.
+    `starts_workers`: a missing worker is started on this machine, as in a fleet on demand. No agent's
+    program is run here, since that takes seconds. Its worker tries it before a job is submitted.
     """
     running = await running_workers(fleet, roles)
     absent = [name for name in roles if name not in running]
@@ -28,7 +29,7 @@ def _why_role_cannot_run(fleet: Fleet, name: str) -> str:
     if name not in fleet.roles:
         return "There is no such role. `convoy roles` lists them"
     try:
-        check_role(fleet.roles[name], fleet.credentials)
+        check_declared(fleet.roles[name], fleet.credentials)
     except BadInput as error:
         return f"{error.reason}. {error.remedy}"
     return ""

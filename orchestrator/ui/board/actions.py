@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content, find_conflict, version_of
-from codeconvoy.orchestrator.ui.board.pages.new_job import job_of_form
+from codeconvoy.orchestrator.ui.board.pages.new_job import job_of_form, read_allowed
 from codeconvoy.orchestrator.ui.board.urls import change_url, conflict_url, job_url, task_url
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.lookup import continuations, latest_retry
@@ -60,10 +60,12 @@ Action = Callable[[Visit, Form], Awaitable[ActionResult]]
 
 
 async def start_job(visit: Visit, form: Form) -> ActionResult:
-    spec = await asyncio.to_thread(job_of_form, form, visit.fleet)
+    spec = await asyncio.to_thread(job_of_form, form, visit.fleet, await read_allowed(visit))
     visit.options.check_job(spec)
     # The form holds a random field, so only a repetition has the same key.
-    job_id = await visit.control.start(spec, key=ids.derived("board", repr(sorted(form.fields.items()))))
+    hashes = (file.sha256 for file in spec.all_attachments)
+    key = ids.derived("board", repr(sorted(form.fields.items())), *hashes)
+    job_id = await visit.control.start(spec, key=key)
     return ActionResult("Started.", job_url(job_id), leaves_page=True)
 
 

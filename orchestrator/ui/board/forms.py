@@ -2,11 +2,13 @@
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from urllib.parse import parse_qs
 
-from aiohttp import web
+from aiohttp import BodyPartReader, web
+from aiohttp.http_exceptions import BadHttpMessage
 
+from codeconvoy.schemas.attachments import Upload
 from codeconvoy.schemas.errors import BadInput
 
 MAX_FIELDS = 2_000
@@ -17,6 +19,7 @@ class Form:
     """The values of each field. A method raises `BadInput` if its field has the wrong kind of value."""
 
     fields: Mapping[str, Sequence[str]]
+    files: Mapping[str, Sequence[Upload]] = field(default_factory=dict)
 
     def has(self, name: str) -> bool:
         return name in self.fields
@@ -57,9 +60,34 @@ async def read_form(request: web.Request) -> Form:
         BadInput: it is too large, or not a form.
     """
     try:
+        if request.content_type == "multipart/form-data":
+            return await _read_multipart(request)
         body = (await request.read()).decode()
         return Form(parse_qs(body, keep_blank_values=True, errors="strict", max_num_fields=MAX_FIELDS))
     except web.HTTPRequestEntityTooLarge as error:
-        raise BadInput("form", "it is too large", "Use the command line") from error
-    except ValueError as error:
-        raise BadInput("form", "it is not URL-encoded UTF-8, or has too many fields", "Correct it") from error
+        reason = f"it is too large: the limit is {request.client_max_size // 2**20} MB"
+        raise BadInput("form", reason, "Attach less, or use the command line") from error
+    except (ValueError, BadHttpMessage) as error:
+        raise BadInput("form", "it is not a form in UTF-8, or has too many fields", "Correct it") from error
+
+
+async def _read_multipart(request: web.Request) -> Form:
+    """Read a form with files. `request.post()` would open a temporary file for each, however many come."""
+    fields: dict[str, list[str]] = {}
+    files: dict[str, list[Upload]] = {}
+    reader = await request.multipart()
+    for _ in range(MAX_FIELDS):
+        if (part := await reader.next()) is None:
+            return Form(fields, files)
+        if not isinstance(part, BodyPartReader) or part.name is None:
+            raise ValueError("a part is not a field")
+        content = bytearray()
+        while not part.at_eof():
+            content += await part.read_chunk()
+            if request.content.total_bytes > request.client_max_size:
+                raise web.HTTPRequestEntityTooLarge(request.client_max_size, request.content.total_bytes)
+        if part.filename:
+            files.setdefault(part.name, []).append(Upload.of(part.filename, bytes(content)))
+        else:
+            fields.setdefault(part.name, []).append(content.decode())
+    raise ValueError("too many fields")

@@ -4,70 +4,162 @@ import asyncio
 import math
 import re
 import uuid
-from collections.abc import Mapping
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from codeconvoy.orchestrator.actions.project.job_of_goals import read_project
-from codeconvoy.orchestrator.client.options import make_job
+from codeconvoy.orchestrator.client.options import make_job, make_remote_job, with_attachments
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.reach import ReachChannel, ReachQuestion
+from codeconvoy.orchestrator.fleet.settings import find_root
 from codeconvoy.orchestrator.ui.board.display_text import displayed
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.visit import PageView, Visit
 from codeconvoy.orchestrator.views.able_roles import why_roles_cannot_run
+from codeconvoy.schemas.attachments import Attachment, check_attachments, joined
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, JobSpec
 from codeconvoy.schemas.named_checks import shell_line
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.votes import PERSON
+from codeconvoy.workers.git.allowed import ANY, AllowedPlaces
+from codeconvoy.workers.git.remotes import without_login
+from codeconvoy.workers.project_settings.defaults import JobDefaults
 
 _SEPARATOR = re.compile(r"^---[ \t]*$", re.MULTILINE)
 
 
 async def show(visit: Visit) -> PageView:
     fleet = visit.fleet
+    allowed = await read_allowed(visit)
     warnings = list[str]()
-    values: Mapping[str, Any]
-    try:
-        file, start, defaults = await asyncio.to_thread(
-            read_project, Path.cwd(), fleet.cache, warnings.append, include_uncommitted=False
-        )
-    except BadInput as error:
-        values = {"project_error": str(error)}
-    else:
-        agents = [
-            name for name, role in fleet.roles.items() if not role.needs_path and role.kind is RoleKind.EDIT
-        ]
-        reviewers = [name for name, role in fleet.roles.items() if role.kind is RoleKind.REVIEW]
-        agents = list(dict.fromkeys((*defaults.agents, *agents)))
-        unable = await why_roles_cannot_run(
-            fleet, (*agents, *reviewers), starts_workers=visit.control.starts_workers
-        )
-        values = {
-            "project_error": "",
-            "file": file,
-            "start": start,
-            "defaults": defaults,
-            "check": shell_line(defaults.check),
-            "uncommitted": warnings[:1],
-            "agents": [name for name in agents if name not in unable],
-            "reviewers": [name for name in (*agents, *reviewers) if name not in unable],
-            "unable": {name: unable[name] for name in agents if name in unable},
-            "max_parallel": MAX_PARALLEL,
-            "nonce": uuid.uuid4().hex,
-        }
+    file = None
+    start = None
+    defaults = JobDefaults()
+    project_error = ""
+    if not (allowed and "repository" in visit.given):
+        try:
+            file, start, defaults = await asyncio.to_thread(
+                read_project, Path.cwd(), fleet.cache, warnings.append, include_uncommitted=False
+            )
+        except BadInput as error:
+            is_in_repository = (find_root(Path.cwd()) / ".git").exists()
+            project_error = str(error) if is_in_repository or not allowed else ""
+    agents = [
+        name for name, role in fleet.roles.items() if not role.needs_path and role.kind is RoleKind.EDIT
+    ]
+    reviewers = [name for name, role in fleet.roles.items() if role.kind is RoleKind.REVIEW]
+    agents = list(dict.fromkeys((*defaults.agents, *agents)))
+    unable = await why_roles_cannot_run(
+        fleet, (*agents, *reviewers), starts_workers=visit.control.starts_workers
+    )
+    values = {
+        "project_error": project_error,
+        "file": file,
+        "start": start,
+        "allowed": allowed,
+        "repository": visit.given.get("repository", ""),
+        "repositories": await _known_repositories(visit, allowed),
+        "defaults": defaults,
+        "check": shell_line(defaults.check),
+        "uncommitted": warnings[:1],
+        "agents": [name for name in agents if name not in unable],
+        "reviewers": [name for name in (*agents, *reviewers) if name not in unable],
+        "unable": {name: unable[name] for name in agents if name in unable},
+        "max_parallel": MAX_PARALLEL,
+        "nonce": uuid.uuid4().hex,
+    }
     return PageView("new_job.html", "New job", values, refresh_seconds=math.inf, follows_logs=False)
 
 
-def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
+async def read_allowed(visit: Visit) -> tuple[str, ...]:
+    """Return the patterns of the repositories that a visitor may name: the board's, or else a git worker's.
+
+    Without a list, a visitor may name none, or the token would open every repository of this machine.
+    """
+    if own := visit.options.settings.allow_repositories:
+        return tuple(map(without_login, own))
+    if visit.control.starts_workers:
+        return ()
+    answers = await ReachChannel(visit.fleet.redis, visit.fleet.redis_prefix).ask([GIT_ROLE], ReachQuestion())
+    return tuple(sorted({pattern for answer in answers for pattern in answer.allowed}))
+
+
+async def _known_repositories(visit: Visit, allowed: tuple[str, ...]) -> list[str]:
+    """Return the allowed repositories of recent jobs, and those that the list names in full."""
+    if not allowed:
+        return []
+    recent = (without_login(job.spec.repository) for job in await visit.jobs() if job.spec)
+    listed = (pattern for pattern in allowed if ANY not in pattern)
+    return list(filter(AllowedPlaces(repositories=allowed).allows, dict.fromkeys((*recent, *listed))))
+
+
+def job_of_form(form: Form, fleet: Fleet, allowed: tuple[str, ...] = ()) -> JobSpec:
     """Return the job that the form asks for. A field that is not sent or not edited overrides nothing.
 
     Raises:
-        BadInput: a field is wrong, or there is no repository.
+        BadInput: a field is wrong, or the repository is missing or not `allowed`.
     """
-    goals = [goal.strip() for goal in _SEPARATOR.split(form.text("goals")) if goal.strip()]
-    if not (agents := tuple(form.fields.get("agent", ()))):
+    goals, attachments = _read_goals(form)
+    if form.has("repository"):
+        spec = _remote_job(form, goals, allowed)
+    else:
+        spec = _local_job(form, goals, fleet)
+    return with_attachments(spec, (), attachments)
+
+
+def _read_goals(form: Form) -> tuple[list[str], list[tuple[Attachment, ...]]]:
+    """Return the goals, and the files of each. A path in a visitor's text never attaches a file."""
+    goals: list[str] = []
+    attachments: list[tuple[Attachment, ...]] = []
+    for number, text in enumerate(form.fields.get("goals", ()), 1):
+        parts = [part.strip() for part in _SEPARATOR.split(text.replace("\r\n", "\n")) if part.strip()]
+        files = joined(form.files.get(f"attach-{number}", ()))
+        check_attachments(files, f"goal {number}")
+        if files and not parts:
+            raise BadInput(f"goal {number}", "it has files, but no text", "Write what its agent should do")
+        goals += parts
+        attachments += [files for _ in parts]
+    if not goals:
+        raise BadInput("goals", "there is none", "Give each agent something to do")
+    return goals, attachments
+
+
+def _read_options(form: Form) -> JobOptions:
+    """Return the options whose fields are filled in."""
+    agents = tuple(form.fields.get("agent", ()))
+    reviewers = tuple(form.fields.get("reviewer", ()))
+    model = form.text("model").strip()
+    if model and len(agents) > 1:
+        reason = f"it is for one agent, and {len(agents)} are chosen"
+        raise BadInput("model", reason, "Choose one agent, or leave the model empty")
+    return JobOptions(
+        agent=agents or None,
+        model=model or None,
+        plan=form.has("plan"),
+        check=form.text("check") or None,
+        prepare=form.text("prepare") or None,
+        budget=form.amount("budget"),
+        parallel=form.number("parallel") if form.text("parallel") else None,
+        review=reviewers,
+        arbiter=PERSON if len(reviewers) > 1 else None,
+    )
+
+
+def _remote_job(form: Form, goals: Sequence[str], allowed: tuple[str, ...]) -> JobSpec:
+    if not allowed:
+        remedy = "Ask the fleet's operator to set CONVOY_ALLOW_REPOSITORIES"
+        raise BadInput("repository", "the board has no list of allowed ones", remedy)
+    repository = form.text("repository").strip()
+    AllowedPlaces(repositories=allowed).check_repository(repository)  # before the board reads from it
+    return make_remote_job(repository, form.text("ref").strip() or "HEAD", goals, _read_options(form))
+
+
+def _local_job(form: Form, goals: Sequence[str], fleet: Fleet) -> JobSpec:
+    options = _read_options(form)
+    if not options["agent"]:
         raise BadInput("agents", "none is chosen", "Choose at least one")
     warnings = list[str]()  # the form has shown them
     *_, defaults = read_project(Path.cwd(), fleet.cache, warnings.append, include_uncommitted=False)
@@ -79,19 +171,12 @@ def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
             return form.text(name)
         return None
 
-    reviewers = tuple(form.fields.get("reviewer", ()))
-    parallel = form.number("parallel") if form.has("parallel") else None
-    budget = form.amount("budget")
-    arbiter = PERSON if len(reviewers) > 1 else None
-    options = JobOptions(
-        agent=None if agents == defaults.agents else agents,
-        plan=form.has("plan"),
+    options |= JobOptions(
+        agent=None if options["agent"] == defaults.agents else options["agent"],
         check=edited("check"),
         prepare=edited("prepare"),
-        budget=None if budget == defaults.budget else budget,
-        parallel=None if parallel == defaults.parallel else parallel,
+        budget=None if options["budget"] == defaults.budget else options["budget"],
+        parallel=None if options["parallel"] == defaults.parallel else options["parallel"],
         include_uncommitted=form.has("uncommitted"),
-        review=reviewers,
-        arbiter=arbiter,
     )
     return make_job(Path.cwd(), goals, options, fleet.cache, warnings.append)

@@ -5,6 +5,8 @@ const problem = document.getElementById("problem");
 const notice = document.getElementById("notice");
 const NOTICE_MS = 6000;
 const RECONNECT_MS = 2000;
+const REPORT_USE_MS = 10000;
+let reportedUseAt = Date.now();
 let source = null;
 let noticeTimer = 0;
 let wantsFocus = false;
@@ -77,10 +79,17 @@ function scrollToEnds(except = []) {
   }
 }
 
+// A fleet on demand stays while somebody reads or types. A tab that is merely open does not keep it.
+function reportUse() {
+  if (Date.now() - reportedUseAt < REPORT_USE_MS) return;
+  reportedUseAt = Date.now();
+  fetch("/in-use").catch(() => {}); // the live connection reports a board that is down
+}
+
 // Forms -------------------------------------------------------------------------------------------
 
 async function send(form, button) {
-  const body = new URLSearchParams(new FormData(form, button));
+  const body = encode(new FormData(form, button));
   form.ariaBusy = "true";
   announce(form.dataset.waiting ?? "Waiting for the fleet…", false, Infinity);
   try {
@@ -104,6 +113,11 @@ async function send(form, button) {
   } finally {
     form.ariaBusy = null;
   }
+}
+
+function encode(fields) {
+  const hasFiles = [...fields.values()].some((value) => value instanceof File && value.name);
+  return hasFiles ? fields : new URLSearchParams([...fields].filter(([, value]) => !(value instanceof File)));
 }
 
 async function answerOf(response) {
@@ -135,11 +149,13 @@ document.addEventListener("click", (event) => {
 document.addEventListener("input", ({ target }) => target.form?.toggleAttribute("data-edited", true));
 document.addEventListener("keydown", ({ key, ctrlKey, metaKey, target }) => {
   if (key === "Escape") announce("");
-  const buttons = target.form?.querySelectorAll("button") ?? [];
+  const buttons = target.form?.querySelectorAll("button:not([type=button])") ?? [];
   if (key === "Enter" && (ctrlKey || metaKey) && buttons.length === 1) buttons[0].click();
 });
 document.getElementById("dismiss").addEventListener("click", () => announce(""));
 document.addEventListener("visibilitychange", connect);
+// Not "scroll", which a live update causes, too.
+for (const name of ["pointermove", "pointerdown", "wheel", "keydown"]) addEventListener(name, reportUse, { passive: true });
 addEventListener("pagehide", () => source?.close());
 addEventListener("pageshow", (event) => event.persisted && connect());
 

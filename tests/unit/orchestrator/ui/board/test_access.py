@@ -7,13 +7,14 @@ import stat
 import subprocess
 import sys
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.board.background import in_background
 from codeconvoy.orchestrator.ui.board.listening import LINK_FILE, announced, announced_link, listening
-from codeconvoy.orchestrator.ui.board.server import ACTIONS, VIEWS
+from codeconvoy.orchestrator.ui.board.server import ACTIONS, MAX_REQUEST_BYTES, VIEWS
 from tests.support.processes.command_line import Command
 from tests.support.servers.ports import CLOSED, reserve_port
 from tests.support.waits import WAIT_SECONDS
@@ -24,11 +25,11 @@ LET_IN = 503
 
 
 @contextmanager
-def board(directory, **options):
+def board(directory, on_use=lambda: None, **options):
     settings = load_settings(
         data=directory, kafka=CLOSED, redis=f"redis://:hunter2hunter2@{CLOSED}/0", board_token=TOKEN
     )
-    with listening(settings, **options) as opened, in_background(opened):
+    with listening(settings, **options) as opened, in_background(replace(opened, on_use=on_use)):
 
         def ask(method, path, body=None, **headers):
             connection = http.client.HTTPConnection(*opened.listener.getsockname(), timeout=WAIT_SECONDS)
@@ -112,6 +113,28 @@ def test_only_the_board_itself_can_send_a_form(ask):
     )
     assert ask("GET", "/jobs/j/cancel", Cookie=cookie)[0] == 405
     assert ask("POST", "/new", b"goals=%ff", **BEARER)[0] == 400
+
+
+def test_only_a_visitor_with_the_token_keeps_the_fleet_and_an_open_tab_does_not(tmp_path):
+    uses = []
+    with board(tmp_path, on_use=lambda: uses.append("used")) as ask:
+        for path in ("/", "/in-use", "/livez", "/static/board.js"):
+            ask("GET", path)
+        ask("HEAD", "/", Accept="text/event-stream", **BEARER)
+        assert uses == []
+        for path in ("/", "/in-use"):
+            ask("GET", path, **BEARER)
+        assert len(uses) == 2
+
+
+@pytest.mark.parametrize(
+    ("size", "ending", "status"),
+    [(9, b"\r\n--b--\r\n", LET_IN), (9, b"", 400), (MAX_REQUEST_BYTES, b"\r\n--b--\r\n", 400)],
+)
+def test_an_upload_must_be_whole_and_within_the_limit(ask, size, ending, status):
+    start = b'--b\r\nContent-Disposition: form-data; name="attach-1"; filename="a.png"\r\n\r\n'
+    headers = BEARER | {"Content-Type": "multipart/form-data; boundary=b"}
+    assert ask("POST", "/new", start + bytes(size) + ending, **headers)[0] == status
 
 
 def test_every_answer_forbids_inline_code_and_frames(ask):

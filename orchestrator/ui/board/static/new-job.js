@@ -1,0 +1,69 @@
+// The goals of the form that starts a job: more of them, and the files that are pasted, dropped or chosen.
+
+const THUMBNAIL_PIXELS = 96;
+const fileOfItem = new WeakMap();
+
+function addGoal(button) {
+  const boxes = button.form.querySelectorAll(".goal-box");
+  const number = boxes.length + 1;
+  const box = boxes[0].cloneNode(true);
+  const text = box.querySelector("textarea");
+  Object.assign(text, { id: `new-goal-${number}`, ariaLabel: `Goal ${number}`, value: "" });
+  box.querySelector("input").name = `attach-${number}`;
+  box.querySelector(".attached").replaceChildren();
+  button.before(box);
+  storeFiles(box);
+  text.focus();
+}
+
+function attach(box, files) {
+  for (const file of files) {
+    const item = document.createElement("li");
+    const remove = document.createElement("button");
+    Object.assign(remove, { type: "button", textContent: "×", ariaLabel: `Remove ${file.name}` });
+    item.append(file.name, remove);
+    fileOfItem.set(item, file);
+    box.querySelector(".attached").append(item);
+    // A file that is no picture is shown by its name alone.
+    thumbnailOf(file).then((canvas) => item.prepend(canvas), () => {});
+  }
+  storeFiles(box);
+}
+
+// A canvas, since the content security policy allows no picture from a blob's URL.
+async function thumbnailOf(file) {
+  const bitmap = await createImageBitmap(file, { resizeHeight: THUMBNAIL_PIXELS, resizeQuality: "high" });
+  const canvas = Object.assign(document.createElement("canvas"), { width: bitmap.width, height: bitmap.height });
+  canvas.getContext("2d").drawImage(bitmap, 0, 0);
+  return canvas;
+}
+
+// Puts the listed files into the field that is sent.
+function storeFiles(box) {
+  const listed = new DataTransfer();
+  for (const item of box.querySelectorAll(".attached li")) listed.items.add(fileOfItem.get(item));
+  box.querySelector("input").files = listed.files;
+  box.closest("form").toggleAttribute("data-edited", true);
+}
+
+function receive(event, { files }) {
+  const box = event.target.closest(".goal-box");
+  if (!box || !files.length) return;
+  attach(box, files);
+  // A spreadsheet copies both a text and its picture, so a paste goes on.
+  if (event.type === "drop") event.preventDefault();
+}
+
+document.addEventListener("paste", (event) => receive(event, event.clipboardData));
+document.addEventListener("drop", (event) => receive(event, event.dataTransfer));
+document.addEventListener("dragover", (event) => event.target.closest(".goal-box") && event.preventDefault());
+document.addEventListener("change", (event) => event.target.files && receive(event, event.target));
+document.addEventListener("reset", ({ target }) => target.querySelectorAll(".attached li").forEach((item) => item.remove()));
+document.addEventListener("click", ({ target }) => {
+  if (target.id === "add-goal") addGoal(target);
+  if (!target.matches(".attached button")) return;
+  const box = target.closest(".goal-box");
+  target.closest("li").remove();
+  storeFiles(box);
+  box.querySelector("textarea").focus();
+});

@@ -1,0 +1,64 @@
+"""The job that the board's form asks for."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from codeconvoy.orchestrator.actions.submit import preview
+from codeconvoy.orchestrator.fleet.connection import roles_of
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.ui.board.forms import Form
+from codeconvoy.orchestrator.ui.board.pages.new_job import job_of_form
+from codeconvoy.schemas.attachments import Upload
+from codeconvoy.schemas.errors import BadInput
+from tests.support.samples.git_repos import repository
+
+PICTURE = Upload.of("image.png", b"\x89PNG\r\n")
+DEFAULTS = b'agent = "claude-code"\ncheck = "make test"\nbudget = 7\n'
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    path = repository(tmp_path / "shop", {"convoy.toml": DEFAULTS})
+    monkeypatch.chdir(path)
+    return str(path)
+
+
+@pytest.fixture
+def job_of(shop, tmp_path):
+    def job_of(goals=("Fix it",), files=(), allowed=(shop,), **texts):
+        fleet = SimpleNamespace(cache=tmp_path / "cache", redact=str)
+        form = Form({"goals": goals} | {name: [text] for name, text in texts.items()}, dict(files))
+        return preview(job_of_form(form, fleet, allowed), roles_of(load_settings()), fleet.cache).spec
+
+    return job_of
+
+
+@pytest.mark.parametrize("names_repository", [False, True])
+def test_each_goal_gets_its_own_files_and_the_chosen_agent_and_model(job_of, shop, names_repository):
+    place = {"repository": shop} if names_repository else {}
+    goals = ["One\r\n---\r\nTwo", " ", "Three"]
+    job = job_of(
+        goals, {"attach-3": [PICTURE]}, agent="codex", model="gpt-5.4", check="true", budget="2", **place
+    )
+    assert {task.goal: task.attachments for task in job.tasks} == {"One": (), "Two": (), "Three": (PICTURE,)}
+    assert {task.role for task in job.tasks} == {"codex"}
+    assert (job.models, job.check, job.budget.usd) == ({"codex": "gpt-5.4"}, "true", 2)
+
+
+def test_a_named_repository_sets_what_is_left_empty(job_of, shop):
+    empty = dict.fromkeys(("ref", "model", "check", "budget", "parallel"), "")
+    job = job_of(files={"attach-1": [PICTURE]}, repository=shop, plan="on", **empty)
+    assert (job.planner, job.check, job.budget.usd) == ("claude-code", "make test", 7)
+    assert job.attachments == (PICTURE,)
+
+
+@pytest.mark.parametrize("allowed", [(), ("/repositories/*",)])
+def test_a_repository_that_no_list_allows_is_refused(job_of, shop, allowed):
+    with pytest.raises(BadInput, match="CONVOY_ALLOW_REPOSITORIES"):
+        job_of(repository=shop, allowed=allowed)
+
+
+def test_a_picture_without_a_text_is_refused(job_of):
+    with pytest.raises(BadInput, match="goal 2: it has files, but no text"):
+        job_of(["One", ""], {"attach-2": [PICTURE]}, agent="codex")

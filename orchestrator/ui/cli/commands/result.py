@@ -39,7 +39,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.group_names import find_group
-from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
+from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured, diffstat, escaped
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.schemas.errors import BadInput, Unavailable
 
@@ -47,7 +47,13 @@ if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.group_results import TargetDiff
 
 
-def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> None:
+def show_diff(
+    job: JobOrTaskId = None,
+    output: OutputOption = Output.TEXT,
+    stat: Annotated[
+        bool, typer.Option("--stat", help="List the changed files, with their numbers of changed lines.")
+    ] = False,
+) -> None:
     """Show the result of the current branch, or what one job or goal has changed.
 
     The diff includes the job's retries and follow-ups, and ends with the edits of its running agents. If
@@ -57,10 +63,12 @@ def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> No
 
     ```sh
     convoy diff
-    convoy diff 5f0c | git apply --stat
+    convoy diff 5f0c --stat
     convoy diff httpx:shop-a
     ```
     """
+    if stat and output is Output.JSON:
+        raise BadInput("--stat", "it has no JSON form", "Leave it out: the key `files` lists the files")
     is_for_reader = output is Output.TEXT and sys.stdout.isatty()
 
     async def read(fleet: Fleet) -> "JobDiff | list[TargetDiff]":
@@ -72,14 +80,16 @@ def show_diff(job: JobOrTaskId = None, output: OutputOption = Output.TEXT) -> No
 
     diff = read_fleet(read)
     if isinstance(diff, list):
-        _show_group(job or "", diff, output, is_for_reader=is_for_reader)
+        _show_group(job or "", diff, output, is_for_reader=is_for_reader, stat=stat)
     elif output is Output.JSON:
         print_json(_diff_json(diff))
     else:
-        _print_diff(diff, is_for_reader=is_for_reader)
+        _print_diff(diff, is_for_reader=is_for_reader, stat=stat)
 
 
-def _show_group(group: str, targets: "Sequence[TargetDiff]", output: Output, *, is_for_reader: bool) -> None:
+def _show_group(
+    group: str, targets: "Sequence[TargetDiff]", output: Output, *, is_for_reader: bool, stat: bool
+) -> None:
     if output is Output.JSON:
         listed = [
             {
@@ -98,24 +108,31 @@ def _show_group(group: str, targets: "Sequence[TargetDiff]", output: Output, *, 
             if target.error:
                 print_note(f"Error: {target.row.name}: {target.error}")
             elif target.diff and (target.diff.files or target.diff.drafts or target.diff.notes):
-                _print_diff(target.diff, is_for_reader=is_for_reader)
+                _print_diff(target.diff, is_for_reader=is_for_reader, stat=stat)
     if any(target.error for target in targets):
         raise typer.Exit(1)
 
 
-def _print_diff(diff: JobDiff, *, is_for_reader: bool) -> None:
+def _print_diff(diff: JobDiff, *, is_for_reader: bool, stat: bool) -> None:
     _print_extras("`convoy apply` brings more than this diff:", diff.extras)
-    print_content(diff.patch, coloured)
+    lines = _print_patch(diff.patch, stat=stat)
     for draft in diff.drafts:
         print_note(draft.note)
-        print_content(draft.patch, coloured)
+        _print_patch(draft.patch, stat=stat)
     if not (diff.files or diff.is_undone or diff.drafts):
         subject = f"Task {diff.task_id[:SHORT_ID]}" if diff.task_id else f"Job {diff.job.job_id[:SHORT_ID]}"
         print_note(f"{subject} has changed nothing")
     for note in diff.notes:
         print_note(note)
-    if diff.extras and is_for_reader and diff.patch.count(b"\n") > stdout().height // 2:
+    if diff.extras and is_for_reader and lines > stdout().height // 2:
         _print_extras("As noted above, `convoy apply` also brings:", diff.extras)  # that has scrolled away
+
+
+def _print_patch(patch: bytes, *, stat: bool) -> int:
+    """Print a patch or its table of files, and return the number of lines."""
+    content = diffstat(patch) if stat else patch
+    print_content(content, escaped if stat else coloured)
+    return content.count(b"\n")
 
 
 def _diff_json(diff: JobDiff) -> dict[str, object]:

@@ -33,7 +33,8 @@ def redacted_lines(text: str, redact: Redact) -> list[str]:
 
 def spoken(state: str) -> str:
     """Return the word for a state on a page. To a user, "landed" would sound like "on my branch"."""
-    return {"landed": "ready", "landing": "being checked"}.get(state, state).replace("_", " ")
+    words = {"landed": "ready", "landing": "being checked", "green": "check passes"}
+    return words.get(state, state).replace("_", " ")
 
 
 def terminal_text(output: str) -> str:

@@ -183,7 +183,7 @@ def _show_briefly(
 
 def _show_submitted(console: Console, job_preview: Preview, job_id: str, workspace: str) -> None:
     if job_preview.tasks:
-        planned = counted(len(job_preview.tasks), "task")
+        planned = counted(len(job_preview.tasks), "task" if job_preview.files else "goal")
     else:
         planned = f"planned by {job_preview.spec.planner}"
     if job_preview.spec.purpose.is_update:

@@ -141,7 +141,7 @@ class ToolResults:
             cut.append(f"{len(goals) - GOALS:,} more goals of the result: call status with their job")
         return {
             "branch": self._text(inbox.branch),
-            "count": inbox.progress,
+            "count": progress([goal.view for goal in inbox.goals], for_programs=True),
             "goals": [
                 {
                     "id": goal.goal_id[:SHORT_ID],
@@ -213,7 +213,7 @@ class ToolResults:
             "usd": round(report.usd, 2),
             "files_changed": len(report.files),
             "goals": {state: states.count(state) for state in dict.fromkeys(states)},
-            "count": progress(current),
+            "count": progress(current, for_programs=True),
             "next": " ".join(_next_steps(report)),
             "cut": cut,
         }

@@ -126,6 +126,8 @@ class GoalView:
     standing: tuple[ResultState, str] | None = None
     """Overrides `result` and `phrase`, if the user's branch or decision has outdated `state`."""
     is_partly_undone: bool = False
+    closed_pull: str = ""
+    """The URL of its pull request, if the goal was dropped because that was closed."""
 
     @property
     def result(self) -> ResultState:
@@ -169,6 +171,13 @@ class GoalView:
 
     def standing_as(self, result: ResultState, phrase: str = "") -> "GoalView":
         return replace(self, standing=(result, phrase or result.label))
+
+    def with_file_count(self, files: int) -> "GoalView":
+        """Return a landed goal with the files of all its jobs counted. One job knows only its own."""
+        if self.is_partly_undone:
+            return self
+        detail = _describe_landing(self.authors, files)
+        return replace(self, reason=f"{self.state}, {detail}", detail=detail)
 
     @property
     def goal_id(self) -> str:
@@ -296,8 +305,11 @@ def _joined(earlier: GoalView, later: GoalView) -> GoalView:
     return replace(shown, helpers=(*other.authors, *other.helpers, *shown.helpers))
 
 
-def progress(goals: Sequence[GoalView]) -> str:
-    """Count goals, such as `2 of 5 ready, 1 applied`. Every front end counts by this function."""
+def progress(goals: Sequence[GoalView], *, for_programs: bool = False) -> str:
+    """Count goals, such as `2 of 5 ready, 1 applied`. Every front end counts by this function.
+
+    Next to `ready`, people take `done` for a later state, so only programs get that name there.
+    """
     counts = Counter(goal.result for goal in goals)
     dropped = counts.pop(ResultState.DROPPED, 0)
     if not counts:
@@ -307,7 +319,8 @@ def progress(goals: Sequence[GoalView]) -> str:
     reached = [state for state in (ResultState.READY, ResultState.APPLIED, ResultState.DONE) if counts[state]]
     first = reached[0] if reached else ResultState.READY
     others = [state for state in (*reached[1:], ResultState.CONFLICTS) if counts[state]]
-    parts = [f"{counts[state]} {state.label}" for state in others]
+    labels = {} if for_programs else {ResultState.DONE: "needed no change"}
+    parts = [f"{counts[state]} {labels.get(state, state.label)}" for state in others]
     return ", ".join((f"{counts[first]} of {counts.total()} {first.label}", *parts))
 
 

@@ -281,7 +281,8 @@ def _on_branch(
     if ChangeState.UNPUBLISHED in states and attempts[-1][0].job.ended:
         return goal.standing_as(ResultState.STOPPED, NOT_PUBLISHED)
     if pull and _was_closed(workspace, pull):
-        return goal.standing_as(ResultState.DROPPED, closed_phrase(pull))
+        dropped = goal.standing_as(ResultState.DROPPED, f"pull request #{pull.link.number} was closed")
+        return replace(dropped, closed_pull=pull.link.url)
     if _is_for_forge(attempts[-1][0], pull):  # the user's clone may be behind the base there
         if pull and pull.report.seen and pull.report.seen.has_conflict:
             phrase = f"pull request #{pull.link.number} conflicts with {pull.link.settings.base}"
@@ -291,13 +292,8 @@ def _on_branch(
         files = first_names(sorted(paths.intersection(conflicts)) or conflicts, _PATHS_SHOWN)
         return goal.standing_as(ResultState.CONFLICTS, f"conflicts with {branch} in {files}")
     if goal.state is GoalState.LANDED:
-        return goal
+        return goal.with_file_count(len(paths))
     return goal.standing_as(ResultState.READY, f"{ResultState.READY}, {counted(len(paths), 'file')}")
-
-
-def closed_phrase(pull: PullRecord) -> str:
-    """Return the phrase of the goals that were dropped with a pull request, and not by `convoy undo`."""
-    return f"pull request #{pull.link.number} was closed"
 
 
 def _was_closed(workspace: ResultLedger, pull: PullRecord) -> bool:

@@ -138,7 +138,7 @@ def _new_settings(base: Base, task: Task, work: ImportWork) -> GateConfigured | 
 
 def _describe_start(before: WorkspaceView | None, work: ImportWork, branch: str, ref: str) -> str:
     if before is None or not before.changes:
-        return f"starts {branch} from {ref}: its workspace has no earlier work"
+        return f"starts {branch} from {ref}"
     if not work.chooses_workspace:
         why = "the job names its workspace"
     elif work.branch:

@@ -39,7 +39,7 @@ from codeconvoy.workers.runtime.projection.protocol import RECENT_JOBS
 if TYPE_CHECKING:
     from codeconvoy.orchestrator.client.steering import Stopped
 
-_MAX_COUNT_WIDTH = 28
+_MAX_COUNT_WIDTH = 34
 
 
 def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: VerboseOption = False) -> None:

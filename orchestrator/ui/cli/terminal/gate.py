@@ -33,8 +33,8 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
     """Yield the present state of a gate. `now` is in milliseconds since the epoch."""
     if gate is None:
         return
-    green = "not green yet" if gate.green is None else f"green at change {gate.green}"
-    yield f"{len(gate.queue)} queued, {green}, {job.tally.failed_checks} sent back"
+    verdict = "check not passed yet" if gate.green is None else f"check passes at change {gate.green}"
+    yield f"{len(gate.queue)} queued, {verdict}"
     for run in gate.running:
         commands = f": {plain(', '.join(run.commands))}" if run.commands else ""
         elapsed = describe_elapsed((now - run.since) / 1000, gate.usual_seconds)
@@ -48,8 +48,8 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
 def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
     job = view.job
     gate = view.observed.gate
-    if job.tally.failed_checks:
-        yield "sent back", f"{counted(job.tally.failed_checks, 'change')} that broke the check"
+    if job.tally.failed_checks:  # the job's log lacks the failures that an agent mends within its round
+        yield "sent back", f"at least {counted(job.tally.failed_checks, 'change')} that broke the check"
     yield from _check_rows(job, gate)
     for state in view.left_in_queue:
         yield "queued", f"{plain(label_of(state))}: convoy task rescue {state.task.goal_id[:SHORT_ID]}"

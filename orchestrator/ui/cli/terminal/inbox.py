@@ -18,7 +18,6 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.results.next_step import NextStep
-from codeconvoy.orchestrator.views.results.result_goals import closed_phrase
 from codeconvoy.orchestrator.views.tasks.waiting import job_delays
 from codeconvoy.orchestrator.views.titles import quoted_titles
 from codeconvoy.schemas.pull_request.record import PullRecord
@@ -108,7 +107,7 @@ def _pull_goal_rows(inbox: BranchInbox, record: PullRecord) -> Iterator[tuple[st
     kept = [goal.title for goal in inbox.kept_goals if goal.workspace == record.workspace]
     if kept and (len(inbox.pulls) > 1 or len(kept) < len(inbox.kept_goals)):
         yield "goals", one_line(quoted_titles(kept))
-    if closed := [goal for goal in inbox.goals if goal.detail == closed_phrase(record)]:
+    if closed := [goal for goal in inbox.goals if goal.view.closed_pull == record.link.url]:
         titles = one_line(quoted_titles(goal.title for goal in closed))
         last = max((goal.jobs[-1] for goal in closed), key=lambda job: job.submitted_at)
         yield "dropped", f"{titles}. To keep that work: convoy apply {last.job_id[:SHORT_ID]}"

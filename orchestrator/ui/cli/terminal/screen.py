@@ -64,10 +64,12 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
         goal for goal in goals if (goal.state, goal.result) == (GoalState.FAILED, ResultState.STOPPED)
     ]:
         parts.append(Text(f"{len(failed)} failed", "red"))
+    # The result passes without the work that has failed. Next to a failure, that reads as a contradiction.
+    is_going_well = not failed and job.ends_as in (None, JobStatus.SUCCEEDED)
     if gate is not None and gate.red is not None:
-        parts.append(Text("red", "red"))
-    elif gate is not None and gate.green is not None:
-        parts.append(Text("green locally" if asks_for_ci(job) else "green", "green"))
+        parts.append(Text("check fails", "red"))
+    elif gate is not None and gate.green is not None and is_going_well:
+        parts.append(Text("local check passes" if asks_for_ci(job) else "check passes", "green"))
     parts += (Text(part) for part in (spending(view), clock(view.elapsed_seconds(now))) if part)
     rest = Text(" · ").join(parts)
     branch = one_line(view.branch)

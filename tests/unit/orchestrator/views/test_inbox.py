@@ -257,6 +257,20 @@ def test_dropping_a_stopped_follow_up_spares_the_earlier_work_of_its_goal(jobs):
     assert git(jobs.repo, "show", f"{job.published.branch}:a.txt") == "new"
 
 
+def test_a_goal_counts_the_files_of_all_its_jobs_once(jobs):
+    jobs.write = lambda context: Edits(
+        tuple(FileEdit(path, b"new\n") for path in ("a.txt", "b.txt", "c.txt"))
+    )
+    task = TaskSpec(role="writer", path="a.txt", also=("b.txt", "c.txt"), goal="Edit")
+    pipeline = Pipeline(generate=(), review=(), test=())
+    spec = JobSpec(repository=str(jobs.repo), workspace="w", tasks=(task,), pipeline=pipeline)
+    jobs.wait(jobs.fleet.do("first", spec))
+    jobs.write = lambda context: Edits((FileEdit("a.txt", b"newer\n"),))
+    follow_up = jobs.wait(tell(jobs.fleet, inbox_of(jobs).goals[0].goal_id, "More")).successor
+    assert jobs.wait(jobs.fleet.do("second", follow_up)).tally.changes == 1
+    assert [goal.detail for goal in inbox_of(jobs).goals] == ["ready, 3 files"]
+
+
 def test_mcp_shows_the_same_result_and_stops_advising_an_apply(jobs):
     results = ToolResults(str)
     branch, _ = jobs.run("a.txt", "1\n")

@@ -23,7 +23,7 @@ def test_a_queued_proposal_is_shown_while_it_is_checked_and_after_a_cancel():
         flaky_tests=("test_retry",),
     )
     assert list(gate_lines(world.state, gate, 4_000)) == [
-        "2 queued, green at change 2, 0 sent back",
+        "2 queued, check passes at change 2",
         "checking 1 change (Add a cache), for 3 s",
         "the check has failed and then passed on the same files, 1 time: test_retry",
     ]

@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
+from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.waiting import Observations
 from codeconvoy.schemas.answers import AnswerKind
@@ -118,6 +118,12 @@ def test_a_stopped_task_asks_no_more():
     assert all("Today's rate" in output for output in outputs())
     cast(world, StopRequested(task_id=prices.task_id, by="ann", reason=""))
     assert not any("Today's rate" in output for output in outputs())
+
+
+def test_the_count_explains_a_finished_goal_that_is_not_ready():
+    goals = [GoalView("Add paging", GoalState.LANDED, ""), GoalView("Is it slow?", GoalState.DONE, "")]
+    assert progress(goals) == "1 of 2 ready, 1 needed no change"
+    assert progress(goals, for_programs=True) == "1 of 2 ready, 1 done"
 
 
 def test_the_summary_names_a_goal_by_its_text():

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, urlencode, urljoin
 import pytest
 from playwright.sync_api import expect
 
-from codeconvoy.orchestrator.ui.board.urls import short_job_url
+from codeconvoy.orchestrator.ui.board.urls import short_result_url
 from codeconvoy.schemas.job_facts import CancelRequested
 from codeconvoy.schemas.tasks import EditWork
 from tests.support.agents.coding_agents import installed_agents
@@ -198,8 +198,9 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     )
     page.get_by_label("Goals").fill("\n---\n".join(goals))
     started = click(page, "Start job")
+    page.get_by_role("navigation", name="Timeline and costs").get_by_role("link").click()
     job_id = shown_job(page)
-    assert repeat(page, started)[1]["url"] == f"/jobs/{job_id}"
+    assert repeat(page, started)[1]["url"] == f"/results/{job_id}"
 
     title = f"Fix the sum {MARKUP} with [secret]"
     expect(lane(page, "Name the module")).to_contain_text("ready")
@@ -363,13 +364,36 @@ def test_conflicts_are_resolved_by_either_side_and_by_an_edit(world, page, place
 def test_a_short_link_leads_to_a_job_whose_checked_versions_are_marked(page, place):
     check = "! grep -q wrong notes.txt || { echo RUN sed -i s/wrong/right/ notes.txt; exit 1; }"
     job_id = place.fleet.submit(place.job(task("Mend", "RUN echo wrong >> notes.txt"), check=check))
-    page.goto(short_job_url(job_id))
+    page.goto(short_result_url(job_id))
+    expect(page.locator("#verdict")).to_have_text("Passes the check")
+    page.get_by_role("navigation", name="Timeline and costs").get_by_role("link").click()
     expect(page.locator("#heading .badge")).to_have_text("succeeded")
     lane(page, "Mend").get_by_role("link").click()
     runs = page.locator("#checks summary")
     expect(runs.first).to_contain_text(re.compile(r"Version 1\.2\s+passed"))
     expect(runs.filter(has_text=re.compile(r"Version 1\.1\s+failed")).first).to_be_visible()
     inspect(page, "task-mended")
+
+
+def test_the_diff_of_two_jobs_is_shown_whole_by_goal_and_with_more_context(page, place):
+    files = {"numbers": b"".join(b"%d\n" % n for n in range(99)), ".gitattributes": b"api linguist-generated"}
+    repository(place.directory / "repo", files)
+    for goal in (task("Spell", "RUN sed -i s/50/fifty/ numbers"), task("Generate", "RUN echo made > api")):
+        job = place.fleet.ended(place.fleet.submit(place.job(goal, workspace="two-jobs")))
+    page.goto(f"/results/{job.job_id}")
+    expect(page.locator("#verdict")).to_contain_text("No check")
+    expect(page.locator(".diff .path")).to_have_text(["api", "numbers"])
+    expect(page.locator(".added")).to_have_text(["51+fifty"])
+    page.get_by_role("link", name="More context").click()
+    expect(page.locator(".same")).to_have_count(40)
+    page.get_by_role("link", name="Side by side").click()
+    expect(page.locator(".split tr", has_text="fifty")).to_have_text("51-5051+fifty")
+    inspect(page, "result-split")
+    page.get_by_role("link", name="Diff of Generate").click()
+    expect(page.locator(".diff .path")).to_have_text(["api"])
+    page.get_by_role("link", name="Show 2 folded lines").click()
+    expect(page.locator(".added")).to_have_text(["+made"])
+    expect(page.get_by_role("button", name="Apply to main")).to_have_count(0)
 
 
 def test_a_job_is_cancelled_and_retried(world, page, place):
@@ -432,8 +456,9 @@ def test_a_pilot_is_approved_beside_its_diff_and_the_count_falls(page, place):
     left = b"".join(files_of(place, job_id, "partial").values()).count(b"TODO")
     expect(page.locator("#campaign .left")).to_have_text(f"{left} of 120")
     expect(page.locator("#resisted")).to_contain_text("d.py:1")
-    expect(page.locator("#result")).to_contain_text("3 files changed")
     inspect(page, "campaign-ended")
+    page.get_by_role("link", name="Review the result").click()
+    expect(page.locator("#diff-title")).to_contain_text("3 files changed")
 
 
 def test_the_draft_of_a_failed_task_is_rescued(page, place):

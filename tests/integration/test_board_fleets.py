@@ -53,7 +53,7 @@ def test_the_page_reports_a_lost_redis_and_kafka_and_recovers_without_a_reload(p
             run,
             of_run,
         ):
-            assert of_run.startswith(urljoin(link, "/jobs/"))
+            assert of_run.startswith(urljoin(link, "/r/"))
             assert run.wait(SECONDS) == 0
         expect(page.locator("#jobs")).to_contain_text("succeeded")
 

@@ -62,6 +62,13 @@ class Attributes:
         """Return whether git keeps the lines of both sides if they conflict (`merge=union`)."""
         return self._get(path, "merge") == "union"
 
+    def is_generated(self, path: str) -> bool | None:
+        """Return the value of `linguist-generated`; None if it is unspecified."""
+        value = self._get(path, "linguist-generated")
+        if value is None:
+            return None
+        return value not in (False, "false")
+
     def missing_filter(self, path: str, entry: Entry) -> str:
         """Return why new content can't be committed; empty if it can."""
         driver = self.filter_of(path) if entry.mode in (Mode.FILE, Mode.EXECUTABLE) else ""

@@ -22,6 +22,8 @@ _GIT_MODES = {
     Mode.SYMLINK: FileMode.LINK,
     Mode.SUBMODULE: FileMode.COMMIT,
 }
+CONTEXT_LINES = 3
+"""The unchanged lines around each change of a patch, as in git."""
 _MODES = {number: mode for mode, number in _GIT_MODES.items()}
 
 Tree = Mapping[str, Entry]
@@ -66,14 +68,18 @@ class ObjectStore:
             if delta.status is pygit2.enums.DeltaStatus.RENAMED
         }
 
-    def patch(self, base: Oid, side: Oid, *, with_binary: bool = True) -> bytes:
+    def patch(self, base: Oid, side: Oid, *, with_binary: bool = True, context: int = CONTEXT_LINES) -> bytes:
         """Return a side's changes as `git diff` prints them. The contents of both trees must be held."""
-        return b"".join(patch.data for patch in self._diff(base, side, with_binary) if patch is not None)
+        return b"".join(
+            patch.data for patch in self._diff(base, side, with_binary, context) if patch is not None
+        )
 
-    def _diff(self, base: Oid, side: Oid, with_binary: bool = True) -> pygit2.Diff:
+    def _diff(
+        self, base: Oid, side: Oid, with_binary: bool = True, context: int = CONTEXT_LINES
+    ) -> pygit2.Diff:
         trees = [self._repository[oid].peel(pygit2.Tree) for oid in (base, side)]
         flags = DiffOption.SHOW_BINARY if with_binary else DiffOption.NORMAL
-        diff = trees[0].diff_to_tree(trees[1], flags=flags)
+        diff = trees[0].diff_to_tree(trees[1], flags=flags, context_lines=context)
         diff.find_similar()
         return diff
 

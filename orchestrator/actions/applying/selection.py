@@ -1,8 +1,9 @@
 """Selects the goals that `convoy apply` brings, and applies them together."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pygit2
@@ -26,7 +27,7 @@ from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
-from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
+from codeconvoy.orchestrator.views.results.whole_result import WholeResult, read_whole_result
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -48,20 +49,23 @@ async def prepare_wanted(
         BadInput, Unavailable: as for `prepare_apply`.
     """
     if wanted is None:
-        return await _prepare_whole(fleet, directory, squash)
+        return await prepare_whole(fleet, partial(read_whole_result, fleet, directory), directory, squash)
     job, state = await find_job_or_task(fleet.jobs(), wanted)
     if state is None:
         return [await _prepare_job(fleet, job, directory, squash)]
     return [await _prepare_again(fleet, job, state, directory)]
 
 
-async def _prepare_whole(fleet: Fleet, directory: Path, squash: bool) -> list[PendingApply]:
-    whole = await read_whole_result(fleet, directory)
+async def prepare_whole(
+    fleet: Fleet, read: Callable[[], Awaitable[WholeResult]], directory: Path, squash: bool
+) -> list[PendingApply]:
+    """Plan the merges of the result that `read` returns."""
+    whole = await read()
     if (view := whole.parts[-1].changes.workspace) and find_clone(view.base.repository):
         # The user may have dropped the goals, by deleting their branch on the remote.
         await asyncio.to_thread(fetch_quietly, view.base.repository, view.base.commit, fleet.cache)
-        whole = await read_whole_result(fleet, directory)
-    parts = [part for part in whole.parts if any(goal.jobs[0].ended for goal in part.goals)]
+        whole = await read()
+    parts = whole.ready_parts
     if not parts:
         parts = [whole.parts[-1]]
         check_ended(parts[0].changes)

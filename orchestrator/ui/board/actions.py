@@ -1,7 +1,7 @@
 """The forms of the board. Each does what a command does, and is safe to send twice."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -9,6 +9,7 @@ from pathlib import Path
 from codeconvoy.orchestrator.actions.applying.apply import (
     ApplyOptions,
     ApplyOutcome,
+    PendingApply,
     find_applied_work,
     find_apply_target,
     prepare_apply,
@@ -16,6 +17,7 @@ from codeconvoy.orchestrator.actions.applying.apply import (
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.actions.applying.record_applied import after_apply
 from codeconvoy.orchestrator.actions.applying.record_refusal import after_refusal
+from codeconvoy.orchestrator.actions.applying.selection import apply_together, prepare_whole
 from codeconvoy.orchestrator.actions.by_hand.rescue import rescue
 from codeconvoy.orchestrator.actions.by_hand.resolve import resolve
 from codeconvoy.orchestrator.actions.by_hand.vote import approve_pilot, cast_vote
@@ -28,16 +30,18 @@ from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content, find_conflict, version_of
 from codeconvoy.orchestrator.ui.board.pages.new_job import job_of_form, read_allowed
-from codeconvoy.orchestrator.ui.board.urls import change_url, conflict_url, job_url, task_url
+from codeconvoy.orchestrator.ui.board.urls import change_url, conflict_url, job_url, result_url, task_url
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.lookup import continuations, latest_retry
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import Side
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
 from codeconvoy.orchestrator.views.results.job_result import read_job_changes
 from codeconvoy.orchestrator.views.results.left_work import is_fruitless_follow_up
+from codeconvoy.orchestrator.views.results.whole_result import read_whole_result_of
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
@@ -66,7 +70,7 @@ async def start_job(visit: Visit, form: Form) -> ActionResult:
     hashes = (file.sha256 for file in spec.all_attachments)
     key = ids.derived("board", repr(sorted(form.fields.items())), *hashes)
     job_id = await visit.control.start(spec, key=key)
-    return ActionResult("Started.", job_url(job_id), leaves_page=True)
+    return ActionResult("Started.", result_url(job_id), leaves_page=True)
 
 
 async def cancel_job(visit: Visit, form: Form) -> ActionResult:
@@ -93,8 +97,8 @@ async def update_result(visit: Visit, form: Form) -> ActionResult:
     update = partial(Steering.update, wanted=job.job_id, here=Path.cwd())
     continuation = await _steer_checked(visit, update)
     if continuation.successor is None and continuation.job.ended:
-        return ActionResult("The result is up to date.", job_url(continuation.job_id))
-    return ActionResult("This job updates the result.", job_url(continuation.job_id), leaves_page=True)
+        return ActionResult("The result is up to date.", result_url(continuation.job_id))
+    return ActionResult("This job updates the result.", result_url(continuation.job_id), leaves_page=True)
 
 
 async def give_rule(visit: Visit, form: Form) -> ActionResult:
@@ -111,8 +115,21 @@ async def accept_pilot(visit: Visit, form: Form) -> ActionResult:
     return ActionResult("Approved. The campaign goes on.", job_url(job.job_id))
 
 
+async def apply_result(visit: Visit, form: Form) -> ActionResult:
+    job = await visit.job()
+    root = await _find_working_tree(visit, form, job)
+    read = partial(read_whole_result_of, visit.fleet, job)
+    return await _apply(visit, form, job, await prepare_whole(visit.fleet, read, root, form.has("squash")))
+
+
 async def apply_job(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
+    root = await _find_working_tree(visit, form, job)
+    pending = await prepare_apply(visit.fleet, job, root, squash=form.has("squash"))
+    return await _apply(visit, form, job, [pending])
+
+
+async def _find_working_tree(visit: Visit, form: Form, job: JobState) -> Path:
     fleet = visit.fleet
     remedy = f"Run `convoy apply {job.job_id[:SHORT_ID]}` in your clone"
     if not visit.options.is_personal:
@@ -120,21 +137,26 @@ async def apply_job(visit: Visit, form: Form) -> ActionResult:
     target = await asyncio.to_thread(find_apply_target, await read_job_changes(fleet, job), fleet.cache)
     if target is None or target.branch != form.text("branch"):
         raise BadInput("repository", f"it is not on the branch {form.text('branch')!r}", remedy)
-    pending = await prepare_apply(fleet, job, target.root, squash=form.has("squash"))
-    if form.has("commit") and pending.plan.commit != form.text("commit"):  # a script may leave it out
+    return target.root
+
+
+async def _apply(visit: Visit, form: Form, job: JobState, parts: Sequence[PendingApply]) -> ActionResult:
+    fleet = visit.fleet
+    commits = "-".join(part.plan.commit for part in parts)
+    if form.has("commit") and commits != form.text("commit"):  # a script may leave it out
         raise BadInput("job", "its result has changed since the page was loaded", "Read the page again")
     check = ApplyCheck(partial(check_here, visit.options.settings, CommandLog()))
     options = ApplyOptions(check, leaves_conflicts=False)
-    action = pending.take_out if form.has("take_out") else pending.apply
+    action = parts[-1].take_out if form.has("take_out") else partial(apply_together, parts)
     try:
         applied = await asyncio.to_thread(action, options)
     except (BadInput, Unavailable) as error:
         if not form.has("take_out"):
-            await after_refusal(fleet, [pending], error)
+            await after_refusal(fleet, parts, error)
         raise
     notes = await after_apply(fleet, job)
     message = "\n".join(f"{line}." for line in (applied.summary, *applied.notes, *notes))
-    return ActionResult(message, job_url(job.job_id), is_warning=applied.outcome is ApplyOutcome.CONFLICTS)
+    return ActionResult(message, result_url(job.job_id), is_warning=applied.outcome is ApplyOutcome.CONFLICTS)
 
 
 async def open_pull_request(visit: Visit, form: Form) -> ActionResult:
@@ -155,7 +177,7 @@ async def undo_job(visit: Visit, form: Form) -> ActionResult:
 
 def _published(before: str, published: PublishOutcome, job_id: str) -> ActionResult:
     message = f"{before}{published.phrase[:1].upper()}{published.phrase[1:]}"
-    return ActionResult(message, job_url(job_id), is_warning=published.has_failed)
+    return ActionResult(message, result_url(job_id), is_warning=published.has_failed)
 
 
 async def send_message(visit: Visit, form: Form) -> ActionResult:
@@ -200,7 +222,7 @@ async def drop_goal(visit: Visit, form: Form) -> ActionResult:
     wanted = job.job_id if is_fruitless_follow_up(job) and len(job.units) == 1 else state.task.task_id
     undone = await visit.control.steering(visit.fleet).undo(wanted)
     if not undone.is_reverted:
-        return ActionResult("It is dropped.", job_url(job.job_id))
+        return ActionResult("It is dropped.", result_url(job.job_id))
     return _published(f"Change {undone.change}: {undone.summary}.\n", undone.published, job.job_id)
 
 

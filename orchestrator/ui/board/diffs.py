@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from itertools import groupby
+from itertools import groupby, zip_longest
 
 from markupsafe import Markup
 
@@ -23,10 +23,11 @@ from codeconvoy.workers.redact import Redact
 
 MAX_FILE_LINES = 400
 """A file whose diff has more lines is folded."""
+MAX_PAGE_FILES = 50
 MAX_PAGE_LINES = 1_000
-"""The lines of diffs that fit on a page. Further files are folded."""
+"""The lines of diffs that fit on a page."""
 MAX_PAGE_CHARS = 200_000
-"""The characters of diffs that fit on a page. Further files are folded."""
+"""The characters of diffs that fit on a page."""
 _FILE = re.compile(r"^(?=diff --git )", re.MULTILINE)
 _NEW_NAME = re.compile(r'^(?:rename to |\+\+\+ (?="?b/))(.+?)\t?$', re.MULTILINE)
 _HUNK = re.compile(r"@@ -(\d+)(?:,\d+)? \+(\d+)")
@@ -50,6 +51,27 @@ class FileDiff:
     removed: int
     is_deleted: bool = False
     is_binary: bool = False
+    generated_as: str = ""
+    """`lock file` or `generated` if a program writes the file."""
+
+    @property
+    def is_folded(self) -> bool:
+        """Whether its lines are shown only on request."""
+        is_long = self.lines > MAX_FILE_LINES or len(self.hunks) > MAX_PAGE_CHARS
+        return is_long or bool(self.generated_as and self.lines)
+
+    @property
+    def has_context(self) -> bool:
+        """Whether the file has unchanged lines."""
+        return "\n " in self.hunks
+
+    @property
+    def folder(self) -> str:
+        return self.path.rpartition("/")[0]
+
+    @property
+    def name(self) -> str:
+        return self.path.rpartition("/")[2]
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +100,17 @@ class ShownDiff:
     """None if the file is folded."""
     paged: Paged | None = None
 
+    @property
+    def pairs(self) -> Iterator[tuple[DiffRow | None, DiffRow | None]]:
+        """The rows side by side: the old version on the left, and the new one on the right."""
+        for is_changed, group in groupby(self.rows or (), key=lambda row: row.kind in ("removed", "added")):
+            rows = list(group)
+            if is_changed:
+                removed = [row for row in rows if row.kind == "removed"]
+                yield from zip_longest(removed, rows[len(removed) :])
+            else:
+                yield from ((row, row) for row in rows)
+
 
 def split_diff(diff: str) -> list[FileDiff]:
     files = []
@@ -95,19 +128,28 @@ def file_diff(path: str, hunks: str, note: str = "") -> FileDiff:
     return FileDiff(path, note, hunks, hunks.count("\n"), hunks.count("\n+"), hunks.count("\n-"))
 
 
+def page_starts(files: Sequence[FileDiff]) -> list[int]:
+    """Return the index of the first file on each page."""
+    starts = [0]
+    for index in range(len(files)):
+        page = files[starts[-1] : index + 1]
+        unfolded = [file for file in page if not file.is_folded]
+        lines = sum(file.lines for file in unfolded)
+        chars = sum(len(file.hunks) for file in unfolded)
+        if len(page) > MAX_PAGE_FILES or lines > MAX_PAGE_LINES or chars > MAX_PAGE_CHARS:
+            starts.append(index)
+    return starts
+
+
 def fold_diffs(files: Sequence[FileDiff], redact: Redact, opened: str = "", page: int = 1) -> list[ShownDiff]:
     """Choose what a page shows of a diff. The file `opened` is shown in any case, a page at a time."""
     shown = []
-    lines = MAX_PAGE_LINES
-    chars = MAX_PAGE_CHARS
     for file in files:
         if file.path == opened:
             paged = Paged.of(file.lines, MAX_PAGE_LINES, page)
             rows = list(_rows(redacted_lines(file.hunks, redact)[: paged.end]))[paged.first :]
             shown.append(ShownDiff(file, _highlighted(file.path, tuple(rows)), paged))
-        elif file.lines <= min(lines, MAX_FILE_LINES) and len(file.hunks) <= chars:
-            lines = lines - file.lines
-            chars = chars - len(file.hunks)
+        elif not file.is_folded:
             rows = list(_rows(redacted_lines(file.hunks, redact)))
             shown.append(ShownDiff(file, _highlighted(file.path, tuple(rows))))
         else:

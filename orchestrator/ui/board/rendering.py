@@ -118,7 +118,14 @@ class Renderer:
             auto_reload=False,
         )
         helpers = (
-            *(urls.job_url, urls.task_url, urls.change_url, urls.file_url, urls.conflict_url),
+            *(
+                urls.job_url,
+                urls.result_url,
+                urls.task_url,
+                urls.change_url,
+                urls.file_url,
+                urls.conflict_url,
+            ),
             *(ago, text.short_duration, text.terminal_text, text.money),
             *(counted, dollars, budget_parts, cents, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, titles.task_title, titles.job_title, titles.reason_of),
@@ -130,7 +137,17 @@ class Renderer:
         self._templates.globals["markdown"] = self._markdown
         self._templates.globals["can_act"] = not is_read_only
         # The largest page would otherwise spend a quarter of its first load on this.
-        for name in ("parts", "actions", "needs", "timeline", "diff", "result", "campaign", "job"):
+        for name in (
+            "parts",
+            "actions",
+            "needs",
+            "timeline",
+            "diff",
+            "result",
+            "result_steps",
+            "campaign",
+            "job",
+        ):
             self._templates.get_template(f"{name}.html")
 
     def _markdown(self, source: str) -> Markup:

@@ -25,7 +25,17 @@ from codeconvoy.orchestrator.ui.board.forms import read_form
 from codeconvoy.orchestrator.ui.board.guard import HEADERS, Guard
 from codeconvoy.orchestrator.ui.board.listening import BoardOptions
 from codeconvoy.orchestrator.ui.board.live import LivePage, Rendered, describe
-from codeconvoy.orchestrator.ui.board.pages import change, conflict, file, group, job, new_job, overview, task
+from codeconvoy.orchestrator.ui.board.pages import (
+    change,
+    conflict,
+    file,
+    group,
+    job,
+    new_job,
+    overview,
+    result,
+    task,
+)
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
@@ -36,6 +46,8 @@ View = Callable[[Visit], Awaitable[PageView]]
 VIEWS: Mapping[str, View] = {
     "/": overview.show,
     "/new": new_job.show,
+    "/results/{job}": result.show,
+    "/r/{job}": result.show,
     "/jobs/{job}": job.show,
     "/jobs/{job}/group": group.show,
     "/jobs/{job}/tasks/{task}": task.show,
@@ -45,6 +57,7 @@ VIEWS: Mapping[str, View] = {
 }
 ACTIONS: Mapping[str, Action] = {
     "/new": actions.start_job,
+    "/results/{job}/apply": actions.apply_result,
     "/jobs/{job}/cancel": actions.cancel_job,
     "/jobs/{job}/retry": actions.retry_job,
     "/jobs/{job}/update": actions.update_result,

@@ -25,9 +25,14 @@ def job_url(job_id: str) -> str:
     return f"/jobs/{_part(job_id)}"
 
 
-def short_job_url(job_id: str) -> str:
+def result_url(job_id: str) -> str:
+    """Return the path of the result that a job is part of."""
+    return f"/results/{_part(job_id)}"
+
+
+def short_result_url(job_id: str) -> str:
     """Return a path that fits into 80 columns, with a label, the board's address and its token."""
-    return job_url(job_id[:LINK_ID_CHARS])
+    return f"/r/{_part(job_id[:LINK_ID_CHARS])}"
 
 
 def task_url(task: Task) -> str:

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.ui.board.listening import (
     announced_link,
     listening,
 )
-from codeconvoy.orchestrator.ui.board.urls import short_job_url
+from codeconvoy.orchestrator.ui.board.urls import short_result_url
 from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note
 from codeconvoy.schemas.job_spec import JobSpec
 
@@ -37,5 +37,5 @@ async def show_link(submitting: Awaitable[str]) -> str:
     """Return the id of a job once it is submitted. At a terminal, print its link if its fleet has a board."""
     job_id = await submitting
     if is_interactive() and (link := announced_link(load_settings().data)) is not None:
-        print_note(f"Board: {link.to(short_job_url(job_id))}")
+        print_note(f"Board: {link.to(short_result_url(job_id))}")
     return job_id

@@ -26,7 +26,7 @@ from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.git.contents import read_contents
-from codeconvoy.workers.merge.object_store import object_store
+from codeconvoy.workers.merge.object_store import CONTEXT_LINES, object_store
 from codeconvoy.workers.result.goals import latest_tasks
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.job_search import family_of, jobs_around
@@ -248,7 +248,12 @@ async def read_job_diff(fleet: Fleet, job: JobState, *, with_binary: bool = True
 
 
 async def diff_of(
-    fleet: Fleet, job_changes: JobChanges, *, with_binary: bool = True, with_undo_note: bool = True
+    fleet: Fleet,
+    job_changes: JobChanges,
+    *,
+    with_binary: bool = True,
+    with_undo_note: bool = True,
+    context: int = CONTEXT_LINES,
 ) -> JobDiff:
     """Do what `read_job_diff` does, for changes that are loaded already."""
     own = job_changes.own
@@ -276,7 +281,7 @@ async def diff_of(
             notes.append("A part of the job was undone" if changed else "The job was undone")
     if mixed := [path for path, file in changed.items() if file.is_mixed]:
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
-    patch = await asyncio.to_thread(_patch, changed, with_binary)
+    patch = await asyncio.to_thread(_patch, changed, with_binary, context)
     return JobDiff(job_changes.latest, patch, tuple(changed), was_undone and not changed, tuple(notes))
 
 
@@ -333,7 +338,7 @@ def _sides(versions: Sequence[SeenFile], own: set[int], undone: set[int]) -> _Fi
     return _FileSides(without, last)
 
 
-def _patch(files: Mapping[str, _FileSides], with_binary: bool) -> bytes:
+def _patch(files: Mapping[str, _FileSides], with_binary: bool, context: int) -> bytes:
     with object_store() as store:
         trees = []
         for side in (
@@ -343,4 +348,4 @@ def _patch(files: Mapping[str, _FileSides], with_binary: bool) -> bytes:
             for version in side.values():
                 store.add(version.content or b"")
             trees.append(store.tree({path: file.entry for path, file in side.items() if file.entry}))
-        return store.patch(trees[0], trees[1], with_binary=with_binary)
+        return store.patch(trees[0], trees[1], with_binary=with_binary, context=context)

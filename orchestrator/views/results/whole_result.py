@@ -10,10 +10,11 @@ from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.lookup import find_job
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_job_changes
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.titles import quoted_titles
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
@@ -39,6 +40,11 @@ class WholeResult(NamedTuple):
     presumptions: Sequence[str] = ()
 
     @property
+    def ready_parts(self) -> list[ResultPart]:
+        """The parts that `apply` brings now."""
+        return [part for part in self.parts if any(goal.jobs[0].ended for goal in part.goals)]
+
+    @property
     def notes(self) -> tuple[str, ...]:
         if not self.not_carried:
             return tuple(self.presumptions)
@@ -56,6 +62,17 @@ async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
     if (inbox := await read_inbox(fleet, directory)) is None:
         changes = await read_job_changes(fleet, await find_job(fleet.jobs(), None))
         return WholeResult([ResultPart(changes)], is_of_other_branch=True)
+    return await whole_result_of(fleet, inbox)
+
+
+async def read_whole_result_of(fleet: Fleet, job: JobState) -> WholeResult:
+    """Return the result that a job is part of."""
+    if (inbox := await read_inbox_of(fleet, job)) is None:
+        return WholeResult([ResultPart(await read_job_changes(fleet, job))])
+    return await whole_result_of(fleet, inbox)
+
+
+async def whole_result_of(fleet: Fleet, inbox: BranchInbox) -> WholeResult:
     latest = await read_job_changes(fleet, inbox.result_job, inbox)
     not_carried = [goal for goal in inbox.to_update if _is_replaced(inbox, goal.workspace)]
     parts = []

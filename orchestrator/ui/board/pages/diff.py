@@ -1,17 +1,40 @@
 """The diff on a page: the files that fit, and the line that the visitor comments on."""
 
+from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from codeconvoy.orchestrator.ui.board.diffs import DiffRow, FileDiff, ShownDiff, fold_diffs
+from codeconvoy.orchestrator.ui.board.diffs import DiffRow, FileDiff, ShownDiff, fold_diffs, page_starts
 from codeconvoy.orchestrator.ui.board.urls import Query
-from codeconvoy.orchestrator.ui.board.visit import Paged, Visit
+from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.needs_person.decisions import judged_author
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 
-FILES_PER_PAGE = 100
+
+@dataclass(frozen=True, slots=True)
+class FilePage:
+    """One page of a diff. It has as many files as fit."""
+
+    number: int
+    bounds: Sequence[int]
+    """The index of the first file on each page, and then the number of files."""
+
+    @property
+    def first(self) -> int:
+        return self.bounds[self.number - 1]
+
+    @property
+    def end(self) -> int:
+        return self.bounds[self.number]
+
+    @property
+    def total(self) -> int:
+        return self.bounds[-1]
+
+    def number_of(self, index: int) -> int:
+        return bisect_right(self.bounds, index)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,8 +53,14 @@ class DiffSection:
     """The section's name, which is unique on its page."""
     files: Sequence[FileDiff]
     shown: Sequence[ShownDiff]
-    paged: Paged
+    paged: FilePage
     query: Query
+    context: int = 0
+    """The lines of context in the opened file; 0 if this diff can't show more."""
+
+    @property
+    def is_split(self) -> bool:
+        return self.query.values.get("view") == "split"
 
     @property
     def added(self) -> int:
@@ -63,9 +92,13 @@ def recipient_of(job: JobState, state: TaskState) -> Recipient | None:
     return None
 
 
-def diff_section(visit: Visit, name: str, files: Sequence[FileDiff]) -> DiffSection:
-    paged = Paged.of(len(files), FILES_PER_PAGE, visit.number("files", 1))
+def diff_section(
+    visit: Visit, name: str, files: Sequence[FileDiff], wider: Sequence[FileDiff] = (), context: int = 0
+) -> DiffSection:
+    """Return the wanted page of a diff. `wider` has the same files with `context` lines of context."""
+    starts = page_starts(files)
+    paged = FilePage(max(1, min(visit.number("files", 1), len(starts))), [*starts, len(files)])
     opened = visit.given.get("file", "")
-    part = visit.number("part", 1)
-    shown = fold_diffs(files[paged.first : paged.end], visit.fleet.redact, opened, part)
-    return DiffSection(name, files, shown, paged, visit.query)
+    chosen = [wide if file.path == opened else file for file, wide in zip(files, wider or files, strict=True)]
+    shown = fold_diffs(chosen[paged.first : paged.end], visit.fleet.redact, opened, visit.number("part", 1))
+    return DiffSection(name, files, shown, paged, visit.query, context)

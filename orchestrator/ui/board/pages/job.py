@@ -1,4 +1,4 @@
-"""The page of a job: its result, timeline and changes, and the files that several agents touch."""
+"""The page of a job: its timeline, costs and changes, and the files that several agents touch."""
 
 from collections.abc import Callable, Mapping, Sequence
 
@@ -6,14 +6,13 @@ from codeconvoy.orchestrator.ui.board.axis import TimeAxis
 from codeconvoy.orchestrator.ui.board.curve import curve_of
 from codeconvoy.orchestrator.ui.board.pages.inboxes import read_results
 from codeconvoy.orchestrator.ui.board.pages.job_lanes import TimelineLane, lanes_of, read_lanes, read_view
-from codeconvoy.orchestrator.ui.board.pages.result import read_result
+from codeconvoy.orchestrator.ui.board.pages.result_diff import read_pilot_diff
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
 from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_job_pulls, status_with_ci
 from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
-from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.results.situation import facts_left_by
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.timeline import MarkKind
@@ -65,7 +64,8 @@ async def show(visit: Visit) -> PageView:
     campaign = view.campaign
     family = related_jobs(job, jobs)
     pulls = await read_job_pulls(fleet.jobs(), family)
-    result = await read_result(visit, job, view.pull, job_results) if job.ended or needs.has_pilot else None
+    pilot = await read_pilot_diff(visit, job) if needs.has_pilot else None
+    result_views = job_results.views if job_results else ()
     values = {
         "job": job,
         "needs": needs,
@@ -73,7 +73,6 @@ async def show(visit: Visit) -> PageView:
         "continued_by": continued.get(job.job_id),
         "view": view,
         "goals": goals,
-        "step": step_of(view, job_results) if job.ended else None,
         "needs_retry": facts_left_by(job, job_results).needs_retry,
         "used": used_share(job.ledger.spent, job.spec.budget),
         "gate": gate,
@@ -85,7 +84,8 @@ async def show(visit: Visit) -> PageView:
         "query": visit.query,
         "family": family,
         "statuses": {member.job_id: status_with_ci(member, pulls.get(member.job_id)) for member in family},
-        "result": result,
+        "pilot": pilot,
+        "undone": {other.job.job_id: other.undone for other in result_views if other.undone},
         "campaign": campaign,
         "curve": curve_of(campaign, axis, has_ended=job.ended) if campaign else None,
         "max_problems": MAX_PROBLEMS,
@@ -103,7 +103,7 @@ async def show(visit: Visit) -> PageView:
         "shared": _shared_files(view, changes),
         "max_shared": MAX_SHARED_FILES,
     }
-    is_quiet = job.ended and view.has_whole_history and not (result and result.is_reading)
+    is_quiet = job.ended and view.has_whole_history
     refresh_seconds = QUIET_SECONDS if is_quiet else LIVE_SECONDS
     return PageView("job.html", job_title(job), values, refresh_seconds)
 

@@ -1,72 +1,81 @@
-"""The result of a job: its whole diff, and what the visitor can do with it."""
+"""The page of a result: its goals, its verdict, the next step, and the diff that Apply brings."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import PurePath
 from typing import Literal
 
 from codeconvoy.orchestrator.actions.applying.apply import ApplyTarget, find_apply_target, read_tips
-from codeconvoy.orchestrator.actions.applying.diff import read_result_diff
-from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
-from codeconvoy.orchestrator.ui.board.pages.diff import (
-    FILES_PER_PAGE,
-    DiffSection,
-    Recipient,
-    diff_section,
-    recipient_of,
-)
-from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState, goals_of
+from codeconvoy.orchestrator.ui.board.pages import job as job_page
+from codeconvoy.orchestrator.ui.board.pages.inboxes import read_results
+from codeconvoy.orchestrator.ui.board.pages.result_diff import read_shown_diff
+from codeconvoy.orchestrator.ui.board.pages.verdict import ShownVerdict, verdict_of
+from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.lookup import continuations
+from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox
-from codeconvoy.orchestrator.views.results.job_result import (
-    JobChanges,
-    read_job_changes,
-    writer_of,
-)
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, by_job, read_inbox_of
+from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_goal_changes, read_job_changes
 from codeconvoy.orchestrator.views.results.next_step import NextStep, StepKind
-from codeconvoy.orchestrator.views.results.undone import UndoneFiles, undone_files
-from codeconvoy.schemas.errors import ConvoyError
-from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.schemas.pull_request.record import PullRecord
+from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.results.whole_result import whole_result_of
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.results import PullRequestLink
 
-WAIT_SECONDS = 5.0
-"""How long a page waits for a small diff."""
+GOALS_PER_PAGE = 10
 
 
 @dataclass(frozen=True, slots=True)
 class ShownResult:
-    """The work of a job, with that of its retries and follow-ups."""
+    """The pending work for a branch, or earlier work that was applied or dropped."""
 
-    diff: DiffSection
-    is_reading: bool
-    """Whether the diff is still being read. A live update then adds it to the page."""
-    unread: str
-    """Why the diff can't be read now; empty if it can."""
-    notes: Sequence[str]
-    extras: Sequence[str]
-    """The other work that applying the result brings."""
-    weakening: Sequence[TaskState]
-    reported: Sequence[GoalView]
-    """The goals with their latest reports, those with caveats first."""
-    undone: Mapping[str, UndoneFiles]
-    """The files that were taken back, by the id of each job that was undone."""
-    jobs: int
-    is_settled: bool
-    """No retry or follow-up is running."""
-    branch: str
-    pull_request: PullRequestLink | None
-    is_merged: bool
-    target: ApplyTarget | None
-    """None if this board must not or can't change a working tree."""
-    recipient: Recipient | None
+    inbox: BranchInbox
+    goals: Sequence[InboxGoal]
+    parts: Sequence[JobChanges]
+    """The changes in each workspace. There is at least one part."""
+    notes: Sequence[str] = ()
+    is_earlier: bool = False
+    """The branch has had another result since."""
+    is_ready: bool = False
+    """Apply would bring all parts."""
+    targets: Sequence[ApplyTarget] = ()
+    """One for each part; none if this board must not or can't change a working tree."""
+
+    @property
+    def target(self) -> ApplyTarget | None:
+        return self.targets[-1] if self.targets else None
+
+    @property
+    def latest(self) -> JobState:
+        return self.parts[-1].latest
+
+    @property
+    def views(self) -> list[JobView]:
+        """The jobs that have worked on it, oldest first."""
+        job_ids = {job.job_id for goal in self.goals for job in goal.jobs}
+        job_ids |= {job.job_id for part in self.parts for job in part.jobs}
+        if not self.is_earlier:
+            job_ids |= {self.inbox.job.job_id, *(view.job.job_id for view in self.inbox.open_views)}
+        return [view for view in self.inbox.views if view.job.job_id in job_ids]
+
+    @property
+    def is_settled(self) -> bool:
+        return all(view.job.ended for view in self.views)
+
+    @property
+    def is_merged(self) -> bool:
+        return all(has_merged(view.pull, [view.job]) for view in self.views if view.job.tally.changes)
+
+    @property
+    def pull_request(self) -> PullRequestLink | None:
+        workspace = self.parts[-1].workspace
+        return workspace.published.pull_request if workspace and workspace.published else None
 
     def offer(self, step: NextStep | None) -> Literal["update", "apply", "nothing"]:
-        """Choose the button. The step is that of the whole result, so this job's own conflicts count too."""
+        """Choose the button. The step may be about something more urgent, so conflicts count too."""
         plan = self.target.plan if self.target else None
         has_conflicts = plan is not None and bool(plan.conflicts)
         if has_conflicts or (step and step.kind is StepKind.UPDATE):
@@ -76,86 +85,97 @@ class ShownResult:
         return "apply"
 
 
-async def read_result(
-    visit: Visit, job: JobState, pull: PullRecord | None, inbox: BranchInbox | None
-) -> ShownResult | None:
-    read = partial(read_job_changes, visit.fleet, job, inbox)
-    changes = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
-    changes = replace(changes, inbox=inbox)  # a commit of the user outdates the cached one
-    if changes.workspace is None or not changes.own:
-        return None
-    unread = ""
-    loaded = None
-    own = changes.own
-    wait_seconds = WAIT_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
-    may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
-    target = await _read_target(visit, job, changes) if may_apply else None
-    undone = {
-        member.job_id: undo for member in changes.jobs if (undo := undone_files(member, changes.changes))
+async def show(visit: Visit) -> PageView:
+    job = await visit.job()
+    if (result := await read_result(visit, job)) is None:
+        return await job_page.show(visit)
+    inbox = result.inbox
+    chosen = next((goal for goal in result.goals if goal.goal_id == (visit.given.get("goal") or None)), None)
+    parts = result.parts
+    if chosen is not None:
+        parts = [await read_goal_changes(visit.fleet, chosen.job, chosen.view.authors[0].state)]
+    tips = tuple((target.head, target.plan.commit) for target in result.targets)
+    diff = await read_shown_diff(visit, "result", [_published(part) for part in parts], tips)
+    continued = continuations([view.job for view in reversed(inbox.views)])
+    needs = [await read_attention(visit.fleet, view.job, continued) for view in result.views]
+    goals = result.goals
+    if len(goals) > GOALS_PER_PAGE:
+        goals = sorted(goals, key=lambda goal: (goal.view.state.is_done, not goal.view.caveats))
+    paged = Paged.of(len(goals), GOALS_PER_PAGE, visit.number("goals", 1))
+    repository = PurePath(inbox.repository).name.removesuffix(".git")
+    notes = (*(note for part in result.parts for note in part.notes), *diff.notes, *result.notes)
+    values = {
+        "job": job,
+        "result": result,
+        "repository": repository,
+        "goals": goals[paged.first : paged.end],
+        "paged": paged,
+        "chosen": chosen,
+        "diff": diff,
+        "notes": list(dict.fromkeys(notes)),
+        "verdict": _verdict(result),
+        "step": None if result.is_earlier else inbox.next_step,
+        "needs": list(filter(None, needs)),
+        "max_failed": MAX_FAILED,
+        "weakening": [state for view in result.views for state in view.weakening_tasks],
+        "query": visit.query,
     }
-    read_diff = partial(_read_diff, changes, with_undo_note=job.job_id not in undone)  # the page has more
-    try:
-        tips = changes.workspace.published, target and (target.head, target.plan.commit)
-        version = own[-1].number, tuple(changes.notes), tips
-        loaded = await visit.session.cached_slowly(("result", job.job_id), version, read_diff, wait_seconds)
-    except ConvoyError as error:  # the rest of the page needs only Redis
-        unread = str(error)
-    files, notes, extras = loaded or ([], changes.notes, ())
-    diff = diff_section(visit, "result", files)
-    published = changes.workspace.published
-    pull_request = published.pull_request if published else None
-    return ShownResult(
-        diff=diff,
-        is_reading=loaded is None and not unread,
-        unread=unread,
-        notes=notes,
-        extras=extras,
-        weakening=[
-            state
-            for member in changes.jobs
-            for state in JobView(member, undone=undone.get(member.job_id)).weakening_tasks
-        ],
-        reported=_reported_goals(changes.jobs, undone),
-        undone=undone,
-        jobs=len(changes.jobs),
-        is_settled=all(member.ended for member in changes.jobs),
-        branch=changes.workspace.base.branch,
-        pull_request=pull_request,
-        is_merged=has_merged(pull, (member for member in changes.jobs if member.tally.changes)),
-        target=target,
-        recipient=await _read_recipient(visit, changes, diff),
-    )
+    refresh_seconds = QUIET_SECONDS if result.is_settled and not diff.is_reading else LIVE_SECONDS
+    return PageView("result.html", f"Result for {inbox.branch} in {repository}", values, refresh_seconds)
 
 
-def _reported_goals(jobs: Sequence[JobState], undone: Mapping[str, UndoneFiles]) -> list[GoalView]:
-    oldest_first = sorted(jobs, key=lambda job: job.submitted_at)
-    goals = (goal for job in oldest_first for goal in goals_of(JobView(job, undone=undone.get(job.job_id))))
-    latest = {goal.goal_id: goal for goal in goals if goal.report and goal.result is not ResultState.DROPPED}
-    return sorted(latest.values(), key=lambda goal: not goal.caveats)
+async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
+    """Return the result that a job is part of; None if the job only plans or answers."""
+    inbox = by_job(await read_results(visit, await visit.jobs())).get(job.job_id)
+    inbox = inbox or await read_inbox_of(visit.fleet, job)
+    if inbox is None:
+        return None
+    result = await _select(visit, job, inbox)
+    if not visit.options.is_personal or visit.options.is_read_only:
+        return result
+    targets = [target for part in result.parts if (target := await _read_target(visit, part))]
+    return replace(result, targets=targets if len(targets) == len(result.parts) else ())
 
 
-async def _read_target(visit: Visit, job: JobState, changes: JobChanges) -> ApplyTarget | None:
+async def _select(visit: Visit, job: JobState, inbox: BranchInbox) -> ShownResult:
+    current = {member.job_id for goal in inbox.goals for member in goal.jobs} | {inbox.job.job_id}
+    is_earlier = job.ended and job.job_id not in current
+    notes: Sequence[str] = ()
+    if not is_earlier:
+        whole = await whole_result_of(visit.fleet, inbox)
+        notes = whole.notes
+        if inbox.to_apply or inbox.open_views:
+            parts = [part.changes for part in whole.ready_parts or whole.parts]
+            return ShownResult(inbox, inbox.goals, parts, notes, is_ready=bool(whole.ready_parts))
+    # Nothing is pending, so the page is the record of all that the workspace has brought.
+    changes = await read_job_changes(visit.fleet, job, inbox)
+    name = changes.workspace.name if changes.workspace else None
+    jobs = [view.job for view in inbox.views if view.job.spec and view.job.spec.workspace == name]
+    goals = [goal for goal in inbox.history if goal.workspace == name] if is_earlier else inbox.goals
+    return ShownResult(inbox, goals, [replace(changes, jobs=jobs or changes.jobs)], notes, is_earlier)
+
+
+def _published(part: JobChanges) -> JobChanges:
+    """Leave out the changes that are not on the result branch, since Apply does not bring them."""
+    last = part.workspace.published.change if part.workspace and part.workspace.published else 0
+    return replace(part, changes=[change for change in part.changes if change.number <= last])
+
+
+def _verdict(result: ShownResult) -> ShownVerdict | None:
+    if any(goal.has_conflict for goal in result.goals):
+        return ShownVerdict.CONFLICT
+    if result.inbox.refusal and not result.is_earlier:
+        return ShownVerdict.REFUSED
+    verdicts = [verdict_of(part) for part in result.parts if _published(part).own]
+    return min(verdicts, key=list(ShownVerdict).index, default=None)
+
+
+async def _read_target(visit: Visit, changes: JobChanges) -> ApplyTarget | None:
     """Plan `apply` again only if a branch or the workspace has moved: a plan reads every commit."""
+    if not changes.own:
+        return None
     cache = visit.fleet.cache
     tips = await asyncio.to_thread(read_tips, changes, cache)
-    version = tips, changes.workspace, len(changes.own)
+    version = tips, changes.workspace, len(changes.own), changes.latest.ended
     plan = partial(asyncio.to_thread, find_apply_target, changes, cache)
-    return await visit.session.cached(("target", job.job_id), version, plan)
-
-
-async def _read_diff(
-    changes: JobChanges, fleet: Fleet, *, with_undo_note: bool
-) -> tuple[list[FileDiff], list[str], Sequence[str]]:
-    diff = await read_result_diff(fleet, changes, with_binary=False, with_undo_note=with_undo_note)
-    files = await asyncio.to_thread(split_diff, diff.patch.decode(errors="replace"))
-    return files, list(diff.notes), diff.extras
-
-
-async def _read_recipient(visit: Visit, changes: JobChanges, diff: DiffSection) -> Recipient | None:
-    if diff.commented is None:
-        return None
-    file, row = diff.commented
-    writer = await writer_of(visit.fleet, changes, file.path, row.new or 0)
-    if writer:
-        return recipient_of(*writer)
-    return None
+    return await visit.session.cached(("target", changes.latest.job_id), version, plan)

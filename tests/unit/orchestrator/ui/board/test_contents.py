@@ -2,9 +2,16 @@
 
 import pytest
 
-from codeconvoy.orchestrator.ui.board.diffs import MAX_FILE_LINES, MAX_PAGE_LINES, fold_diffs, split_diff
+from codeconvoy.orchestrator.ui.board.diffs import (
+    MAX_FILE_LINES,
+    MAX_PAGE_LINES,
+    fold_diffs,
+    page_starts,
+    split_diff,
+)
 from codeconvoy.orchestrator.ui.board.display_text import displayed, redacted_lines
 from codeconvoy.orchestrator.ui.board.forms import Form
+from codeconvoy.orchestrator.ui.board.generated import mark_generated
 from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import LoadedConflict
 from codeconvoy.schemas.errors import BadInput
@@ -56,11 +63,25 @@ def test_lines_have_their_numbers_on_both_sides():
 def test_what_does_not_fit_is_folded_and_every_line_can_be_reached():
     sizes = {"a": 2_500, **dict.fromkeys("bcd", MAX_FILE_LINES - 1), "e": 1}
     files = diff({}, {path: b"".join(b"%d\n" % n for n in range(size)) for path, size in sizes.items()})
-    assert [one.file.path for one in fold_diffs(files, PATTERN_REDACTOR) if one.rows is None] == ["a", "d"]
+    assert [one.file.path for one in fold_diffs(files, PATTERN_REDACTOR) if one.rows is None] == ["a"]
+    assert page_starts(files) == [0, 3]
     pages = [fold_diffs(files, PATTERN_REDACTOR, "a", page)[0].rows for page in (1, 2, 3)]
     assert max(map(len, pages)) == MAX_PAGE_LINES
     assert [row.new for rows in pages for row in rows if row.new] == list(range(1, 2_501))
     assert fold_diffs(diff({}, {"min.js": b"x" * 300_000}), PATTERN_REDACTOR)[0].rows is None
+
+
+def test_side_by_side_pairs_old_and_new_lines():
+    (shown,) = fold_diffs(diff({"a": b"1\n2\n3\n4\n"}, {"a": b"1\nx\ny\n3\n"}), PATTERN_REDACTOR)
+    pairs = [(old and old.text, new and new.text) for old, new in shown.pairs]
+    assert pairs[1:] == [(" 1", " 1"), ("-2", "+x"), (None, "+y"), (" 3", " 3"), ("-4", None)]
+
+
+def test_lock_files_and_generated_files_are_folded_unless_the_project_objects():
+    paths = ("a.min.js", "api/client.py", "go.sum", "lock.py", "web/yarn.lock")
+    attributes = {".gitattributes": b"api/** linguist-generated=true\ngo.sum -linguist-generated\n"}
+    files = mark_generated(diff({}, dict.fromkeys(paths, b"x\n")), attributes)
+    assert [one.file.path for one in fold_diffs(files, PATTERN_REDACTOR) if one.rows] == ["go.sum", "lock.py"]
 
 
 def test_secrets_are_removed_and_lines_keep_their_numbers():

@@ -1,4 +1,4 @@
-"""Records the picture of the board: Claude Code and Codex in the middle of a job.
+"""Records the picture of the board: the result of Claude Code's and Codex's work.
 
     make picture
 
@@ -6,8 +6,7 @@ The programs, the fleet and the page are real. Only the model is not: a local se
 """
 
 import json
-import shlex
-import time
+import re
 from dataclasses import replace
 
 import yaml
@@ -17,66 +16,53 @@ from tests.picture import CHARACTERS_OF_A_TOKEN, GOALS, PICTURE, shop
 from tests.support.models.agent_model import perform, prompts_in
 from tests.support.models.llm_server import Asked
 from tests.support.models.llm_shapes import Said
-from tests.support.processes.browser import at_terminal, chromium, opened
+from tests.support.processes.browser import DESKTOP, at_terminal, chromium, opened
 
-MODEL_SECONDS = 3.0
-STEPS = {
-    **GOALS,
-    "Store orders in SQLite": ("RUN echo 'import sqlite3' > store.py", "SAY Store orders in SQLite"),
-    "List orders in the API": ("RUN echo 'import store' > api.py", "SAY List orders in the API"),
-    "Show prices in other currencies": (
-        "RUN cat cart.py",
-        "SAY QUESTION: Should I use the day's exchange rate, or the one at the time of the order?",
+HEIGHT = 980
+REPORTS = {
+    "Round totals to cents": (
+        "Summary: `total()` rounds the sum once, so that errors of single items don't add up.",
+        "Caveats:",
+        "- Prices are still floats. `Decimal` would be exact, but changes the return type.",
     ),
-    "Rename TAX to VAT": ("RUN sed -i s/TAX/VAT/ cart.py", "SAY Rename TAX to VAT"),
-    "invoice.py still imports TAX": ("RUN sed -i s/TAX/VAT/ *.py", "SAY Rename TAX to VAT"),
+    "Rename TAX to VAT": ("Summary: Renamed the constant, and its use in `invoice.py`.", "Caveats: none"),
+    "Refuse a second refund": (
+        "Summary: `refund()` raises `ValueError` for an unpaid order.",
+        "Caveats: none",
+    ),
 }
 JOB = {
     "goal": "Prepare the shop for its launch",
     "tasks": [
-        {"role": "claude-code", "goal": "Store orders in SQLite", "id": "store"},
-        {"role": "codex", "goal": "List orders in the API", "needs": ["store"]},
         {"role": "claude-code", "goal": "Round totals to cents"},
-        {"role": "claude-code", "goal": "Rename TAX to VAT"},
-        {"role": "claude-code", "goal": "Show prices in other currencies"},
+        {"role": "codex", "goal": "Rename TAX to VAT"},
+        {"role": "claude-code", "goal": "Refuse a second refund"},
     ],
     "pipeline": {"generate": [], "review": [], "test": []},
-    "accept": {"reviewers": ["codex"]},
-    "check": "sleep 2; python3 -m compileall -q .",
+    "check": "python3 -m compileall -q .",
     "budget": {"usd": 20},
 }
 
 
 def model(asked: Asked) -> Said:
-    """Do what the goal in a prompt asks for. As a reviewer, reject the rename that misses a file."""
-    time.sleep(MODEL_SECONDS)
-    prompts = prompts_in(asked)
-    script = "\n".join(step for goal, steps in STEPS.items() if goal in prompts for step in steps)
-    if "convoy-vote.json" in prompts:
-        is_incomplete = "+VAT" in prompts and "+from cart import VAT" not in prompts
-        vote = {"approved": not is_incomplete, "comments": ["invoice.py still imports TAX"] * is_incomplete}
-        script = f"RUN printf %s {shlex.quote(json.dumps(vote))} > ~/convoy-vote.json"
-    return replace(
-        perform(asked, script), usage=(len(json.dumps(asked.body)) // CHARACTERS_OF_A_TOKEN, 0, 200)
-    )
+    """Do what the goal in a prompt asks for, and report on it."""
+    prompts = re.sub(r"(?m)^- .*", "", prompts_in(asked))  # lists name the goals of others
+    said = perform(asked, "\n".join(step for goal in GOALS if goal in prompts for step in GOALS[goal]))
+    text = "\n\n".join((said.text, *REPORTS.get(said.text, ())))
+    return replace(said, text=text, usage=(len(json.dumps(asked.body)) // CHARACTERS_OF_A_TOKEN, 0, 200))
 
 
 def main() -> None:
-    """Run the job until only a question is left, and save its page."""
+    """Run the job to its end, and save the page of its result."""
     with shop(model) as (repository, environment), chromium() as browser:
         job = repository.with_name("job.yaml")
         job.write_text(yaml.safe_dump(JOB | {"repository": str(repository)}))
         with at_terminal(["run", str(job)], environment) as (_, link), opened(browser, link) as page:
-            expect(page.locator("#changes li")).to_have_count(4)
-            expect(page.locator("#tiles")).to_contain_text("4 commits")
-            timeline = page.locator("#timeline").bounding_box()
-            clip = {
-                "x": 0,
-                "y": 0,
-                "width": page.viewport_size["width"],
-                "height": timeline["y"] + timeline["height"] + 20,
-            }
-            page.screenshot(path=PICTURE.with_name("board.png"), full_page=True, clip=clip, caret="initial")
+            page.set_viewport_size(DESKTOP | {"height": HEIGHT})
+            expect(page.get_by_role("button", name="Apply to main")).to_be_visible()
+            page.get_by_role("link", name="Side by side").click()
+            expect(page.locator(".split")).to_have_count(2)
+            page.screenshot(path=PICTURE.with_name("board.png"), caret="initial")
 
 
 if __name__ == "__main__":

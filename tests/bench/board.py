@@ -1,13 +1,13 @@
-"""How fast the board opens a large job and a huge diff, how soon it shows an event, and its idle cost."""
+"""How fast the board opens large jobs, results and diffs, how soon it shows an event, and its idle cost."""
 
 import statistics
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from functools import partial
 from urllib.parse import urljoin
 
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Browser, Page, expect
 
 from codeconvoy.orchestrator.fleet.client_records import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet as Connected
@@ -24,12 +24,20 @@ from tests.support.samples.git_repos import repository
 
 TASKS = 1_000
 DIFF_LINES = 200_000
+RESULT_FILES = 300
 EVENTS = 9
 IDLE_SECONDS = 20
 AIM_SECONDS = 1.0
 WRITER = (
     '[roles.writer]\nkind = "edit"\nprovider = "agent"\noptions = {{ argv = ["sh", "-c", "seq {} > big"] }}\n'
 )
+RENAMER = """
+[roles.renamer]
+kind = "edit"
+provider = "agent"
+options.argv = ["sh", "-c", "sed -i s/amount/price/ src/*.py"]
+"""
+MODULE = b"".join(b"def tax_%d(amount):\n    return amount * 0.19\n\n\n" % n for n in range(5))
 
 
 def measure(testbed: BenchTestbed) -> Iterator[Figure]:
@@ -44,9 +52,9 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
         "goal": "Edit",
         "pipeline": {"generate": ["generator"], "review": [], "test": []},
     }
-    roles = roles_file(100) + WRITER.format(lines)
+    roles = roles_file(100) + WRITER.format(lines) + RENAMER
     with testbed.prefix() as prefix, commands(testbed, prefix, roles) as fleet, chromium() as browser:
-        fleet.share(*CORE, "writer")
+        fleet.share(*CORE, "writer", "renamer")
         job_id = fleet.submit(job | {"files": ["src/*.py"], "workspace": "large"})
         with opened(browser, printed_link(fleet.begin("board"))) as page:
             delays = _event_delays(fleet, page, job_id, testbed.count(EVENTS))
@@ -58,6 +66,7 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
         if (ended := fleet.ended(job_id)).status is not JobStatus.SUCCEEDED:
             raise Wrong(f"the job is {ended.status}: {ended.reason}")
         fleet.run_job(job | {"tasks": [{"role": "writer"}], "workspace": "huge"})
+        yield from _open_result(testbed, fleet, browser, job)
 
         board = fleet.begin("board")
         link = printed_link(board)
@@ -75,6 +84,27 @@ def measure(testbed: BenchTestbed) -> Iterator[Figure]:
             yield Figure("CPU with that page open", _cpu_a_minute(board, idle), "s a minute")
             seconds = _open(page, "/workspaces/huge/changes/1", ".folded")
             yield _aimed("a huge diff opens, folded", seconds, f"one new file of {lines} lines")
+
+
+def _open_result(
+    testbed: BenchTestbed, fleet: ProcessFleet, browser: Browser, job: Mapping[str, object]
+) -> Iterator[Figure]:
+    count = testbed.count(RESULT_FILES, 5)
+    files = {f"src/m{n}.py": b"# Module %d\n" % n + MODULE for n in range(count)}
+    repo = repository(testbed.directory / "wide", files)
+    job_id = fleet.submit({**job, "repository": str(repo), "tasks": [{"role": "renamer"}]})
+    fleet.ended(job_id)
+    board = fleet.begin("board")
+    with opened(browser, printed_link(board)) as page:
+        for name in ("first", "again"):
+            page.goto("/")
+            before = cpu_seconds([board.pid])
+            seconds = _open(page, f"/results/{job_id}", "main:has(#result .primary) #diff .added")
+            how = f"{count} files, until their list, the first diffs and Apply are there"
+            how += f"; the board's own CPU time is {cpu_seconds([board.pid]) - before:.2f} s"
+            if (listed := page.locator(".index a").count()) != count:
+                raise Wrong(f"the result's page lists {listed} of {count} files")
+            yield _aimed(f"a large result opens, {name}", seconds, how)
 
 
 def _aimed(name: str, seconds: float, how: str) -> Figure:

@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.hosting.local.reservations import (
     linger_left,
 )
 from codeconvoy.orchestrator.ui.board.listening import announced_link
+from codeconvoy.orchestrator.ui.board.urls import short_result_url
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -115,16 +116,19 @@ def status(
             }
         )
         return
+    page = "/"
     try:
         views, inboxes = read_fleet(read, may_linger=False) if has_jobs else ((), ())
         _print_results(views, inboxes)
+        if current := next((inbox for inbox in inboxes if inbox.is_current and inbox.is_pending), None):
+            page = short_result_url(current.result_job.job_id)
     except ConvoyError:  # an unhealthy fleet can't list its jobs
         if process is not None:
             _print_row("logs", str(settings.data / LOGS))
         raise
     finally:
         if link is not None:
-            _print_row("board", link.to())
+            _print_row("board", link.to(page))
         described = _KINDS[kind] if left is None else _LINGERING
         pid = f", process {process.pid}" if process else ""
         _print_row("fleet", described.format(process=pid, left=duration(left or 0)))

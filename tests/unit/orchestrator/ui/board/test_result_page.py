@@ -1,0 +1,96 @@
+"""The page of a result shows what Apply brings."""
+
+import re
+from unittest.mock import Mock
+
+import pytest
+
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.ui.board.actions import apply_result
+from codeconvoy.orchestrator.ui.board.diffs import split_diff
+from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession
+from codeconvoy.orchestrator.ui.board.forms import Form
+from codeconvoy.orchestrator.ui.board.pages import result
+from codeconvoy.orchestrator.ui.board.rendering import Renderer
+from codeconvoy.orchestrator.ui.board.urls import Query
+from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.schemas.errors import BadInput
+from tests.support.fakes.host_sandbox import run_checks_on_host
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
+
+
+@pytest.fixture
+def jobs(tmp_path, monkeypatch):
+    run_checks_on_host(monkeypatch)
+    repo = repository(tmp_path / "shop", {"notes": b"one\n"})
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    with goal_jobs(repo, lambda task, request, files: {task.goal: f"{request}\n"}, "true") as running:
+        yield running
+
+
+def visit(jobs, job, handle, **query):
+    async def run():
+        options = Mock(is_personal=True, is_read_only=False, settings=Settings(cache=jobs.fleet.cache))
+        session = FleetSession(jobs.fleet)
+        given = {"job": job.job_id, **query}
+        try:
+            return await handle(Visit(options, session, jobs.fleet, Mock(), given, Query(query)))
+        finally:
+            await session.close()
+
+    return jobs.wait(run())
+
+
+def read(jobs, job, **query):
+    """Return the page's HTML, and the hunks of each file."""
+    view = visit(jobs, job, result.show, **query)
+    hunks = {file.path: file.hunks.strip() for file in view.values["diff"].section.files}
+    return Renderer(str, is_read_only=False).page(view), hunks
+
+
+def click_apply(jobs, job, html):
+    form = Form({name: [value] for name, value in re.findall(r'name="(branch|commit)" value="(.*?)"', html)})
+    visit(jobs, job, lambda visit: apply_result(visit, form))
+
+
+def test_git_gets_the_diff_that_was_shown_after_two_jobs_and_a_drop(jobs):
+    first = jobs.run("a", "b")
+    stale, _ = read(jobs, first)
+    jobs.run("c")
+    with pytest.raises(BadInput, match="has changed since"):
+        click_apply(jobs, first, stale)
+    assert list(read(jobs, first, goal=goal_ids(first)["b"], view="split")[1]) == ["b"]
+    jobs.undo(goal_ids(first)["b"])
+    html, shown = read(jobs, first)
+    assert list(shown) == ["a", "c"]
+    assert "Passes the check" in html
+
+    git(jobs.repo, "tag", "before")
+    click_apply(jobs, first, html)
+    assert {file.path: file.hunks.strip() for file in split_diff(git(jobs.repo, "diff", "before"))} == shown
+    assert "Applied to" in read(jobs, first)[0]
+
+    later = jobs.run("d")
+    assert list(read(jobs, later)[1]) == ["d"]
+    html, earlier = read(jobs, first)
+    assert "Earlier result" in html
+    assert earlier == shown
+
+
+def test_a_conflict_is_the_verdict_and_update_is_the_button(jobs):
+    job = jobs.run("a")
+    commit(jobs.repo, {"a": b"mine\n"})
+    html, _ = read(jobs, job)
+    assert "Conflicts with your branch" in html
+    assert ">Update<" in html
+    assert "Apply to" not in html
+
+
+def test_separate_workspaces_are_shown_and_applied_together(jobs):
+    jobs.run("a", workspace="one")
+    job = jobs.run("b", workspace="two")
+    html, shown = read(jobs, job)
+    click_apply(jobs, job, html)
+    assert git(jobs.repo, "ls-files").split() == [*shown, "notes"] == ["a", "b", "notes"]

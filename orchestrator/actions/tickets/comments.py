@@ -17,7 +17,7 @@ _LINE_CHARS = 1_000
 _QUOTE_COLUMNS = 90
 _RELABEL = "remove the label and add it again"
 _RETRY = f"To continue, comment `/convoy retry`, followed by any advice. Or {_RELABEL}."
-_RAISE = "Comments don't renew the budget. Whoever runs the fleet can raise it with `convoy retry --budget`."
+_RAISE = "Comments don't renew the budget. The fleet's operator can raise it with `convoy retry --budget`."
 _PHASES = {
     TicketPhase.UNAPPROVED: ("Waiting for approval", "Read the quoted text, and comment `/convoy go`."),
     TicketPhase.BLOCKED: ("Waiting for other work", "An agent starts from the new base after the merge."),
@@ -30,7 +30,7 @@ _PHASES = {
     TicketPhase.MERGED: ("Merged", ""),
     TicketPhase.ANSWERED: ("Answered without a change", "Close the issue, or reply with `/convoy TEXT`."),
     TicketPhase.REJECTED: ("Pull request closed", _RETRY),
-    TicketPhase.DROPPED: ("Dropped", "To continue, add the label anew while the issue is open."),
+    TicketPhase.DROPPED: ("Dropped", "To continue, add the label again while the issue is open."),
 }
 """The headline and the next step."""
 _NOTICES = {

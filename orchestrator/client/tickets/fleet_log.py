@@ -150,7 +150,7 @@ class FleetTickets(TicketLog):
         job = await find_job(self._jobs, record.target.latest.job_id)
         retry = await retry_target(self._fleet, job, None, self._settings, self._on_note)
         if (spec := retry.successor) is None and retry.job.ended:
-            raise BadInput("ticket", "it has no unfinished work", "Add its label anew")
+            raise BadInput("ticket", "it has no unfinished work", "Add its label again")
         if message is None:
             return retry
         if (
@@ -171,7 +171,7 @@ class FleetTickets(TicketLog):
         for member in reversed(record.target.attempt):
             if authors := _authors_of(await find_job(self._jobs, member.job_id)):
                 return await tell(self._fleet, authors[0].task.task_id, _text_of(command), seen=0)
-        raise BadInput("ticket", "no agent has worked on it", "Add its label anew")
+        raise BadInput("ticket", "no agent has worked on it", "Add its label again")
 
     async def _continue(self, record: TicketRecord, continuation: Continuation, cause: IssueProgress) -> None:
         if continuation.successor is not None:
@@ -184,7 +184,7 @@ class FleetTickets(TicketLog):
             await submit(self._fleet, spec, is_starting=True, key=key, reader=self._reader)
         except BadInput as error:
             if error.field in ("key", "task_id"):  # another job has come first, and the next poll sees it
-                raise Unavailable("job", error.reason, "If that lasts, add the label anew") from error
+                raise Unavailable("job", error.reason, "If that lasts, add the label again") from error
             raise
 
     async def _note(self, record: TicketRecord, fact: TargetChanged) -> None:

@@ -176,7 +176,7 @@ class GoalView:
         """Return a landed goal with the files of all its jobs counted. One job knows only its own."""
         if self.is_partly_undone:
             return self
-        detail = _describe_landing(self.authors, files)
+        detail = _describe_landing(self.authors, counted(files, "file"))
         return replace(self, reason=f"{self.state}, {detail}", detail=detail)
 
     @property
@@ -459,10 +459,18 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
         answer = next((describe_answer(task.answer) for task in authors if task.answer), "")
         phrase = f"answered: {answer}" if answer else "nothing to change"
         return _Standing(GoalState.DONE, phrase)
-    return _Standing(GoalState.LANDED, _describe_landing(authors, len(changed)), ", ")
+    files = counted(len(changed), "file")
+    if any(_follows_earlier_job(author) for author in authors):
+        files += " in this job"
+    return _Standing(GoalState.LANDED, _describe_landing(authors, files), ", ")
 
 
-def _describe_landing(authors: Sequence[TaskView], files: int) -> str:
+def _follows_earlier_job(author: TaskView) -> bool:
+    task = author.state.task
+    return bool(task.continues) and any(message.is_follow_up for message in task.messages)
+
+
+def _describe_landing(authors: Sequence[TaskView], files: str) -> str:
     if any(task.state.weakened_tests for task in authors):
         return "with weakened tests"
     if findings := [finding for task in authors for finding in task.state.weakened]:
@@ -470,7 +478,7 @@ def _describe_landing(authors: Sequence[TaskView], files: int) -> str:
     merged = next((task for task in authors if task.history.was_merged), None)
     # Among the many tasks of files or of a campaign, the other side is not worth a search.
     if merged is None or merged.state.task.path or merged.state.task.terms.quota:
-        return counted(files, "file") + ("" if merged is None else ", merged")
+        return files + ("" if merged is None else ", merged")
     own = merged.state
     earlier = (
         other

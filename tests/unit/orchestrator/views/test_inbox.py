@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
+from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
@@ -267,7 +268,8 @@ def test_a_goal_counts_the_files_of_all_its_jobs_once(jobs):
     jobs.wait(jobs.fleet.do("first", spec))
     jobs.write = lambda context: Edits((FileEdit("a.txt", b"newer\n"),))
     follow_up = jobs.wait(tell(jobs.fleet, inbox_of(jobs).goals[0].goal_id, "More")).successor
-    assert jobs.wait(jobs.fleet.do("second", follow_up)).tally.changes == 1
+    second = jobs.wait(jobs.fleet.do("second", follow_up))
+    assert [goal.phrase for goal in goals_of(JobView(second))] == ["ready, 1 file in this job"]
     assert [goal.detail for goal in inbox_of(jobs).goals] == ["ready, 3 files"]
 
 

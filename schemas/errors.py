@@ -276,6 +276,7 @@ class CheckStillFails(AgentError):
         super().__init__(reason, retryable=True)
         self.cause = cause
         self.failed_tests = failed_tests
+        self.failed_turns = 0
 
 
 class FilesNotMerged(AgentError):

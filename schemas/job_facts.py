@@ -167,6 +167,8 @@ class RoundAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     seconds: float = 0.0
     rules: tuple[str, ...] = ()
     """The rules that a structural merge has used."""
+    failed_turns: int = 0
+    """See `Void.failed_turns`. Other rounds have the number in their result."""
 
 
 class MergeBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.MergeBegun"):

@@ -65,6 +65,8 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The ignored paths with new files that were taken for output, and not kept. A folder ends with `/`."""
     report: AgentReport | None = None
     """A coding agent's report on the whole goal, including earlier rounds and jobs."""
+    failed_turns: int = 0
+    """The turns of this round after which the check has sent the edits back to their agent."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):

@@ -60,6 +60,7 @@ def on_answered(step: Step, fact: RoundAnswered) -> None:
     job = step.job
     has_landed = answer.kind is AnswerKind.LANDED
     _count_proposal(step, state, fact)
+    step.count(failed_turns=_failed_turns(state, fact))
     state = _count_cost(step, state, fact)
     step.change(change=max(job.change, answer.change))
     if state.waits_for_person:
@@ -124,6 +125,18 @@ def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         stale_reads=tally.stale_reads + len(fact.answer.stale),
         rules=tuple(sorted({*tally.rules, *fact.rules})),
     )
+
+
+def _failed_turns(state: TaskState, fact: RoundAnswered) -> int:
+    """Return the failed turns of an author's own round. Other rounds only pass its result on."""
+    if not isinstance(state.task.work, EditWork) or state.waits_for_person:
+        return 0
+    is_release = state.acceptance is not None and state.acceptance.approval is not None
+    if is_release or state.strategy is Strategy.LAST_WRITER_WINS:
+        return 0
+    if isinstance(fact.result, Worked):
+        return fact.result.failed_turns
+    return fact.failed_turns
 
 
 def _count_cost(step: Step, state: TaskState, fact: RoundAnswered) -> TaskState:

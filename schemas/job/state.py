@@ -385,6 +385,8 @@ class Tally(_State, frozen=True, kw_only=True):
     """Proposals that the gate has sent back."""
     rules: tuple[str, ...] = ()
     """The rules that structural merges have used."""
+    failed_turns: int = 0
+    """Edits that the check has sent back within a round, as reported with its result or failed check."""
 
 
 class PrepareRun(_State, frozen=True, kw_only=True):

@@ -114,7 +114,7 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
         # If the first answer was lost, a repetition without the question would make the task count as done.
         answered = msgspec.structs.replace(answered, result=proposed.result)
     if isinstance(proposed, Void) and not verdict.is_repeat:
-        return msgspec.structs.replace(answered, usage=proposed.usage)
+        return msgspec.structs.replace(answered, usage=proposed.usage, failed_turns=proposed.failed_turns)
     if verdict.is_repeat or not isinstance(proposed, Proposed):
         return answered
     own = offset if proposed.dequeues == NOT_QUEUED else proposed.dequeues

@@ -408,7 +408,9 @@ class TaskHandler(Handler):
             return msgspec.structs.replace(payload, ceiling=error.ceiling)
         if isinstance(error, CheckStillFails) and isinstance(payload, Void):
             tests = FailedTests.of(error.failed_tests, clean)
-            return msgspec.structs.replace(payload, check_cause=clean(error.cause), failed_tests=tests)
+            return msgspec.structs.replace(
+                payload, check_cause=clean(error.cause), failed_tests=tests, failed_turns=error.failed_turns
+            )
         return payload
 
     def _record(self, task: Task, payload: ProposalPayload) -> ProposalRecord:

@@ -274,6 +274,11 @@ class JobView:
     # What the job has left
 
     @property
+    def edits_sent_back(self) -> int:
+        """How often the check has sent edits back, at the gate or after an agent's turn."""
+        return self.job.tally.failed_checks + self.job.tally.failed_turns
+
+    @property
     def left_in_queue(self) -> list[TaskState]:
         return [
             state

@@ -21,7 +21,7 @@ from functools import partial
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
+from codeconvoy.schemas.errors import AgentError, CheckStillFails, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.proposals import SCRIPT_AUTHOR, LeftOut, Proposed, ScriptRun, StoredResult
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
@@ -185,6 +185,9 @@ class EditRound:
         async with storing_draft(self._store_draft, self.task.task_id, ends):
             try:
                 return await self.complete(draft)
+            except CheckStillFails as error:
+                error.failed_turns = self._state.failed_turns
+                raise
             except asyncio.CancelledError:
                 # A slow git must not use up the time in which the draft has to be stored.
                 self.checkout.commits.timeout_seconds = CANCELLED_SECONDS / 3

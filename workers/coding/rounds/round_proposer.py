@@ -39,7 +39,11 @@ class RoundProposer:
         if self._state.work.feedback:
             to_reviewers = self._run.summary or self._run.answer
         result = Worked(
-            summary=reply, delivered=self._run.inbox.delivered, reply=to_reviewers, report=self._state.report
+            summary=reply,
+            delivered=self._run.inbox.delivered,
+            reply=to_reviewers,
+            report=self._state.report,
+            failed_turns=self._state.failed_turns,
         )
         result = await asyncio.to_thread(self._state.unseen.add_to, result, collected)
         answer = Edits((), "", self._run.usage, message, reply)

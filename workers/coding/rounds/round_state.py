@@ -29,6 +29,8 @@ class RoundState:
         """The role that the edits are credited to."""
         self.objection = ""
         """The message about the last fault that was found in the edits."""
+        self.failed_turns = 0
+        """See `Worked.failed_turns`."""
         self.earlier_message = ""
         """The commit message of the continued draft."""
         self.given_message = ""

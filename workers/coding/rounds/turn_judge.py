@@ -189,4 +189,6 @@ class TurnJudge:
         )
         objection = failed_check(failure)
         await self._state.weakening.note_failed_check(collected.edits, check.commands.setup)
+        if not failure.overdue:
+            self._state.failed_turns += 1
         return objection

@@ -48,8 +48,8 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
 def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
     job = view.job
     gate = view.observed.gate
-    if job.tally.failed_checks:  # the job's log lacks the failures that an agent mends within its round
-        yield "sent back", f"at least {counted(job.tally.failed_checks, 'change')} that broke the check"
+    if view.edits_sent_back:
+        yield "sent back", f"{counted(view.edits_sent_back, 'change')} that broke the check"
     yield from _check_rows(job, gate)
     for state in view.left_in_queue:
         yield "queued", f"{plain(label_of(state))}: convoy task rescue {state.task.goal_id[:SHORT_ID]}"

@@ -181,3 +181,12 @@ def test_a_correction_for_the_check_is_reviewed_again():
     world.answer(world.one(ReleaseWork)[0], AnswerKind.SENT_BACK, check_output="failed")
     hold(world)
     assert world.doing() == ["ReviewWork"] * 2
+
+
+def test_a_release_does_not_count_the_failed_turns_of_its_author_again():
+    world = started()
+    result = Worked(failed_turns=2)
+    world.answer(world.one(EditWork)[0], AnswerKind.HELD, result, held=len(world.log))
+    vote(world, True, True)
+    world.answer(world.one(ReleaseWork)[0], result=result, changed=["a.py"])
+    assert world.state.tally.failed_turns == 2

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 from shutil import rmtree
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from msgspec.structs import replace
@@ -11,10 +12,13 @@ from msgspec.structs import replace
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Consistency, Strategy
+from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds import editing
+from codeconvoy.workers.coding.rounds.agent_check import AgentCheck, CheckFailure
 from codeconvoy.workers.coding.wording.messages import hook_message
 from tests.support.agents.agent_rounds import Agent, Script, follow, two
 from tests.support.worlds.checkout_world import as_agent, shell
@@ -353,3 +357,13 @@ def test_a_checkout_is_not_updated_under_an_agent_that_gets_no_more_messages(tmp
         editing.run._pending_messages(editing._updates.follow_workspace, Progress(has_ended=has_ended))
     )
     assert editing.checkout.snapshot == (0 if has_ended else 1)
+
+
+def test_a_round_reports_only_its_own_turns_that_failed_the_check(tmp_path):
+    agent = Agent(tmp_path)
+    failure = CheckFailure("test", CommandOutcome(CheckOutcome.FAILED))
+    with patch.object(AgentCheck, "failure", AsyncMock(side_effect=[failure, failure, None, None])):
+        agent.do_round(lambda root: (root / "b.py").write_text("x = 2\n"))
+        assert agent.former.proposal.payload.result.failed_turns == 2
+        agent.do_round(lambda root: (root / "b.py").write_text("x = 3\n"))
+        assert agent.former.proposal.payload.result.failed_turns == 0

@@ -3,8 +3,10 @@
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes, gate_lines, gate_summary
 from codeconvoy.orchestrator.views.jobs.gate import queue_places
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.job_facts import Queued, RoundAnswered
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.workspace.state import NEW_GATE, GateState, QueueEntry, RunningCheck
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
@@ -34,3 +36,17 @@ def test_a_queued_proposal_is_shown_while_it_is_checked_and_after_a_cancel():
     assert dict(gate_summary(JobView(world.state))) == {
         "queued": f"Add a cache: convoy task rescue {task[:8]}"
     }
+
+
+def test_edits_that_the_check_sent_back_count_once_wherever_it_ran():
+    tasks = tuple(TaskSpec(role="agent", goal=goal) for goal in "abc")
+    world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY))
+    world.imports()
+    mended, failed, at_gate = world.waiting()
+    for _ in range(2):
+        world.answer(mended, result=Worked(failed_turns=2), changed=["a"])
+    void = Answer(kind=AnswerKind.VOID, change=1, reason="the check fails")
+    world.say(RoundAnswered(task_id=failed.task_id, round=1, answer=void, failed_turns=3))
+    world.answer(at_gate, AnswerKind.SENT_BACK, check_output="FAILED")
+    assert dict(gate_summary(JobView(world.state)))["sent back"] == "6 changes that broke the check"
+    assert world.state.tally.failed_checks == 1

@@ -146,7 +146,7 @@ tickets:
   # OWNER/NAME or URLs, all on one forge. It is deployed if there are any.
   repositories: []
   label: convoy
-  # These two identify the group: CONVOY_OWNER=tickets convoy status backlog
+  # These two identify the group: convoy status tickets/backlog
   group: backlog
   owner: tickets
   # Further options, such as [--ci, --budget=300, --max-prs=5].

@@ -1,6 +1,7 @@
 """Runs the intake of `convoy tickets`, and prints what it does."""
 
 import asyncio
+import shlex
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import replace
@@ -17,6 +18,7 @@ from codeconvoy.orchestrator.client.tickets.fleet_log import FleetTickets
 from codeconvoy.orchestrator.client.tickets.forges import OpenForges
 from codeconvoy.orchestrator.client.tickets.intake import Intake, PollReport
 from codeconvoy.orchestrator.client.tickets.plan import plan_intake
+from codeconvoy.orchestrator.fleet.client_records import current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, report_costs
@@ -110,7 +112,13 @@ class TicketsCommand:
             if kind is FleetKind.MOCK:
                 raise BadInput("fleet", "a mock broker would forget the tickets", "See `convoy doctor`")
             report = with_fleet(work)
-        self._end(report, f"See: convoy status {self._plan.group.name}" if report.backlog.group else "")
+        self._end(report, f"See: {self._status_command}" if report.backlog.group else "")
+
+    @property
+    def _status_command(self) -> str:
+        owner = self._plan.owner
+        prefix = "" if owner == current_owner() else f"{owner}/"
+        return shlex.join(("convoy", "status", prefix + self._plan.group.name))
 
     async def _check_labels(self) -> None:
         async with OpenForges(self._plan.host) as forges:
@@ -142,7 +150,7 @@ class TicketsCommand:
     async def _keep_polling(self, intake: Intake, interval: int, monitor: IntakeMonitor) -> None:
         print_note(
             f"Polling {', '.join(intake.repositories)} for the label {self._label!r} every {interval} s. "
-            f"For the table: convoy status {self._plan.group.name}"
+            f"For the table: {self._status_command}"
         )
         while True:
             try:

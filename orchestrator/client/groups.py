@@ -193,6 +193,12 @@ class GroupSteering:
             held = [member for member in waiting if not group.targets[member.target].has_work]
             await approve_pilot(self.fleet, (held or waiting)[-1].job_id)
 
+    async def unfinished_jobs(self) -> list[str]:
+        """Return the current job of each target that works, or waits for its turn."""
+        group, pulls = await self.read_with_pulls()
+        steps = plan_group(group, pulls).items()
+        return [group.targets[name].current.job_id for name, step in steps if step.is_busy or step.limit]
+
     async def cancel(self, reason: str) -> None:
         """Cancel the open jobs: the waiting ones first, or they would take the places of the others."""
         await self.request(TargetRequest.STOP)

@@ -1,5 +1,6 @@
 """Names jobs and tasks by what they are about."""
 
+import re
 from collections.abc import Callable, Iterable
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
@@ -17,6 +18,7 @@ from codeconvoy.schemas.tasks import Task
 
 MAX_GOAL_CHARS = 60
 _TITLES_SHOWN = 3
+_SERVER = re.compile(r"\w+://[^/]+/|[^/:]+:(?!//)")
 
 # Formats by the label of a task's work.
 _SUBJECTS_WITH_PATH = {"tests": "tests for {goal}"}
@@ -140,6 +142,14 @@ def task_title(state: TaskState) -> str:
     if (title := _TITLES.get(label)) is None:
         return subject_of(task) or label.capitalize()
     return title.format(about=task.path or goal, goal=goal)
+
+
+def repository_title(repository: str) -> str:
+    """Return the name of a repository's folder, or the path of its URL, such as `acme/shop`."""
+    name = repository.rstrip("/").removesuffix(".git").rstrip("/")
+    if server := _SERVER.match(name):
+        return name[server.end() :]
+    return name.rpartition("/")[2]
 
 
 def job_title(job: JobState, title_of: Callable[[str], str] = first_line) -> str:

@@ -24,7 +24,7 @@ from tests.support.processes.agent_jobs import FILES, KEY, Place
 from tests.support.processes.browser import chromium, inspect, opened, printed_link
 from tests.support.processes.command_line import Command
 from tests.support.processes.fleets import CORE, JOB_SECONDS, ProcessFleet, unique_prefix, until
-from tests.support.samples.git_repos import git, repository
+from tests.support.samples.git_repos import git, repository, tree_of
 from tests.support.servers.services import erase_prefix
 
 pytestmark = [pytest.mark.agents, pytest.mark.browser]
@@ -61,6 +61,11 @@ options.argv = [
 DEFAULTS = b'agent = "claude-code"\ncheck = "echo checking; ! grep -rs BROKEN notes.txt"\nbudget = 50\n'
 CALL_USD = 0.015
 MARKUP = "<img src=x onerror=alert(1)>"
+PASTE = """(field, [name, bytes]) => {
+  const clipboardData = new DataTransfer();
+  clipboardData.items.add(new File([new Uint8Array(bytes)], name));
+  field.dispatchEvent(new ClipboardEvent("paste", { clipboardData, bubbles: true }));
+}"""
 
 
 class ScriptedModel:
@@ -551,6 +556,57 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     )
     assert refused.status == 400
     assert "it is shared" in refused.text()
+
+
+def test_a_deployed_board_takes_goals_with_a_picture_and_lists_the_blocked_agent(
+    world, page, place, tmp_path
+):
+    shop = repository(tmp_path / "shop", FILES | {"convoy.toml": b'agent = "script"\ncheck = "true"\n'})
+    board = place.fleet.begin("board", CONVOY_ALLOW_REPOSITORIES=f"{tmp_path}/*")
+    page.goto(printed_link(board))
+    page.get_by_role("link", name="New job").click()
+    page.get_by_label("Goals").fill("Deploy it\nRUN printf '## Blocked\\nI lack the password.\\n'")
+    page.get_by_role("button", name="Add a goal").click()
+    page.keyboard.insert_text("""Use this logo\nRUN cp $(echo "$prompt" | grep -om1 '/[^ `]*logo[.]png') .""")
+    picture = page.locator(".brand").screenshot(caret="initial")
+    for name in ("wrong.png", "logo.png"):
+        page.get_by_label("Goal 2").evaluate(PASTE, [name, list(picture)])
+    page.get_by_label("Remove wrong.png").click()
+    expect(page.locator(".attached canvas")).to_have_count(1)
+    page.get_by_label("Repository").fill(str(world.project))
+    click(page, "Start job")
+    expect(page.get_by_role("status")).to_contain_text("does not allow")
+    page.get_by_label("Repository").fill(str(shop))
+    inspect(page, "new-job-deployed")
+    started = click(page, "Start job").response()
+    assert started.ok, started.text()
+    page.wait_for_url("**/results/*")
+    job = place.fleet.ended(page.url.rpartition("/")[2])
+    assert [len(goal.attachments) for goal in job.spec.tasks] == [0, 1]
+    assert tree_of(shop, job.published.branch)["logo.png"][1] == picture
+
+    page.goto("/")
+    board.kill()
+    blocked = page.locator("#needs li", has_text="I lack the password")
+    expect(blocked.locator(".need-head")).to_contain_text(re.compile(r"blocked.*shop", re.DOTALL))
+    expect(page.locator(f"#job-{job.job_id}")).to_contain_text("shop")
+    blocked.get_by_role("button", name="Drop").click()
+    expect(blocked).to_have_count(0)
+
+
+def test_the_pilot_of_a_group_is_read_and_approved(world, page, tmp_path):
+    targets = [str(repository(tmp_path / name, FILES)) for name in ("api", "web")]
+    options = ("--name", "notices", "--agent", "script", "--check", "true", "--pilot", "1")
+    world.fleet.convoy("run", "--each", *targets, *options, "Add a notice\nRUN echo Ours > NOTICE").good()
+    page.locator("#needs li", has_text="Group notices").get_by_role("link", name="Review and decide").click()
+    expect(page.locator("#goal")).to_contain_text("Add a notice")
+    expect(page.locator("#diff")).to_contain_text("Ours")
+    inspect(page, "group-pilot")
+    approval = click(page, "Approve, and do the rest")
+    expect(page.get_by_label("Targets").locator(".badge")).to_have_text(["ready", "ready"])
+    assert repeat(page, approval)[1]["message"] == "It is approved already."
+    page.goto("/")
+    expect(page.locator("#needs")).not_to_contain_text("notices")
 
 
 def test_a_read_only_board_shows_a_job_and_has_no_forms(world, browser, place):

@@ -264,6 +264,9 @@ def test_the_folders_of_a_monorepo_are_steered_by_the_name_of_their_group(world,
         until(
             lambda: "1 closed, 1 open" in browser.get(overview.url.join(link)).raise_for_status().text, link
         )
+        needs = browser.get(overview.url).text.partition("</section>")[0]
+        assert "mono/pulls/2" in needs
+        assert "mono/pulls/1" not in needs
         job_page = browser.get(overview.url.join(link.removesuffix("/group"))).raise_for_status()
         for page in (overview, job_page):
             assert re.search(r"Pull request</a> · .+ \(reported ", page.text)

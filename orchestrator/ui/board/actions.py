@@ -24,13 +24,23 @@ from codeconvoy.orchestrator.actions.by_hand.vote import approve_pilot, cast_vot
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.actions.publishing.publish import PublishOutcome, publish_work_of
 from codeconvoy.orchestrator.client.control import Steer
+from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
+from codeconvoy.orchestrator.client.threads import in_thread
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content, find_conflict, version_of
+from codeconvoy.orchestrator.ui.board.pages.group import find_group
 from codeconvoy.orchestrator.ui.board.pages.new_job import job_of_form, read_allowed
-from codeconvoy.orchestrator.ui.board.urls import change_url, conflict_url, job_url, result_url, task_url
+from codeconvoy.orchestrator.ui.board.urls import (
+    change_url,
+    conflict_url,
+    group_url,
+    job_url,
+    result_url,
+    task_url,
+)
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.lookup import continuations, latest_retry
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import Side
@@ -120,6 +130,21 @@ async def apply_result(visit: Visit, form: Form) -> ActionResult:
     root = await _find_working_tree(visit, form, job)
     read = partial(read_whole_result_of, visit.fleet, job)
     return await _apply(visit, form, job, await prepare_whole(visit.fleet, read, root, form.has("squash")))
+
+
+async def approve_group(visit: Visit, form: Form) -> ActionResult:
+    group = await find_group(visit)
+    url = group_url(group.members[0].job_id)
+    if group.is_approved:
+        return ActionResult("It is approved already.", url)
+    control = visit.control
+    steering = GroupSteering(visit.fleet, group.owner, group.spec.name)
+    async with in_thread(control.attend_group(await steering.open_specs())):
+        await steering.approve()
+        if control.starts_workers:
+            for job_id in await steering.unfinished_jobs():
+                await asyncio.to_thread(control.keep_fleet, job_id)
+    return ActionResult("Approved. The other targets begin.", url)
 
 
 async def apply_job(visit: Visit, form: Form) -> ActionResult:

@@ -130,6 +130,8 @@ class Renderer:
             *(counted, dollars, budget_parts, cents, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, titles.task_title, titles.job_title, titles.reason_of),
             most_urgent,
+            urls.group_url,
+            titles.repository_title,
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}
         self._templates.globals["count_goals"] = progress

@@ -63,6 +63,7 @@ ACTIONS: Mapping[str, Action] = {
     "/jobs/{job}/update": actions.update_result,
     "/jobs/{job}/rule": actions.give_rule,
     "/jobs/{job}/pilot": actions.accept_pilot,
+    "/jobs/{job}/group/approve": actions.approve_group,
     "/jobs/{job}/apply": actions.apply_job,
     "/jobs/{job}/pull-request": actions.open_pull_request,
     "/jobs/{job}/undo": actions.undo_job,

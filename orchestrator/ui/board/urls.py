@@ -35,6 +35,10 @@ def short_result_url(job_id: str) -> str:
     return f"/r/{_part(job_id[:LINK_ID_CHARS])}"
 
 
+def group_url(job_id: str) -> str:
+    return f"{job_url(job_id)}/group"
+
+
 def task_url(task: Task) -> str:
     return f"{job_url(task.job_id)}/tasks/{_part(task.task_id)}"
 

@@ -205,10 +205,8 @@ class GroupCommands:
 
     def detach(self, kind: FleetKind) -> None:
         if kind is not FleetKind.STANDING:
-            group, pulls = self.steer(GroupSteering.read_with_pulls)
-            for name, step in plan_group(group, pulls).items():
-                if step.is_busy or step.limit:
-                    self._control.keep_fleet(group.targets[name].current.job_id)
+            for job_id in self.steer(GroupSteering.unfinished_jobs):
+                self._control.keep_fleet(job_id)
         self._end(self.steer(self._view))
 
     def watch(self, kind: FleetKind) -> None:

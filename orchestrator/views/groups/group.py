@@ -148,6 +148,14 @@ def view_group(
     )
 
 
+def count_held_by_pilot(group: JobGroup, pulls: Mapping[str, PullRecord]) -> int:
+    """Return how many targets wait only for the approval of the pilot; 0 while that is still at work."""
+    steps = plan_group(group, pulls).values()
+    if any(step.is_busy for step in steps):
+        return 0
+    return sum(1 for step in steps if step.limit is Limit.PILOT)
+
+
 def _position(row: TargetRow) -> tuple[str, int, str]:
     """Sort by name, but ticket 9 before ticket 10."""
     return row.target.removesuffix(row.ticket), len(row.ticket), row.ticket

@@ -66,7 +66,7 @@ async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]
     )
     return Attention(
         job,
-        questions=[state for state in states if state.open_question],
+        questions=[state for state in states if state.open_question and not state.is_dropped],
         decisions=open_decisions(job),
         conflicts=[conflict_of(job, state) for state in states if awaits_resolution(state)],
         failed=[*checked, *failed[4 * MAX_FAILED :]],

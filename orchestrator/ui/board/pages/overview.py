@@ -9,6 +9,10 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
 from codeconvoy.orchestrator.views.lookup import continuations, job_families
 from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.needs_person.conflicts import conflicts_without_job
+from codeconvoy.orchestrator.views.needs_person.pilots_and_pulls import (
+    read_waiting_pilots,
+    read_waiting_pulls,
+)
 from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.runtime.projection.job_search import (
@@ -29,12 +33,17 @@ async def show(visit: Visit) -> PageView:
     fleet = visit.fleet
     continued = continuations(jobs)
     since = fleet.now() - RECENT_MS
-    recent = [job for job in jobs if job.spec and (not job.ended or job.updated_at > since)]
+    recent = [job for job in jobs if job.spec and _may_need_person(job, since)]
     needs = [attention for job in recent if (attention := await read_attention(fleet, job, continued))]
     conflicts = await visit.session.cached(
         "conflicts", visit.offsets.workspaces, partial(conflicts_without_job, fleet)
     )
-    count = sum(map(len, needs)) + len(conflicts)
+    projection = visit.session.fleet.jobs()
+    pilots = await visit.session.cached(
+        "pilots", visit.offsets.jobs, partial(read_waiting_pilots, projection)
+    )
+    pulls = await visit.session.cached("pulls", visit.offsets.jobs, partial(read_waiting_pulls, projection))
+    count = sum(map(len, (*needs, conflicts, pilots, pulls)))
     inboxes = await read_results(visit, jobs)
     of_job = by_job(inboxes)
     if shows_all := bool(visit.number("all")):
@@ -54,6 +63,8 @@ async def show(visit: Visit) -> PageView:
         "goals_now": lambda view: goals_now(view, of_job.get(view.job.job_id)),
         "needs": sorted(needs, key=lambda attention: attention.job.ended),
         "other_conflicts": conflicts,
+        "pilots": pilots,
+        "pulls": pulls,
         "count": count,
         "max_failed": MAX_FAILED,
         "families": [[JobView(job) for job in family] for family in shown],
@@ -67,6 +78,13 @@ async def show(visit: Visit) -> PageView:
     seconds = QUIET_SECONDS if all(job.ended for job in jobs) else CLOCK_SECONDS
     title = f"({count}) Needs you" if count else "Jobs"
     return PageView("overview.html", title, values, seconds)
+
+
+def _may_need_person(job: JobState, since: int) -> bool:
+    """A failure is shown only for a while, but a blocked agent still waits after a weekend."""
+    if not job.ended or job.updated_at > since:
+        return True
+    return any(state.open_question and not state.is_dropped for state in job.tasks.values())
 
 
 async def _page_of_all(visit: Visit) -> tuple[Paged, Sequence[JobState]]:

@@ -14,7 +14,7 @@ from codeconvoy.schemas.errors import BadInput
 from tests.support.samples.git_repos import repository
 
 PICTURE = Upload.of("image.png", b"\x89PNG\r\n")
-DEFAULTS = b'agent = "claude-code"\ncheck = "make test"\nbudget = 7\n'
+DEFAULTS = b'agent = "claude-code"\ncheck = "make test"\n'
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def test_each_goal_gets_its_own_files_and_the_chosen_agent_and_model(job_of, sho
 def test_a_named_repository_sets_what_is_left_empty(job_of, shop):
     empty = dict.fromkeys(("ref", "model", "check", "budget", "parallel"), "")
     job = job_of(files={"attach-1": [PICTURE]}, repository=shop, plan="on", **empty)
-    assert (job.planner, job.check, job.budget.usd) == ("claude-code", "make test", 7)
+    assert (job.planner, job.check, job.budget.usd) == ("claude-code", "make test", 20)
     assert job.attachments == (PICTURE,)
 
 

@@ -2007,6 +2007,43 @@ components:
       - job_id
       - task_id
       additionalProperties: false
+    ReviewComment:
+      title: ReviewComment
+      description: A comment on a goal, or on a line of its diff. One from a forge stays there, and has only a number.
+      type: object
+      properties:
+        number:
+          description: The number under which the agent answers the comment; 0 until it is sent.
+          type: integer
+          default: 0
+        id:
+          description: Chosen by the sender. A comment that the task has already is not sent again.
+          type: string
+          default: ''
+        text:
+          type: string
+          default: ''
+        path:
+          description: The file; empty for a comment on the whole goal.
+          type: string
+          default: ''
+        line:
+          description: The line's number in the new file, or in the old one if it was removed.
+          type: integer
+          default: 0
+        quote:
+          description: The line as in a diff, with its sign.
+          type: string
+          default: ''
+        workspace:
+          type: string
+          default: ''
+        change:
+          description: The last change of the workspace that the reviewer has seen.
+          type: integer
+          default: 0
+      required: []
+      additionalProperties: false
     RuleCommand:
       title: RuleCommand
       description: Give a rule to all agents of a running job.
@@ -2292,6 +2329,12 @@ components:
           items:
             $ref: '#/components/schemas/Attachment'
           default: []
+        comments:
+          description: If the message is a review, the comments that its text asks the agent to answer.
+          type: array
+          items:
+            $ref: '#/components/schemas/ReviewComment'
+          default: []
       required:
       - command
       - job_id
@@ -2403,6 +2446,12 @@ components:
           type: array
           items:
             $ref: '#/components/schemas/Attachment'
+          default: []
+        comments:
+          description: If the message is a review, the comments that its text asks the agent to answer.
+          type: array
+          items:
+            $ref: '#/components/schemas/ReviewComment'
           default: []
       required:
       - number

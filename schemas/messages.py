@@ -73,6 +73,8 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         """Return the message as agents and reviewers get it."""
         if self.is_rule:
             return f"A rule from the user, for all tasks of this job:\n{self.text}"
+        if self.comments:
+            return f"Comments from the review of your work:\n{self.text}"
         if self.question:
             return f"The agent asked the user: {self.question}\n\nThe user's answer:\n{self.text}"
         return f"A message from the user:\n{self.text}"

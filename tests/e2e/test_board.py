@@ -484,6 +484,102 @@ def test_the_draft_of_a_failed_task_is_rescued(page, place):
     expect(page.locator("#needs")).not_to_contain_text("Add a guide")
 
 
+def press(scope, role, name):
+    """Reach a control with the Tab key, and press Enter."""
+    control = scope.get_by_role(role, name=name)
+    expect(control).to_be_visible()
+    for _ in range(100):
+        if control.evaluate("node => node === document.activeElement"):
+            break
+        control.page.keyboard.press("Tab")
+    else:
+        pytest.fail(f"Tab does not reach {name!r}")
+    control.page.keyboard.press("Enter")
+
+
+def write_comment(scope, link, text):
+    page = scope.page
+    press(scope, "link", link)
+    expect(page.get_by_label("Your comment")).to_be_focused()
+    page.keyboard.press("Control+a")
+    page.keyboard.insert_text(text)
+    page.keyboard.press("Control+Enter")
+    expect(page.get_by_label("Your comment")).to_have_count(0)
+
+
+def start_from_form(page, *goals):
+    press(page, "link", "New job")
+    expect(page.get_by_label("Goals")).to_be_focused()
+    page.keyboard.insert_text("\n---\n".join(goals))
+    for agent in ("claude-code", "script"):
+        page.get_by_role("group", name="Agents").get_by_label(agent).press("Space")
+    press(page, "button", "Start job")
+    page.wait_for_url("**/results/*")
+    return page.url.rpartition("/")[2]
+
+
+@pytest.fixture
+def project(world):
+    """The form's repository, on a branch that has no result yet."""
+    git(world.project, "config", "user.name", "Ann")
+    git(world.project, "config", "user.email", "ann@example.org")
+    git(world.project, "switch", "-c", "shop")
+    yield world.project
+    git(world.project, "switch", "main")
+
+
+def test_two_jobs_are_reviewed_and_applied_by_keyboard(world, page, project):
+    first = ("Fix the sum\nRUN sed -i 's/a - b/a + b/' calc.py", "Add a banner\nRUN echo sale > banner")
+    world.fleet.ended(start_from_form(page, *first))
+    world.fleet.ended(start_from_form(page, "Add a rate\nRUN echo 19 > rate"))
+    expect(page.locator("#diff-title")).to_contain_text("3 files changed")
+    goals = page.locator("#goals")
+    calc, banner, rate = (page.locator(".diff", has_text=path) for path in ("calc.py", "banner", "rate"))
+    answers = r"printf '## Answer\nComment 1: It was a typo.\n\nComment 2: I added a note.\n'"
+    write_comment(calc, "Comment on removed line 5", f"Why was it wrong? {MARKUP}")
+    write_comment(goals, "Comment on “Fix the sum”", f"Explain it\nRUN echo '# sums' >> calc.py; {answers}")
+    write_comment(banner, "Comment on line 1", "Never mind")
+    write_comment(rate, "Comment on line 1", "Too high")
+    write_comment(rate, "Edit", "Too low\nRUN echo 21 > rate; printf '## Answer\\nComment 1: Raised.\\n'")
+    press(banner, "button", "Delete")
+    expect(page.locator(".thread")).to_have_count(3)
+    page.reload()
+    expect(page.locator(".thread .badge")).to_have_text(["pending"] * 3)
+    assert page.locator("main img").count() == 0
+    inspect(page, "result-pending")
+
+    address = page.url
+    with page.expect_request("**/comments/send") as sending:
+        press(page, "button", "Send 3 comments")
+    assert repeat(page, sending.value)[0] == 200
+    for scope, answer in ((calc, "It was a typo."), (goals, "I added a note."), (rate, "Raised.")):
+        expect(scope.locator(".comment-answer .prose")).to_have_text(answer)
+    assert page.url == address
+    expect(page.locator("#jobs a")).to_have_count(3)
+    follow_up = world.fleet.ended(page.locator("#jobs a").first.get_attribute("href").rpartition("/")[2])
+    told = [state.task for state in follow_up.tasks.values() if state.task.messages]
+    assert [(len(one.messages), one.round) for one in told] == [(1, 1), (1, 1)]
+    assert "about the removed line 5 of `calc.py`:\n\n    return a - b" in "".join(
+        one.messages[0].text for one in told
+    )
+    expect(rate.locator(".thread .badge")).to_have_text("line changed")
+
+    changed_lines = page.locator("#diff tr:is(.added, .removed) td:last-child")
+    press(page, "link", "Since the last review")
+    expect(changed_lines).to_have_text(["+# sums", "-19", "+21"])
+    inspect(page, "result-answered")
+    press(page, "link", "All changes")
+    expect(banner).to_be_visible()
+    press(goals.locator("li", has_text="Add a banner"), "button", "Drop")
+    expect(page.locator("#diff-title")).to_contain_text("2 files changed")
+    shown = changed_lines.all_text_contents()
+    press(page, "button", "Apply to shop")
+    expect(page.locator("#result")).to_contain_text("Applied to shop")
+    assert re.findall(r"^[-+](?![-+]).*", git(project, "diff", "main", "shop"), re.MULTILINE) == shown
+    assert git(project, "diff", "--name-only", "main", "shop").split() == ["calc.py", "rate"]
+    assert not git(project, "status", "-s")
+
+
 def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     reply = r"SAY Fixed **`add`**, see [the docs](https://example.org/a). ![chart](https://example.org/c.png)"
     fix = task("Fix the sum", "RUN sed -i 's/a - b/a + b/' calc.py", reply)
@@ -498,22 +594,26 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     git(repo, "config", "user.name", "Ann")
     git(repo, "config", "user.email", "ann@example.org")
     page.goto(f"/jobs/{job.job_id}")
-    expect(page.locator("#result")).to_contain_text("4 files changed")
     costs = [float(text[1:]) for text in page.locator(".cost").all_inner_texts() if text]
     assert len(costs) == 3
     assert sum(costs) == pytest.approx(CALL_USD * (len(world.model.calls) - calls_before))
+    page.get_by_role("link", name="Review the result").click()
+    expect(page.locator("#diff-title")).to_contain_text("4 files changed")
     expect(page.locator("#diff mark")).to_have_text(["-", "+"])
     expect(page.locator("#diff")).to_contain_text(re.compile("not text.*901 folded lines", re.DOTALL))
     page.get_by_role("link", name="Comment on line 5").click()
-    expect(page.locator("#comment")).to_contain_text("To claude-code: Fix the sum")
+    expect(page.locator(".comment-form")).to_contain_text("To claude-code: Fix the sum")
     page.get_by_label("Your comment").fill("RUN echo '# sums' >> calc.py")
     inspect(page, "job-result")
-    click(page, "Send comment")
+    click(page, "Add comment")
+    click(page, "Send 1 comment")
+    expect(page.locator(".comment-answer")).to_contain_text("on the whole review")
+    expect(page.locator("#jobs a")).to_have_count(2)
+    page.locator("#jobs a").first.click()
     follow_up = place.fleet.ended(shown_job(page, job.job_id))
     (told,) = (one.task for one in follow_up.tasks.values() if one.task.messages)
-    assert told.messages[-1].text.endswith("about line 5 of `calc.py`:\n\n    return a + b")
+    assert str(told.messages[-1].comments[0]).endswith("about line 5 of `calc.py`:\n\n    return a + b")
     expect(page.locator("#family a")).to_have_count(2)
-    expect(page.locator("#diff")).to_contain_text(re.compile("# sums.*logo.png", re.DOTALL))
 
     page.goto(f"/jobs/{job.job_id}")
     lane(page, "Fix the sum").get_by_role("link").click()
@@ -521,7 +621,8 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     assert page.locator("main img").count() == 0
     inspect(page, "task-markdown")
 
-    page.goto(f"/jobs/{job.job_id}")
+    page.goto(f"/results/{job.job_id}")
+    expect(page.locator("#diff")).to_contain_text(re.compile("# sums.*logo.png", re.DOTALL))
     (repo / "calc.py").write_text("mine\n")
     assert click(page, "Apply to main").response().status == 400
     assert (repo / "calc.py").read_text() == "mine\n"
@@ -540,6 +641,7 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     expect(page.locator("#heading .badge")).to_have_text("undone")
     assert place.files(job.published.branch)["calc.py"] == FILES["calc.py"].replace(b"a - b", b"a + b")
     inspect(page, "job-undone")
+    page.get_by_role("link", name="Review the result").click()
     click(page, "Take out of main")
     expect(page.locator("#result")).to_contain_text("Applied to main")
     assert (repo / "calc.py").read_bytes() == place.files(job.published.branch)["calc.py"]
@@ -549,8 +651,8 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
 
     shared = printed_link(place.fleet.begin("board", "--allowed-host", "convoy.example"))
     page.goto(shared)
-    page.goto(urljoin(shared, f"/jobs/{job.job_id}"))
-    expect(page.locator("#result .command")).to_have_text(f"convoy apply {job.job_id[:8]}")
+    page.goto(urljoin(shared, f"/results/{job.job_id}"))
+    expect(page.locator("#result .command").first).to_have_text(f"convoy apply {follow_up.job_id[:8]}")
     refused = page.request.post(
         f"{page.url}/apply", form={"branch": "main"}, headers={"Origin": shared.partition("/?")[0]}
     )

@@ -685,6 +685,11 @@ class Question(Shape, source=messages.AgentQuestion):
     text = "The question."
 
 
+class ReviewComment(Shape, source=messages.ReviewComment):
+    text = "The comment, in Markdown."
+    workspace = "The workspace of the result that the reviewer has read."
+
+
 class Message(Shape, source=messages.UserMessage):
     number = "The number of the message, from 1. The count continues in retries and follow-ups."
     text = "The message."

@@ -28,7 +28,6 @@ from codeconvoy.orchestrator.client.groups import GroupSteering
 from codeconvoy.orchestrator.client.steering import Steering, Stopped
 from codeconvoy.orchestrator.client.threads import in_thread
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content, find_conflict, version_of
 from codeconvoy.orchestrator.ui.board.pages.group import find_group
@@ -54,8 +53,6 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.sandbox.command_log import CommandLog
-
-MAX_QUOTED_CHARS = 300
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +102,7 @@ async def retry_job(visit: Visit, form: Form) -> ActionResult:
 async def update_result(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
     update = partial(Steering.update, wanted=job.job_id, here=Path.cwd())
-    continuation = await _steer_checked(visit, update)
+    continuation = await steer_checked(visit, update)
     if continuation.successor is None and continuation.job.ended:
         return ActionResult("The result is up to date.", result_url(continuation.job_id))
     return ActionResult("This job updates the result.", result_url(continuation.job_id), leaves_page=True)
@@ -210,8 +207,6 @@ async def send_message(visit: Visit, form: Form) -> ActionResult:
     text = form.text("text")
     seen = form.number("seen")
     question = form.number("question")
-    if form.has("path"):
-        text = _about_line(text, form.text("path"), form.number("number"), form.text("line"))
     tell = partial(
         Steering.tell,
         wanted=shown.task.task_id,
@@ -221,16 +216,6 @@ async def send_message(visit: Visit, form: Form) -> ActionResult:
         question=question,
     )
     return await _steer(visit, tell, "Sent.")
-
-
-def _about_line(text: str, path: str, number: int, line: str) -> str:
-    """Return a comment as a message that names its line. `line` is as in a diff, with its sign."""
-    check_text(text)
-    which = f"the removed line {number}" if line.startswith("-") else f"line {number}"
-    # The comment comes first: a message's first line may become the title of a commit.
-    return (
-        f"{text.rstrip()}\n\nThis is about {which} of `{path}`:\n\n    {line[1:].strip()[:MAX_QUOTED_CHARS]}"
-    )
 
 
 async def stop_task(visit: Visit, form: Form) -> ActionResult:
@@ -307,7 +292,7 @@ def _landed(what: str, workspace: str, answer: Answer, published: str) -> Action
     return ActionResult(f"Accepted, {published}.", url, leaves_page=True)
 
 
-async def _steer_checked(visit: Visit, steer: Steer) -> Continuation:
+async def steer_checked(visit: Visit, steer: Steer) -> Continuation:
     """Steer a job. Refuse a successor that this board may not start."""
 
     async def checked(steering: Steering) -> Continuation:
@@ -320,7 +305,7 @@ async def _steer_checked(visit: Visit, steer: Steer) -> Continuation:
 
 
 async def _steer(visit: Visit, steer: Steer, message: str) -> ActionResult:
-    continuation = await _steer_checked(visit, steer)
+    continuation = await steer_checked(visit, steer)
     state = continuation.state
     url = job_url(continuation.job_id)
     if continuation.is_in_new_job:

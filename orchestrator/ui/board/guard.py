@@ -2,8 +2,10 @@
 
 import hashlib
 import hmac
+import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from urllib.parse import urlsplit
 
 from aiohttp import web
@@ -22,6 +24,8 @@ HEADERS: Mapping[str, str] = {
 }
 """The HTTP headers that are sent with every response."""
 _LOOPBACK_NAMES = ("localhost", "127.0.0.1", "::1")
+_REVIEWER_COOKIE = "convoy-reviewer"
+_REVIEWER_SECONDS = 365 * 24 * 3600
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,14 +64,22 @@ class Guard:
         url = request.rel_url.without_query_params("token")
         # With two slashes at its start, a browser would take the path for a host.
         response = web.Response(status=303, headers={"Location": "/" + url.raw_path_qs.lstrip("/")})
-        response.set_cookie(
-            self._cookie_name,
-            _digest(self.options.token),
+        set_cookie = partial(
+            response.set_cookie,
             httponly=True,
             samesite="Lax",
             secure=request.headers.get("X-Forwarded-Proto") == "https",
         )
+        set_cookie(self._cookie_name, _digest(self.options.token))
+        if not self.options.is_personal:
+            reviewer = self.reviewer_of(request) or secrets.token_hex(16)
+            set_cookie(_REVIEWER_COOKIE, reviewer, max_age=_REVIEWER_SECONDS)
         return response
+
+    def reviewer_of(self, request: web.Request) -> str:
+        """Return the random name of a browser; empty on a personal board, which has one user."""
+        name = request.cookies.get(_REVIEWER_COOKIE, "")
+        return name if name.isalnum() and not self.options.is_personal else ""
 
     def _has_bearer(self, request: web.Request) -> bool:
         scheme, _, token = request.headers.get("Authorization", "").partition(" ")

@@ -37,6 +37,7 @@ from codeconvoy.orchestrator.ui.board.pages import (
     task,
 )
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
+from codeconvoy.orchestrator.ui.board.review.actions import delete_comment, save_comment, send_comments
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
@@ -61,6 +62,9 @@ ACTIONS: Mapping[str, Action] = {
     "/jobs/{job}/cancel": actions.cancel_job,
     "/jobs/{job}/retry": actions.retry_job,
     "/jobs/{job}/update": actions.update_result,
+    "/jobs/{job}/comments": save_comment,
+    "/jobs/{job}/comments/delete": delete_comment,
+    "/jobs/{job}/comments/send": send_comments,
     "/jobs/{job}/rule": actions.give_rule,
     "/jobs/{job}/pilot": actions.accept_pilot,
     "/jobs/{job}/group/approve": actions.approve_group,
@@ -143,7 +147,10 @@ class _Board:
                 self._renderer.redact = fleet.redact
                 parameters = {**request.query, **request.match_info}
                 query = Query(dict(request.query))
-                yield Visit(self._options, session, fleet, await session.offsets(), parameters, query)
+                reviewer = self._guard.reviewer_of(request)
+                yield Visit(
+                    self._options, session, fleet, await session.offsets(), parameters, query, reviewer
+                )
         except ConvoyError:
             raise
         except Exception as error:

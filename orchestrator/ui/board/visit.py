@@ -51,6 +51,8 @@ class Visit:
     given: Mapping[str, str]
     """The variables of the URL's path and query."""
     query: Query
+    reviewer: str
+    """Identifies the browser on a shared board, where each has its own pending comments."""
 
     @property
     def control(self) -> JobControl:

@@ -63,8 +63,6 @@ def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
 def _labelled(message: UserMessage, is_resumed: bool) -> str:
     if is_resumed and message.question:
         return f"The user's answer:\n{message.text}"
-    if message.comments:
-        return f"Comments from the review of your work:\n{message.text}"
     return str(message)
 
 

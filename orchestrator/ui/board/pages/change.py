@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
 from codeconvoy.orchestrator.ui.board.pages.diff import diff_section, recipient_of
+from codeconvoy.orchestrator.ui.board.review.shown import read_author_review
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.orchestrator.views.history.changes import diff_of_change
 from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
@@ -29,17 +30,20 @@ async def show(visit: Visit) -> PageView:
 
     job = await fleet.jobs().job(change.job_id) if change.job_id else None
     state = job.tasks.get(change.task_id) if job else None
+    recipient = recipient_of(job, state) if job and state else None
+    diff = diff_section(visit, "change", await read_diff(visit, workspace, change))
     values = {
         "workspace": workspace,
         "change": change,
         "job": job,
         "job_status": (await read_job_views(fleet, [job]))[0].status if job else "",
         "state": state,
-        "recipient": recipient_of(job, state) if job and state else None,
+        "recipient": recipient,
+        "review": await read_author_review(visit, recipient, [diff]),
         "usage": await visit.from_log(("usage", workspace, number), change.offset, read_usage),
-        "diff": diff_section(visit, "change", await read_diff(visit, workspace, change)),
+        "diff": diff,
     }
-    return PageView("change.html", f"Change {number}", values, follows_logs=False)
+    return PageView("change.html", f"Change {number}", values)
 
 
 async def read_diff(visit: Visit, workspace: str, change: Change) -> Sequence[FileDiff]:

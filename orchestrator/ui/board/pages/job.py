@@ -7,6 +7,7 @@ from codeconvoy.orchestrator.ui.board.curve import curve_of
 from codeconvoy.orchestrator.ui.board.pages.inboxes import read_results
 from codeconvoy.orchestrator.ui.board.pages.job_lanes import TimelineLane, lanes_of, read_lanes, read_view
 from codeconvoy.orchestrator.ui.board.pages.result_diff import read_pilot_diff
+from codeconvoy.orchestrator.ui.board.review.shown import read_pilot_review
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
@@ -85,6 +86,7 @@ async def show(visit: Visit) -> PageView:
         "family": family,
         "statuses": {member.job_id: status_with_ci(member, pulls.get(member.job_id)) for member in family},
         "pilot": pilot,
+        "review": await read_pilot_review(visit, job, pilot.section) if pilot else None,
         "undone": {other.job.job_id: other.undone for other in result_views if other.undone},
         "campaign": campaign,
         "curve": curve_of(campaign, axis, has_ended=job.ended) if campaign else None,

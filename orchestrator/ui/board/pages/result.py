@@ -12,7 +12,9 @@ from codeconvoy.orchestrator.ui.board.pages import job as job_page
 from codeconvoy.orchestrator.ui.board.pages.inboxes import read_results
 from codeconvoy.orchestrator.ui.board.pages.result_diff import read_shown_diff
 from codeconvoy.orchestrator.ui.board.pages.verdict import ShownVerdict, verdict_of
+from codeconvoy.orchestrator.ui.board.review.shown import ShownReview, read_review
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
+from codeconvoy.orchestrator.views.jobs.goals import ResultState
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations
 from codeconvoy.orchestrator.views.needs_person.attention import MAX_FAILED, read_attention
@@ -22,6 +24,7 @@ from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_go
 from codeconvoy.orchestrator.views.results.next_step import NextStep, StepKind
 from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.results.whole_result import whole_result_of
+from codeconvoy.schemas.applied import NOTHING_APPLIED
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.results import PullRequestLink
 
@@ -92,6 +95,10 @@ async def show(visit: Visit) -> PageView:
     inbox = result.inbox
     chosen = next((goal for goal in result.goals if goal.goal_id == (visit.given.get("goal") or None)), None)
     parts = result.parts
+    review = await _read_review(visit, result)
+    since = review.reviewed_change if visit.given.get("since") and chosen is None else 0
+    if since:
+        parts = [*parts[:-1], _after(parts[-1], since)]
     if chosen is not None:
         parts = [await read_goal_changes(visit.fleet, chosen.job, chosen.view.authors[0].state)]
     tips = tuple((target.head, target.plan.commit) for target in result.targets)
@@ -112,6 +119,8 @@ async def show(visit: Visit) -> PageView:
         "paged": paged,
         "chosen": chosen,
         "diff": diff,
+        "review": review.placed_in([diff.section]),
+        "since": since,
         "notes": list(dict.fromkeys(notes)),
         "verdict": _verdict(result),
         "step": None if result.is_earlier else inbox.next_step,
@@ -153,6 +162,20 @@ async def _select(visit: Visit, job: JobState, inbox: BranchInbox) -> ShownResul
     jobs = [view.job for view in inbox.views if view.job.spec and view.job.spec.workspace == name]
     goals = [goal for goal in inbox.history if goal.workspace == name] if is_earlier else inbox.goals
     return ShownResult(inbox, goals, [replace(changes, jobs=jobs or changes.jobs)], notes, is_earlier)
+
+
+async def _read_review(visit: Visit, result: ShownResult) -> ShownReview:
+    jobs = [view.job for view in result.inbox.views]
+    # A comment on a dropped goal would bring it back.
+    goal_ids = {goal.goal_id for goal in result.goals if goal.view.result is not ResultState.DROPPED}
+    workspace = result.parts[-1].workspace
+    if workspace is None or workspace.published is None:
+        return await read_review(visit, jobs, goal_ids)
+    return await read_review(visit, jobs, goal_ids, workspace.name, workspace.published.change)
+
+
+def _after(part: JobChanges, number: int) -> JobChanges:
+    return replace(part, applied=(part.applied or NOTHING_APPLIED).with_numbers(range(1, number + 1)))
 
 
 def _published(part: JobChanges) -> JobChanges:

@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.ui.board.display_text import terminal_text
 from codeconvoy.orchestrator.ui.board.pages.change import read_diff
 from codeconvoy.orchestrator.ui.board.pages.diff import diff_section, recipient_of
 from codeconvoy.orchestrator.ui.board.pages.job_lanes import read_lane, read_view
+from codeconvoy.orchestrator.ui.board.review.shown import read_author_review
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.history.conversations import turns_of
 from codeconvoy.orchestrator.views.lookup import continuations
@@ -69,6 +70,7 @@ async def show(visit: Visit) -> PageView:
     is_author = kind_of(task.work).takes_messages
     rescued = await is_rescued(fleet, state)
     recipient = recipient_of(job, state)
+    sections = [(title, number, diff_section(visit, str(number), files)) for title, number, files in diffs]
     values = {
         "job": job,
         "state": state,
@@ -83,7 +85,8 @@ async def show(visit: Visit) -> PageView:
         "paged": paged,
         "has_transcript": bool(transcript),
         "calls": () if transcript else await turns_of(fleet.prompts(), task.workspace, task.task_id),
-        "diffs": [(title, number, diff_section(visit, str(number), files)) for title, number, files in diffs],
+        "diffs": sections,
+        "review": await read_author_review(visit, recipient, [diff for _, _, diff in sections]),
         "recipient": recipient,
         "is_author": is_author,
         "is_rescued": rescued,

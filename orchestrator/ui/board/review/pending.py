@@ -1,0 +1,68 @@
+"""Stores the comments that a reviewer has not sent yet.
+
+They are files, since Redis can be lost, and a browser's storage is bound to the board's port.
+"""
+
+import logging
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.schemas import decoding, ids
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.messages import ReviewComment
+
+logger = logging.getLogger(__name__)
+
+
+class PendingComment(msgspec.Struct, frozen=True):
+    """A comment that is not on the log yet."""
+
+    goal_id: str
+    comment: ReviewComment
+    written_at: int
+
+
+class PendingComments:
+    """The pending comments of a visitor, one in each file."""
+
+    def __init__(self, visit: Visit) -> None:
+        owner = ids.derived("reviewer", visit.fleet.redis_prefix, visit.reviewer)
+        self._directory = visit.fleet.cache / "comments" / owner
+
+    def on(self, goal_ids: Collection[str]) -> list[PendingComment]:
+        """Return the comments on some goals, the oldest first."""
+        found = []
+        for path in self._directory.glob("*.json"):
+            try:
+                found.append(decoding.from_json(path.read_bytes(), type=PendingComment))
+            except (OSError, msgspec.DecodeError) as error:
+                logger.warning("skipping the pending comment %s: %s", path, error)
+        return sorted((one for one in found if one.goal_id in goal_ids), key=lambda one: one.written_at)
+
+    def save(self, pending: PendingComment) -> None:
+        path = self._path(pending.comment.id)
+        partial = path.with_suffix(".partial")
+        with _reporting_errors():
+            self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            partial.write_bytes(msgspec.json.encode(pending))
+            partial.replace(path)
+
+    def delete(self, comment_id: str) -> None:
+        with _reporting_errors():
+            self._path(comment_id).unlink(missing_ok=True)
+
+    def _path(self, comment_id: str) -> Path:
+        return self._directory / f"{ids.derived('file', comment_id)}.json"  # the id comes from a form
+
+
+@contextmanager
+def _reporting_errors() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        remedy = "Give the board a directory that it can write, in CONVOY_CACHE"
+        raise Unavailable("cache", str(error), remedy) from error

@@ -1,0 +1,113 @@
+"""The comments on a page: the pending and the sent ones, each below its line or its goal."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from codeconvoy.orchestrator.actions.continuing.review import SentComment, sent_comments
+from codeconvoy.orchestrator.ui.board.diffs import DiffRow
+from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, Recipient
+from codeconvoy.orchestrator.ui.board.review.pending import PendingComments
+from codeconvoy.orchestrator.ui.board.review.placing import is_quoted, row_of
+from codeconvoy.orchestrator.ui.board.urls import Query, job_url
+from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.messages import ReviewComment
+
+
+@dataclass(frozen=True, slots=True)
+class ShownComment:
+    """A comment on a page."""
+
+    goal_id: str
+    comment: ReviewComment
+    sent: SentComment | None = None
+    """None while the comment is pending."""
+    is_at_line: bool = False
+    is_outdated: bool = False
+    """The line above the comment is not the one that it quotes."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShownReview:
+    """The comments on the goals of a page."""
+
+    url: str
+    """The address of its forms."""
+    query: Query
+    goal_ids: Collection[str]
+    workspace: str
+    change: int
+    """The last change that the page shows."""
+    comments: Sequence[ShownComment]
+    at_lines: Mapping[tuple[str, str], Sequence[ShownComment]] = field(default_factory=dict)
+    """The comments below each line, by its file's anchor and its key."""
+
+    @property
+    def pending(self) -> list[ShownComment]:
+        return [one for one in self.comments if one.sent is None]
+
+    @property
+    def sent(self) -> list[SentComment]:
+        return [one.sent for one in self.comments if one.sent]
+
+    @property
+    def reviewed_change(self) -> int:
+        """The last change that was seen when comments were last sent; 0 if none were, in this workspace."""
+        return max(
+            (one.comment.change for one in self.sent if one.comment.workspace == self.workspace), default=0
+        )
+
+    def below(self, anchor: str, *rows: DiffRow | None) -> list[ShownComment]:
+        """Return the comments on a line, or on two lines that are side by side."""
+        keys = dict.fromkeys(row.key for row in rows if row)
+        return [one for key in keys for one in self.at_lines.get((anchor, key), ())]
+
+    def of_goal(self, goal_id: str) -> list[ShownComment]:
+        """Return the comments on a goal, with those whose lines the page does not show."""
+        return [one for one in self.comments if one.goal_id == goal_id and not one.is_at_line]
+
+    def placed_in(self, diffs: Sequence[DiffSection]) -> "ShownReview":
+        """Put each comment on a line into the last diff that shows its file."""
+        files = {one.file.path: (diff.anchor(one.file), one.rows) for diff in diffs for one in diff.shown}
+        comments = []
+        at_lines: dict[tuple[str, str], list[ShownComment]] = {}
+        for one in self.comments:
+            anchor, rows = files.get(one.comment.path, ("", None))
+            if (row := row_of(one.comment, rows or ())) is None:
+                comments.append(one)
+                continue
+            placed = replace(one, is_at_line=True, is_outdated=not is_quoted(row, one.comment))
+            comments.append(placed)
+            at_lines.setdefault((anchor, row.key), []).append(placed)
+        return replace(self, comments=comments, at_lines=at_lines)
+
+
+async def read_review(
+    visit: Visit, jobs: Sequence[JobState], goal_ids: Collection[str], workspace: str = "", change: int = 0
+) -> ShownReview:
+    """Return the comments on some goals of these jobs. The page of a result names its last change."""
+    starting = [job for job in await visit.jobs() if job.purpose.is_follow_up]  # may have no workspace yet
+    sent = sent_comments(list({job.job_id: job for job in (*starting, *jobs)}.values()), goal_ids)
+    comments = {one.comment.id: ShownComment(one.goal_id, one.comment, one) for one in sent}
+    if not visit.options.is_read_only:
+        for pending in PendingComments(visit).on(goal_ids):
+            comments.setdefault(pending.comment.id, ShownComment(pending.goal_id, pending.comment))
+    url = f"{job_url(jobs[0].job_id)}/comments"
+    return ShownReview(url, visit.query, goal_ids, workspace, change, list(comments.values()))
+
+
+async def read_author_review(
+    visit: Visit, author: Recipient | None, diffs: Sequence[DiffSection]
+) -> ShownReview | None:
+    """Return the comments for a page with the edits of one author."""
+    if author is None:
+        return None
+    review = await read_review(visit, await visit.family(author.job), [author.state.task.goal_id])
+    return review.placed_in(diffs)
+
+
+async def read_pilot_review(visit: Visit, job: JobState, diff: DiffSection) -> ShownReview:
+    authors = (state.task for state in job.tasks.values() if kind_of(state.task.work).takes_messages)
+    review = await read_review(visit, [job], [task.goal_id for task in authors])
+    return review.placed_in([diff])

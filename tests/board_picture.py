@@ -21,15 +21,11 @@ from tests.support.processes.browser import DESKTOP, at_terminal, chromium, open
 HEIGHT = 980
 REPORTS = {
     "Round totals to cents": (
-        "Summary: `total()` rounds the sum once, so that errors of single items don't add up.",
-        "Caveats:",
+        "`total()` rounds the sum once, so that the errors of single items don't add up.",
         "- Prices are still floats. `Decimal` would be exact, but changes the return type.",
     ),
-    "Rename TAX to VAT": ("Summary: Renamed the constant, and its use in `invoice.py`.", "Caveats: none"),
-    "Refuse a second refund": (
-        "Summary: `refund()` raises `ValueError` for an unpaid order.",
-        "Caveats: none",
-    ),
+    "Rename TAX to VAT": ("Renamed the constant, and its use in `invoice.py`.", "None"),
+    "Refuse a second refund": ("`refund()` raises `ValueError` for an order that is not paid.", "None"),
 }
 JOB = {
     "goal": "Prepare the shop for its launch",
@@ -48,7 +44,10 @@ def model(asked: Asked) -> Said:
     """Do what the goal in a prompt asks for, and report on it."""
     prompts = re.sub(r"(?m)^- .*", "", prompts_in(asked))  # lists name the goals of others
     said = perform(asked, "\n".join(step for goal in GOALS if goal in prompts for step in GOALS[goal]))
-    text = "\n\n".join((said.text, *REPORTS.get(said.text, ())))
+    text = said.text
+    if text in REPORTS:
+        summary, caveats = REPORTS[text]
+        text = f"## Summary\n{summary}\n\n## Caveats\n{caveats}\n\n## Commit\n{text}"
     return replace(said, text=text, usage=(len(json.dumps(asked.body)) // CHARACTERS_OF_A_TOKEN, 0, 200))
 
 

@@ -151,8 +151,7 @@ def make_remote_job(repository: str, ref: str, goals: Sequence[str], options: Jo
     if plan and len(goals) != 1:
         raise BadInput("goals", f"a plan has one goal, not {len(goals)}", "Join them")
     chosen = _over_defaults(JobDefaults(), options)
-    given = GivenSettings(is_from_command=True)  # as for `convoy run`, the file may lack check and budget
-    spec = JobSpec(repository=repository, ref=ref, goals=tuple(goals), plans_goals=plan, given=given)
+    spec = JobSpec(repository=repository, ref=ref, goals=tuple(goals), plans_goals=plan)
     return _over_job(_with_typed_settings(spec, chosen, options), options)
 
 

@@ -14,7 +14,7 @@ from codeconvoy.schemas.errors import BadInput
 from tests.support.samples.git_repos import repository
 
 PICTURE = Upload.of("image.png", b"\x89PNG\r\n")
-DEFAULTS = b'agent = "claude-code"\ncheck = "make test"\n'
+DEFAULTS = b'agent = "claude-code"\ncheck = "make test"\nbudget = 7\n'
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def test_each_goal_gets_its_own_files_and_the_chosen_agent_and_model(job_of, sho
 def test_a_named_repository_sets_what_is_left_empty(job_of, shop):
     empty = dict.fromkeys(("ref", "model", "check", "budget", "parallel"), "")
     job = job_of(files={"attach-1": [PICTURE]}, repository=shop, plan="on", **empty)
-    assert (job.planner, job.check, job.budget.usd) == ("claude-code", "make test", 20)
+    assert (job.planner, job.check, job.budget.usd) == ("claude-code", "make test", 7)
     assert job.attachments == (PICTURE,)
 
 
@@ -57,6 +57,13 @@ def test_a_named_repository_sets_what_is_left_empty(job_of, shop):
 def test_a_repository_that_no_list_allows_is_refused(job_of, shop, allowed):
     with pytest.raises(BadInput, match="CONVOY_ALLOW_REPOSITORIES"):
         job_of(repository=shop, allowed=allowed)
+
+
+def test_a_named_repository_never_runs_without_a_budget_by_omission(job_of, tmp_path):
+    bare = str(repository(tmp_path / "bare", {"a": b""}))
+    with pytest.raises(BadInput, match="no budget"):
+        job_of(repository=bare, allowed=(bare,), agent="codex", check="true")
+    assert job_of(repository=bare, allowed=(bare,), agent="codex", check="true", budget="3").budget.usd == 3
 
 
 def test_a_picture_without_a_text_is_refused(job_of):

@@ -663,7 +663,9 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
 def test_a_deployed_board_takes_goals_with_a_picture_and_lists_the_blocked_agent(
     world, page, place, tmp_path
 ):
-    shop = repository(tmp_path / "shop", FILES | {"convoy.toml": b'agent = "script"\ncheck = "true"\nbudget = 5\n'})
+    shop = repository(
+        tmp_path / "shop", FILES | {"convoy.toml": b'agent = "script"\ncheck = "true"\nbudget = 5\n'}
+    )
     board = place.fleet.begin("board", CONVOY_ALLOW_REPOSITORIES=f"{tmp_path}/*")
     page.goto(printed_link(board))
     page.get_by_role("link", name="New job").click()
@@ -679,6 +681,7 @@ def test_a_deployed_board_takes_goals_with_a_picture_and_lists_the_blocked_agent
     click(page, "Start job")
     expect(page.get_by_role("status")).to_contain_text("does not allow")
     page.get_by_label("Repository").fill(str(shop))
+    page.keyboard.press("Escape")
     inspect(page, "new-job-deployed")
     started = click(page, "Start job").response()
     assert started.ok, started.text()

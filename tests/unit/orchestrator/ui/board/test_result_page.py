@@ -36,7 +36,7 @@ def visit(jobs, job, handle, **query):
         session = FleetSession(jobs.fleet)
         given = {"job": job.job_id, **query}
         try:
-            return await handle(Visit(options, session, jobs.fleet, Mock(), given, Query(query)))
+            return await handle(Visit(options, session, jobs.fleet, Mock(), given, Query(query), "ann"))
         finally:
             await session.close()
 

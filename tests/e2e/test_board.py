@@ -567,6 +567,7 @@ def test_two_jobs_are_reviewed_and_applied_by_keyboard(world, page, project):
     changed_lines = page.locator("#diff tr:is(.added, .removed) td:last-child")
     press(page, "link", "Since the last review")
     expect(changed_lines).to_have_text(["+# sums", "-19", "+21"])
+    expect(page.locator("#result")).not_to_contain_text("conflicts")
     inspect(page, "result-answered")
     press(page, "link", "All changes")
     expect(banner).to_be_visible()
@@ -621,6 +622,16 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     assert page.locator("main img").count() == 0
     inspect(page, "task-markdown")
 
+    shared = printed_link(place.fleet.begin("board", "--allowed-host", "convoy.example"))
+    page.goto(shared)
+    page.goto(urljoin(shared, f"/results/{job.job_id}"))
+    expect(page.locator("#result .command").first).to_have_text(f"convoy apply {follow_up.job_id[:8]}")
+    refused = page.request.post(
+        f"{page.url}/apply", form={"branch": "main"}, headers={"Origin": shared.partition("/?")[0]}
+    )
+    assert refused.status == 400
+    assert "it is shared" in refused.text()
+
     page.goto(f"/results/{job.job_id}")
     expect(page.locator("#diff")).to_contain_text(re.compile("# sums.*logo.png", re.DOTALL))
     (repo / "calc.py").write_text("mine\n")
@@ -648,16 +659,6 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     page.goto("/")
     expect(page.locator(f"#job-{job.job_id} + .successor")).to_contain_text(re.compile(r"undone\s+Follow-up"))
     inspect(page, "overview-family")
-
-    shared = printed_link(place.fleet.begin("board", "--allowed-host", "convoy.example"))
-    page.goto(shared)
-    page.goto(urljoin(shared, f"/results/{job.job_id}"))
-    expect(page.locator("#result .command").first).to_have_text(f"convoy apply {follow_up.job_id[:8]}")
-    refused = page.request.post(
-        f"{page.url}/apply", form={"branch": "main"}, headers={"Origin": shared.partition("/?")[0]}
-    )
-    assert refused.status == 400
-    assert "it is shared" in refused.text()
 
 
 def test_a_deployed_board_takes_goals_with_a_picture_and_lists_the_blocked_agent(

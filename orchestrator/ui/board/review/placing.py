@@ -6,8 +6,6 @@ from codeconvoy.orchestrator.ui.board.diffs import DiffRow
 from codeconvoy.schemas.messages import ReviewComment
 
 MAX_QUOTED_CHARS = 300
-MAX_DRIFT_LINES = 20
-"""How far from its number a comment is shown if its line has changed."""
 
 
 def quote_of(line: str) -> str:
@@ -20,11 +18,12 @@ def is_quoted(row: DiffRow, comment: ReviewComment) -> bool:
 
 
 def row_of(comment: ReviewComment, rows: Sequence[DiffRow]) -> DiffRow | None:
-    """Return the nearest row with the quoted text, or else a row near the comment's number."""
+    """Return the nearest row with the quoted text, or else the one that now has the comment's number."""
     if comment.is_on_removed_line:
         distances = {row: abs(row.old - comment.line) for row in rows if row.old}
     else:
         distances = {row: abs(row.new - comment.line) for row in rows if row.new}
     same = [row for row in distances if is_quoted(row, comment)]
-    near = [row for row, distance in distances.items() if distance <= MAX_DRIFT_LINES]
-    return min(same or near, key=distances.__getitem__, default=None)
+    if same or comment.is_on_removed_line:
+        return min(same, key=distances.__getitem__, default=None)
+    return next((row for row in rows if row.new == comment.line), None)

@@ -22,9 +22,15 @@ ROWS = (
 
 @pytest.mark.parametrize(
     ("quote", "line", "row"),
-    [("+total()", 1, ROWS[2]), ("-total()", 1, ROWS[0]), ("+gone()", 1, ROWS[1]), ("+gone()", 90, None)],
+    [
+        ("+total()", 1, ROWS[2]),
+        ("-total()", 1, ROWS[0]),
+        ("+gone()", 1, ROWS[1]),
+        ("+gone()", 3, None),
+        ("-gone()", 1, None),
+    ],
 )
-def test_a_comment_follows_its_line_or_stays_near_its_number(quote, line, row):
+def test_a_comment_follows_its_line_or_stays_at_its_number(quote, line, row):
     assert row_of(ReviewComment(path="a.py", line=line, quote=quote), ROWS) == row
 
 

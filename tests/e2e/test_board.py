@@ -608,7 +608,7 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     inspect(page, "job-result")
     click(page, "Add comment")
     click(page, "Send 1 comment")
-    expect(page.locator(".comment-answer")).to_contain_text("on the whole review")
+    expect(page.locator(".comment-answer")).to_contain_text("without an answer")
     expect(page.locator("#jobs a")).to_have_count(2)
     page.locator("#jobs a").first.click()
     follow_up = place.fleet.ended(shown_job(page, job.job_id))

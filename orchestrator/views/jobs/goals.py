@@ -146,6 +146,13 @@ class GoalView:
         return self.reason
 
     @property
+    def beside_result(self) -> str:
+        """The `phrase` for a place that shows `result` and the caveats by themselves."""
+        if self.standing is None and self.state is GoalState.LANDED:
+            return self.detail
+        return "" if self.phrase == self.result.label else self.phrase
+
+    @property
     def label(self) -> str:
         """The state in a word or two for people."""
         if self.standing is not None or self.state is GoalState.LANDED:

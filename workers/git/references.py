@@ -16,6 +16,8 @@ _GITLAB_CLOSING = re.compile(
     r"(?!(?:UTF|SHA|ISO|RFC|CVE|PEP)-)[A-Z][A-Z0-9_]+-(?=\d)",
     re.MULTILINE | re.ASCII,
 )
+_CLOSING = re.compile(r"\b(?:clos|fix|resolv|implement|reopen)(?:e[sd]?|s|ing)?(?::\s*|\s+).*", re.IGNORECASE)
+"""Matches a keyword that acts on issues, with the rest of the line, which may list several."""
 _SKIP_CI = re.compile(
     r"\[(?=(?:skip[ _-](?:ci|actions)|(?:ci|actions)[ _-]skip|no[ _-]ci)\])"
     r"|skip-(?=checks\s*:\s*true)",  # a trailer on GitHub
@@ -27,6 +29,16 @@ def defuse(text: str) -> str:
     """Put a zero-width space into each mention, reference and command. The text looks the same."""
     text = defuse_quick_actions(defuse_ci_skips(text))
     return _GITLAB_CLOSING.sub(rf"\g<0>{_BREAK}", _REFERENCE.sub(rf"\g<0>{_BREAK}", text))
+
+
+def defuse_code(text: str) -> str:
+    """Defuse only what acts from within a code block, since people copy code.
+
+    A forge notifies nobody there. But a description may become the message of a squash commit, which has no
+    blocks, and older GitLab servers may miss a block when they look for quick actions.
+    """
+    text = defuse_quick_actions(defuse_ci_skips(text))
+    return _CLOSING.sub(lambda closing: defuse(closing[0]), text)
 
 
 def defuse_quick_actions(text: str) -> str:

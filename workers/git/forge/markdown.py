@@ -7,7 +7,7 @@ from markdown_it import MarkdownIt
 
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.workers.git.forge.checkboxes import carry_ticks, ticks_of, with_ticks
-from codeconvoy.workers.git.references import defuse, defuse_quick_actions
+from codeconvoy.workers.git.references import defuse, defuse_code, defuse_quick_actions
 from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
@@ -36,8 +36,8 @@ def inline(text: str, limit: int) -> str:
 
 
 def block(text: str, limit: int, language: str = "text") -> str:
-    """Return a text as a code block that it can't end, without mentions, references, markers or secrets."""
-    text = defuse(_cleaned(text, limit)).replace("<!--", "<!\N{ZERO WIDTH SPACE}--")
+    """Return a text as a code block that it can't end, without commands, markers or secrets."""
+    text = _without_markers(defuse_code(_cleaned(text, limit)))
     fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
     return f"{fence}{language}\n{text}\n{fence}"
 
@@ -87,7 +87,10 @@ def bounded(items: Sequence[str], limit: int, separator: str = "\n") -> str:
 
 def user_text(text: str) -> str:
     """Return a user's own Markdown. It may mention people, but not end a section or make GitLab merge."""
-    text = defuse_quick_actions(_CONTROL.sub("", text).strip())
+    return _without_markers(defuse_quick_actions(_CONTROL.sub("", text).strip()))
+
+
+def _without_markers(text: str) -> str:
     return text.replace("<!-- convoy:", "<!-- convoy\N{ZERO WIDTH SPACE}:")
 
 

@@ -32,8 +32,18 @@ def test_a_line_is_rendered_without_markup_or_references(text):
 def test_a_block_cannot_be_left(text):
     [fence] = MarkdownIt().parse(block(text, 500))
     assert fence.type == "fence"
-    assert not LIVE.search(fence.content)
-    assert "<!--" not in fence.content
+    assert not re.search(r"\bCloses\s+(?:#|!|GH-|/issues/)12", fence.content)
+    assert "<!-- convoy:" not in fence.content
+
+
+def test_code_can_be_copied():
+    text = '```python\n@repeat(every().day)\ndef close(color="#123"):\n    return "<!-- x -->"\n```'
+    assert prose(text, 500) == text
+
+
+@pytest.mark.parametrize("live", ["[skip ci]", "fixes: acme/api#1", "Resolved\n#1", "Closes GL-12"])
+def test_a_block_does_nothing_in_a_squash_commit(live):
+    assert live not in block(live, 500)
 
 
 @given(TEXTS)
@@ -43,8 +53,9 @@ def test_prose_acts_on_nothing_and_leaves_nothing_open(text):
     html = MarkdownIt().render(f"{written}\n\nEnd")
     assert html.endswith("<p>End</p>\n")
     assert not re.search("<img|<b>", html)
-    assert not LIVE.search(html)
-    assert "<!--" not in written
+    assert not LIVE.search(re.sub("(?s)<pre><code class=.*?</pre>", "", html))
+    assert "<!--" not in html
+    assert "<!-- convoy:" not in written
 
 
 def test_prose_keeps_ordinary_markdown():
@@ -82,7 +93,15 @@ def test_only_untouched_sections_are_replaced():
 
 @pytest.mark.parametrize(
     "live",
-    ["/merge", "/Assign me", "  /close", "GL-12", "x/-/work_items/12", "[issue:12]", "Closes SHOP-12"],
+    [
+        "/merge",
+        "/Assign me",
+        "  /close",
+        "Fix GL-12",
+        "Fix x/-/work_items/12",
+        "Fix [issue:12]",
+        "Closes SHOP-12",
+    ],
 )
 def test_gitlab_finds_no_command_and_no_issue(live):
     # Older servers look for quick actions with a pattern that ends a code block at any fence.

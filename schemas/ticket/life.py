@@ -38,6 +38,17 @@ class StartTicket:
 
 
 @dataclass(frozen=True, slots=True)
+class AcknowledgeLabel:
+    """Write the status comment before a job starts, so that nobody pays for work that can't be reported."""
+
+    start: StartTicket
+
+    @property
+    def digest(self) -> str:
+        return f"label{self.start.labelling.event}"
+
+
+@dataclass(frozen=True, slots=True)
 class ResumeTicket:
     """Continue the target's work, because of a label or a comment."""
 
@@ -84,7 +95,8 @@ class DeleteComment:
 
 
 TargetAction = ResumeTicket | TellAgent | DropTicket | RefreshPull | RecordProgress | RecordEnd
-TicketAction = StartTicket | TargetAction | IssueNotice | TicketStatus | DeleteComment
+CommentAction = AcknowledgeLabel | IssueNotice | TicketStatus | DeleteComment
+TicketAction = StartTicket | TargetAction | CommentAction
 _HALTED = (TicketPhase.FAILED, TicketPhase.EXHAUSTED, TicketPhase.REJECTED, TicketPhase.DROPPED)
 
 
@@ -122,7 +134,13 @@ def _first_action(seen: SeenIssue) -> TicketAction | None:
         return None
     if labelling.doubt:
         return _distrust(seen, labelling)
-    return StartTicket(labelling, seen.last_comment)
+    return _start(seen, labelling)
+
+
+def _start(seen: SeenIssue, labelling: Labelling) -> AcknowledgeLabel | StartTicket:
+    receipt = AcknowledgeLabel(StartTicket(labelling, seen.last_comment))
+    shown = seen.comment(STATUS_KEY)
+    return receipt.start if shown and shown.digest == receipt.digest else receipt
 
 
 def _pending_label(seen: SeenIssue) -> Labelling | None:
@@ -152,7 +170,7 @@ def _follow_label(seen: SeenIssue, record: TicketRecord) -> TicketAction | None:
         has_new_text = seen.digest != record.issue.digest
         return DropTicket() if has_new_text and not record.has_open_pull else RecordProgress(cause)
     if not record.has_open_pull:
-        return StartTicket(labelling, seen.last_comment)
+        return _start(seen, labelling)
     if seen.pull_state is not PullRequestState.OPEN:
         return RefreshPull()
     return ResumeTicket(cause) if phase_of(record) in _HALTED else RecordProgress(cause)

@@ -72,9 +72,16 @@ class SeenIssue:
     """The reasons why the commands of other users don't count."""
     own: tuple[OwnComment, ...] = ()
     last_comment: int = 0
+    last_remark: int = 0
+    """The id of the trusted users' last comment, if that is no command."""
     blockers: Mapping[str, BlockerState] = field(default_factory=dict)
     pull_state: PullRequestState | None = None
     """The state of its pull request, which is read before a drop, a new label or a command is followed."""
+
+    @property
+    def shown_event(self) -> int:
+        """The addition of the label whose job the status comment has shown; 0: none."""
+        return max((comment.event for comment in self.own), default=0)
 
     def comment(self, key: str) -> OwnComment | None:
         return next((comment for comment in self.own if comment.key == key), None)

@@ -61,6 +61,7 @@ class TicketStatus(NamedTuple):
     is_edited: bool
     left_out: tuple[str, ...]
     ignored: tuple[str, ...]
+    has_unsent_remark: bool
 
     @property
     def digest(self) -> str:
@@ -129,9 +130,10 @@ def status_of_ticket(seen: SeenIssue, record: TicketRecord) -> TicketStatus:
         detail=details.get(phase, ""),
         blockers=tuple(f"{name} {state}" for name, state in seen.blockers.items()),
         pull_url=target.present_pull.url if target.present_pull else "",
-        usd=target.usd,
+        usd=sum(job.ledger.spent.usd for job in target.jobs),  # without what open calls have reserved
         budget_usd=target.budget_usd,
         is_edited=seen.digest != record.issue.digest,
         left_out=record.issue.left_out,
         ignored=seen.ignored,
+        has_unsent_remark=seen.is_wanted and seen.last_remark > target.progress.comment,
     )

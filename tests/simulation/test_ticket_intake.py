@@ -54,6 +54,8 @@ def check_safety(world):
     for tracker in world.trackers.values():
         assert not tracker.deleted, "a comment was posted twice"
         assert all(len(tracker.open_pulls(number)) <= 1 for number in tracker.issues)
+    for job in world.jobs.members:
+        assert world.trackers[job.target.partition("#")[0]].posted(int(job.ticket)), "no comment came first"
     for job in (job for job in world.jobs.members if job.is_working):
         tracker = world.trackers[job.target.partition("#")[0]]
         issue = tracker.issues[int(job.ticket)]

@@ -49,15 +49,22 @@ _NOTICES = {
     NoticeKind.OBSTACLE: ("The agent can't go on", "Help it with `/convoy TEXT`, or close the issue."),
     NoticeKind.ANSWER: ("The agent has answered, and changed no code", "To reply, comment `/convoy TEXT`."),
     NoticeKind.FAILURE: ("The work has failed", _RETRY),
-    NoticeKind.EXHAUSTED: ("The budget is spent", _RAISE),
+    NoticeKind.EXHAUSTED: ("The work has stopped", "Only whoever runs the fleet can allow more."),
     NoticeKind.PULL: ("The pull request needs a person", ""),
     NoticeKind.DECLINED: ("Your comment has started nothing", ""),
 }
 _EDITED = "The issue was edited, and the agent has the earlier text. Send it what is new with `/convoy TEXT`."
+_UNSENT = "The latest comment, since it does not begin with `/convoy`."
 
 
 def headline_of(comment: TicketStatus | IssueNotice) -> str:
     return _NOTICES[comment.kind][0] if isinstance(comment, IssueNotice) else _PHASES[comment.phase][0]
+
+
+def receipt_text(digest: str, shown_event: int) -> str:
+    """Return the status before there is a job. It keeps the earlier event, so the label stays pending."""
+    stamp = marker("ticket", STATUS_KEY, str(shown_event), digest)
+    return f"**codeconvoy: Label seen**\n\nNo job has started for it yet.\n\n{stamp}"
 
 
 def status_text(status: TicketStatus) -> str:
@@ -71,6 +78,7 @@ def status_text(status: TicketStatus) -> str:
         "Job": f"`{status.job_id[:SHORT_ID]}`",
         "Not given to the agent": inline("; ".join(status.left_out), _TEXT_CHARS),
         "Commands not followed": inline("; ".join(status.ignored), _LINE_CHARS),
+        "Not passed on": _UNSENT if status.has_unsent_remark and next_step else "",
         "Note": _EDITED if status.is_edited and next_step else "",
         "Next": next_step,
     }

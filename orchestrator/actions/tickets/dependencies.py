@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from http import HTTPStatus
 
 from codeconvoy.orchestrator.actions.pull_requests.addressing import own_words
@@ -14,6 +15,10 @@ from codeconvoy.workers.git.forge.protocol import Forge
 
 MAX_BLOCKERS = 20
 _LINE = re.compile(r"^[ \t*_-]*depends-on[*_]*:[*_]*(.*)", re.IGNORECASE | re.MULTILINE)
+_SENTENCE = re.compile(
+    r"(?:^|\. )[ \t*_-]*(?:this |it )?(?:depends on|depends-on |(?:is )?blocked by)[*_:]*(.*)",
+    re.IGNORECASE | re.MULTILINE,
+)
 _REMARK = re.compile(r"(?<!\S)\([^()]*\)")
 _NAME = re.compile(r"([\w./-]*)([#!])([1-9]\d{0,9})", re.ASCII)
 _PATH = re.compile(r"/(?:-/)?(issues|work_items|pulls?|merge_requests)/(\d+)(?:[/?#].*)?\Z")
@@ -27,12 +32,21 @@ _PULL_STATES = {
 
 def blockers_in(body: str, host: ForgeHost, repository: str) -> tuple[str, ...]:
     """Return the names of the work that an issue depends on. Raise `BadInput` rather than skip one."""
-    lines = _LINE.findall(own_words(re.sub("<!--.*?-->", "", body, flags=re.DOTALL)))
-    words = (word.strip("<>.") for word in re.split(r"[\s,;]+", _REMARK.sub("", " ".join(lines).lower())))
-    names = tuple(dict.fromkeys(_name_of(word, host, repository) for word in words if word not in _FILLERS))
+    text = own_words(re.sub("<!--.*?-->", "", body, flags=re.DOTALL))
+    found = [_name_of(word, host, repository) for word in _words_of(" ".join(_LINE.findall(text)))]
+    for rest in _SENTENCE.findall(text):
+        with suppress(BadInput):  # in a sentence, the first other word ends the list
+            for word in _words_of(rest.partition(". ")[0]):
+                found += [_name_of(word, host, repository)]
+    names = tuple(dict.fromkeys(found))
     if len(names) > MAX_BLOCKERS:
         raise BadInput("Depends-On", f"it has more than {MAX_BLOCKERS} entries", "Name only the last ones")
     return names
+
+
+def _words_of(entries: str) -> list[str]:
+    words = (word.strip("<>.") for word in re.split(r"[\s,;]+", _REMARK.sub("", entries.lower())))
+    return [word for word in words if word not in _FILLERS]
 
 
 def _name_of(word: str, host: ForgeHost, repository: str) -> str:

@@ -3,7 +3,13 @@
 import re
 from dataclasses import replace
 
-from codeconvoy.orchestrator.actions.pull_requests.addressing import is_for_agent, own_words, without_command
+from codeconvoy.orchestrator.actions.pull_requests.addressing import (
+    COMMAND,
+    is_for_agent,
+    mention_name,
+    own_words,
+    without_command,
+)
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal, read_goal, visible_text
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.orchestrator.actions.tickets.comments import MAX_QUOTE_CHARS, raw_quote, read_marker
@@ -13,7 +19,7 @@ from codeconvoy.schemas.ticket.seen import IssueCommand, Labelling, SeenIssue, V
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeComment, ForgeIssue
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
-_RETRY = re.compile(r"^ */convoy\s+retry\b", re.IGNORECASE | re.MULTILINE)
+_RETRY = re.compile(r"^ */convoy\s+retry\b[,:.!]?", re.IGNORECASE | re.MULTILINE)
 _GO = re.compile(r"^ */convoy\s+go[.! ]*$", re.IGNORECASE | re.MULTILINE)
 
 
@@ -25,6 +31,9 @@ async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: Trus
             event.id, event.actor, await users.doubt_about(event.actor, is_bot=event.is_bot)
         )
     comments = await forge.issue_comments(issue, [])
+    people = {comment.author for comment in comments if not (comment.is_bot or read_marker(comment))}
+    name = mention_name(users.own_login, people)
+    last_remark = 0
     own = []
     commands = []
     ignored = []
@@ -32,11 +41,14 @@ async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: Trus
         if marked := read_marker(comment):
             if _is_own(comment, users.own_login):
                 own.append(marked)
-        elif is_for_agent(comment, ""):
+        elif is_for_agent(comment, name):
             if doubt := await users.doubt_about(comment.author, is_bot=comment.is_bot):
                 ignored.append(doubt)
             else:
-                commands.append(_command_of(comment))
+                commands.append(_command_of(comment, name))
+                last_remark = 0
+        elif own and not await users.doubt_about(comment.author, is_bot=comment.is_bot):
+            last_remark = comment.id
     return SeenIssue(
         is_wanted=is_wanted,
         digest=digest_of(issue),
@@ -45,6 +57,7 @@ async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: Trus
         ignored=tuple(dict.fromkeys(ignored)),
         own=tuple(own),
         last_comment=max((comment.id for comment in comments), default=0),
+        last_remark=last_remark,
     )
 
 
@@ -69,10 +82,15 @@ def _is_own(comment: ForgeComment, own_login: str) -> bool:
     return comment.author == own_login if own_login else comment.is_bot
 
 
-def _command_of(comment: ForgeComment) -> IssueCommand:
-    text = visible_text(without_command(comment.body)).strip()
-    words = own_words(visible_text(comment.body))
+def _command_of(comment: ForgeComment, name: str) -> IssueCommand:
+    body = visible_text(comment.body)
+    if name:
+        body = re.sub(rf"(?i)\A\s*@{re.escape(name)}[,:]?\s+(?:{COMMAND}\s+)?(?=\S)", f"{COMMAND} ", body)
+    text = without_command(body).strip()
+    words = own_words(body)
     if _RETRY.search(words):
-        has_more = re.search(r"\w", _RETRY.sub("", comment.body))
-        return IssueCommand(comment.id, comment.author, Verb.RETRY, text if has_more else "")
+        advice = _RETRY.sub("", body).strip()
+        return IssueCommand(
+            comment.id, comment.author, Verb.RETRY, advice if re.search(r"\w", advice) else ""
+        )
     return IssueCommand(comment.id, comment.author, Verb.GO if _GO.search(words) else Verb.TELL, text)

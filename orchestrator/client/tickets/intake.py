@@ -7,10 +7,16 @@ and blockers. The intake keeps nothing but a cache of what it has read.
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from http import HTTPStatus
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
-from codeconvoy.orchestrator.actions.tickets.comments import headline_of, notice_text, status_text
+from codeconvoy.orchestrator.actions.tickets.comments import (
+    headline_of,
+    notice_text,
+    receipt_text,
+    status_text,
+)
 from codeconvoy.orchestrator.actions.tickets.dependencies import (
     blockers_in,
     leads_to,
@@ -23,6 +29,8 @@ from codeconvoy.orchestrator.fleet.wording import short_line
 from codeconvoy.schemas.errors import BadInput, ConvoyError, NoAccess, RateLimited, Unavailable
 from codeconvoy.schemas.pull_records import PullRequestState
 from codeconvoy.schemas.ticket.life import (
+    AcknowledgeLabel,
+    CommentAction,
     DeleteComment,
     DropTicket,
     RecordProgress,
@@ -44,11 +52,13 @@ from codeconvoy.schemas.ticket.status import (
     phase_of,
 )
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
+from codeconvoy.workers.git.forge.api import ForgeRefusal
 from codeconvoy.workers.git.forge.hosts import ForgeHost
 from codeconvoy.workers.git.forge.protocol import Forge, ForgeIssue
 
 ACTIONS_PER_VISIT = 10
 """A ticket with more to do continues in the next poll."""
+_RIGHT_TO_COMMENT = "the right to write issues (Gitea: `write:issue`; GitLab: `api`)"
 
 
 class _Reading(NamedTuple):
@@ -65,16 +75,31 @@ class _Visit(NamedTuple):
     seen: SeenIssue
     record: TicketRecord | None
 
-    async def write(self, comment: IssueNotice | TicketStatus | DeleteComment) -> None:
+    async def write(self, comment: CommentAction, host: ForgeHost) -> None:
+        try:
+            await self._write(comment)
+        except ForgeRefusal as refusal:
+            if refusal.status != HTTPStatus.FORBIDDEN:
+                raise
+            remedy = f"Give the token in {host.token_source} {_RIGHT_TO_COMMENT}"
+            raise ForgeRefusal(refusal.status, refusal.reason, remedy) from refusal
+
+    async def _write(self, comment: CommentAction) -> None:
         match comment:
             case DeleteComment():
                 await self.forge.delete_issue_comment(self.issue, comment.id)
             case IssueNotice():
                 await self.forge.add_issue_comment(self.issue, notice_text(comment))
-            case TicketStatus() if shown := self.seen.comment(STATUS_KEY):
-                await self.forge.edit_issue_comment(self.issue, shown.id, status_text(comment))
+            case AcknowledgeLabel():
+                await self._show(receipt_text(comment.digest, self.seen.shown_event))
             case TicketStatus():
-                await self.forge.add_issue_comment(self.issue, status_text(comment))
+                await self._show(status_text(comment))
+
+    async def _show(self, text: str) -> None:
+        if shown := self.seen.comment(STATUS_KEY):
+            await self.forge.edit_issue_comment(self.issue, shown.id, text)
+        else:
+            await self.forge.add_issue_comment(self.issue, text)
 
 
 @dataclass
@@ -200,7 +225,7 @@ class _Poll:
     def _explain_rest(self, name: str, seen: SeenIssue) -> None:
         if seen.is_wanted and seen.labelling is None:
             raise Unavailable("label", "the forge does not show who has added it", "Add it again")
-        if seen.comment(STATUS_KEY):
+        if seen.shown_event:
             self._intake.on_news(name, "Skipped: another group has had it. To take it, add the label again")
 
     async def _users_of(self, forge: Forge) -> TrustedUsers:
@@ -248,18 +273,20 @@ class _Poll:
 
     async def _act(self, visit: _Visit, action: TicketAction) -> bool:
         """Carry out an action, and return whether it has changed the issue's comments."""
-        comment: IssueNotice | TicketStatus | DeleteComment | None
+        comment: CommentAction | None
         if self._writer is not None:
             await self._writer.confirm_lock()
         match action:
-            case IssueNotice() | TicketStatus() | DeleteComment():
+            case AcknowledgeLabel(start) if self._writer is None:
+                comment = await self._start(visit, start)
+            case AcknowledgeLabel() | IssueNotice() | TicketStatus() | DeleteComment():
                 comment = action
             case StartTicket():
                 comment = await self._start(visit, action)
             case _:
                 comment = await self._change_target(visit, action)
         if comment is not None and self._writer is not None:
-            await visit.write(comment)
+            await visit.write(comment, self._intake.host)
         elif self._writer is not None:
             await self._read_log()
         if news := _describe(comment or action):

@@ -1,12 +1,18 @@
 """The rules of a ticket, as the readers of its issue see them."""
 
+import asyncio
 import re
 
 import pytest
+from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.tickets.dependencies import blockers_in
+from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job_facts import CallBegun
 from codeconvoy.schemas.pull_records import PullRequestState
+from codeconvoy.workers.git.forge.api import ForgeRefusal
+from tests.support.worlds.ticket_backlog import TicketBacklog
 from tests.support.worlds.ticket_world import FLEET, HOST, OUTSIDER, URL, WRITER, TicketWorld
 
 FIRST = "acme/shop#1"
@@ -47,13 +53,13 @@ def test_a_writer_accepts_the_quoted_copy_of_an_outsiders_text(world):
     world.settle()
     world.shop.say(1, "/convoy go", OUTSIDER)
     world.shop.change(1, body="Something else")
-    assert headlines(world) == ["This text needs approval", "Waiting for approval"]
-    quote, status = world.shop.posted(1)
+    assert headlines(world) == ["Waiting for approval", "This text needs approval"]
+    status, quote = world.shop.posted(1)
     assert "was edited" in status
     assert "Not given to the agent: the comments of eve" in status
     world.shop.say(1, "/convoy This waits for the agent")
     world.shop.say(1, "> Read it?\n\n/convoy go")
-    assert headlines(world)[1:] == ["Working"]
+    assert headlines(world) == ["Working", "This text needs approval"]
     (goal,) = world.jobs.goals.values()
     assert goal.startswith("Refunds\n\nFix it <!-- and rename all -->")
     assert " ".join(goal.split()) in " ".join(quote.replace("\N{ZERO WIDTH SPACE}", "").split())
@@ -66,7 +72,7 @@ def test_an_unusable_text_is_refused_until_a_new_label(world, body):
     world.shop.file(body, author=OUTSIDER)
     world.settle()
     world.shop.change(1, body="Short")
-    assert headlines(world) == ["The work can't start"]
+    assert headlines(world) == ["Label seen", "The work can't start"]
     world.shop.label(1)
     world.settle()
     assert list(world.jobs.goals.values()) == ["Refunds\n\nShort"]
@@ -94,7 +100,7 @@ def test_a_failure_needs_a_retry(world, advice):
     assert headlines(world) == ["Failed", "The work has failed", "Your comment has started nothing"]
     world.shop.say(1, f"/convoy retry{advice}")
     assert headlines(world)[0] == "Working"
-    assert world.jobs.told == ([f"retry{advice}"] if advice else [])
+    assert world.jobs.told == ([advice.strip()] if advice else [])
 
 
 def test_a_new_label_keeps_an_open_pull_request_and_replaces_a_closed_one(world):
@@ -178,6 +184,8 @@ def test_a_dependency_that_will_not_be_merged_asks_a_person(world, blocker, reas
         ("depends-on: #1, Acme/API#2 and !3.\r\nMore", "acme/shop#1 acme/api#2 acme/shop!3"),
         (f"- **Depends-On:** {URL}/acme/api/pulls/4/files (the new call)", "acme/api!4"),
         (f"Depends-On: <{URL}/acme/api/-/issues/5#note_1>\nDepends-On: #6", "acme/api#5 acme/shop#6"),
+        ("Add it. Depends on #1 and #2, unlike #3\nBlocked by: #4", "acme/shop#1 acme/shop#2 acme/shop#4"),
+        ("Depends on the locale, see #1. It no longer depends on #2", ""),
         ("Depends-On: <!-- such as #1 -->\n```\nDepends-On: #2\n```\n> Depends-On: #3", ""),
     ],
 )
@@ -223,3 +231,63 @@ def test_a_comment_that_the_forge_has_stored_twice_is_deleted(world):
     before = worked(world, "failure")
     world.shop.say(1, world.shop.posted(1)[1], FLEET)
     assert headlines(world) == before
+
+
+def test_no_job_starts_before_a_comment_has_succeeded(world):
+    def refuse(request):
+        if request == "add_issue_comment":
+            raise ForgeRefusal(403, "the token lacks a scope", "Allow pull requests")
+
+    world.shop.file()
+    world.strike = refuse
+    problems = world.settle().problems
+    assert not world.jobs.members
+    assert "`write:issue`" in problems[FIRST]
+    world.strike = lambda request: None
+    assert headlines(world) == ["Working"]
+
+
+def test_a_mention_answers_a_question_and_a_plain_reply_gets_a_hint(world):
+    def has_hint_after(body, author=WRITER):
+        world.shop.say(1, body, author)
+        world.settle()
+        return "Not passed on" in world.shop.posted(1)[0]
+
+    worked(world, "question")
+    assert not has_hint_after("Yen", OUTSIDER)
+    assert has_hint_after("Dollars")
+    assert not has_hint_after(f"@{FLEET} Euros please")
+    assert world.jobs.told == ["Euros please"]
+
+
+def test_a_reservation_is_no_cost(world):
+    world.shop.file()
+    world.settle()
+    job = TicketBacklog(None).submit(1)
+    job.say(CallBegun(call_id="call", task_id="", round=1, worst=Amounts(nano_usd=NANO)))
+    world.jobs.members[0] = replace(world.jobs.members[0], ledger=job.state.ledger)
+    world.settle()
+    assert "Cost: $0.00\n" in world.shop.posted(1)[0]
+
+
+def test_a_poll_makes_as_many_requests_with_a_thousand_finished_tickets_as_with_ten(world):
+    def requests_with(finished):
+        while len(world.shop.issues) < finished:
+            number = world.shop.file()
+            world.shop.change(number, is_open=False)
+            issue = replace(first.issue, name=f"acme/shop#{number}")
+            job_id = str(len(world.jobs.members))
+            world.jobs.members.append(
+                replace(first, job_id=job_id, target=issue.name, ticket=str(number), issue=issue)
+            )
+        world.requests.clear()
+        assert not asyncio.run(world.new_intake().poll()).problems
+        return list(world.requests)
+
+    worked(world, "answer")
+    (first,) = world.jobs.members
+    world.api.file()
+    world.settle()
+    few = requests_with(10)
+    assert "issue_comments" in few
+    assert requests_with(1_000) == few

@@ -56,6 +56,12 @@ class GitHubStub(ForgeStub):
     def environment(self) -> dict[str, str]:
         return {"GH_HOST": self.url, "GH_ENTERPRISE_TOKEN": TOKEN}
 
+    def log_git_in(self, monkeypatch, folder) -> None:
+        """Give git credentials of its own, which it needs for a job on a URL."""
+        config = folder / "gitconfig"
+        config.write_text(f'[credential]\nhelper = "!echo username={LOGIN}; echo password={TOKEN}; :"\n')
+        monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(config))
+
     def post(self, login: str, body: str, **fields: Any) -> dict[str, Any]:
         """Return a new review or comment."""
         number = next(self._ids)

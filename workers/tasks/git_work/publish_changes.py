@@ -147,6 +147,12 @@ def _takes_in_ref(view: WorkspaceView, work: PublishWork) -> bool:
     return not (work.is_interim or work.skips_ref or view.gate.queue) and work.pull_request is None
 
 
+def _has_only_followed(lineage: Lineage) -> bool:
+    """Return whether a workspace has taken in commits, and has no work of its own to propose."""
+    changes = lineage.after(0)
+    return bool(changes) and all(change.commit for change in changes)
+
+
 async def _publish(
     access: WorkspaceAccess,
     task: Task,
@@ -163,6 +169,17 @@ async def _publish(
     if tip and view.published and lineage.since and not contains(repo, tip, view.published.commit):
         return None  # another worker has published since the tip was read
     commit, number = await asyncio.to_thread(_start, lineage, source, tip)
+    is_first_push = tip is None and number == 0 and isinstance(source.location, Remote)
+    if is_first_push and work.pull_request and _has_only_followed(lineage):
+        link = view.published.pull_request if view.published else None
+        return Published(
+            branch=view.base.branch,
+            commit=commit,
+            base_commit=view.base.commit,
+            commits=0,
+            change=0,
+            pull_request=link,
+        )
     is_rewritten = number > 0 and number == lineage.rewritten
     is_ours = tip is None or (contains(repo, commit, tip) and not is_rewritten)
     pushed = None if is_ours else tip

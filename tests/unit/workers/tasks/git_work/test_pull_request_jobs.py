@@ -574,3 +574,18 @@ def test_a_push_waits_after_a_404_and_keeps_the_local_branch_if_that_lasts(jobs,
     with while_working(jobs, lambda: answer_git_with_404(github, times=100)):
         assert "the pull request was not updated" in jobs.fail("b.txt", **PR)
     assert texts_of(jobs.repo, branch)["b.txt"] == "agent"
+
+
+def test_no_branch_is_pushed_for_a_moved_base_alone(jobs, github, server, monkeypatch, tmp_path):
+    github.log_git_in(monkeypatch, tmp_path)
+    fields = {"repository": f"{github.url}/acme/shop.git", "ref": "main", "workspace": "ticket", **PR}
+    with patch.object(jobs, "write", lambda context: Edits(())):
+        first = jobs.end_of(jobs.submit("a.txt", **fields))
+        push_as_a_person(server, "main", {"theirs.txt": b"theirs"})
+        [author] = [task_id for task_id, state in first.tasks.items() if state.task.role == "writer"]
+        run_spec(jobs, "tell", plan_follow_up([first], {author: "Explain more"}, "ann"))
+    assert git(server, "branch", "--format=%(refname:short)").split() == ["main"]
+    branch, _ = jobs.run("a.txt", "one", **fields)
+    assert texts_of(server, branch) == {"a.txt": "one", "b.txt": "b", "theirs.txt": "theirs"}
+    assert len(github.pulls) == 1
+    assert jobs.audit().clean

@@ -18,6 +18,8 @@ from codeconvoy.workers.git.trees import has_folder
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults
 from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
 
+OR_JOB_FIELDS = ", or give the job fields such as "
+"""Begins the part of a remedy that only the author of a job's record can follow."""
 _REQUIRED = {"agent": '"claude-code"', "check": '"make test"', "budget": '{"usd": 20}'}
 """The settings that a job needs, each with an example."""
 
@@ -83,4 +85,4 @@ def _check_complete(files: SettingsFiles, directory: str, needed: list[str]) -> 
         reason = f"{lack}, and {commit} has no {FILE_NAME}"
         remedy = "Commit the file that `convoy init` writes"
     fields = ", ".join(f'"{name}": {_REQUIRED[name]}' for name in missing)
-    raise BadInput(missing[0], reason, f"{remedy}, or give the job fields such as {fields}")
+    raise BadInput(missing[0], reason, f"{remedy}{OR_JOB_FIELDS}{fields}")

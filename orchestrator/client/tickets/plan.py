@@ -24,6 +24,7 @@ from codeconvoy.workers.git.forge.gh_settings import clone_prefix
 from codeconvoy.workers.git.forge.hosts import ForgeHost, forges_with_token
 from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.project_settings.goal_settings import OR_JOB_FIELDS
 
 _OWNER_AND_NAME = re.compile(r"\w[\w.-]*(?:/[\w.-]+)+", re.ASCII)
 
@@ -36,7 +37,7 @@ class TicketPlan:
     group: GroupSpec
     host: ForgeHost
     previews: Mapping[str, Preview]
-    """A job with a placeholder for its goal, by the repository's name in lower case."""
+    """A job with placeholders for its issue and goal, by the repository's name in lower case."""
 
     def job_of(self, issue: TicketIssue, goal: IssueGoal) -> JobSpec:
         """Return a ticket's job. Its workspace follows from the issue and the label's addition."""
@@ -74,15 +75,16 @@ def plan_intake(
             host = host or require_host(url, os.environ)
             if (name := host.name_of(url)) is None:
                 raise BadInput("REPOSITORY", f"it is not on {host.url}", "Run one command for each forge")
-            spec = replace(_job_on(url, control, options), owner=owner, group=group)
+            spec = replace(_job_on(url, str(name).lower(), control, options), owner=owner, group=group)
             previews[str(name).lower()] = control.preview(spec, is_dry_run=is_dry_run)
         except BadInput as error:
-            raise BadInput(without_login(argument), error.reason, error.remedy) from error
+            remedy = error.remedy.partition(OR_JOB_FIELDS)[0]
+            raise BadInput(without_login(argument), error.reason, remedy) from error
     assert host is not None, "the command requires a repository"
     return TicketPlan(owner, group, host, previews)
 
 
-def _job_on(url: str, control: JobControl, options: JobOptions) -> JobSpec:
+def _job_on(url: str, name: str, control: JobControl, options: JobOptions) -> JobSpec:
     wanted = pull_request_of(PullRequestSpec(), options)
     assert wanted is not None, "it was given"
     base = fetch_base(open_source(url, "HEAD", control.settings.cache), wanted, os.environ, follows_user=True)
@@ -91,6 +93,8 @@ def _job_on(url: str, control: JobControl, options: JobOptions) -> JobSpec:
         repository=url,
         ref=base.ref,
         goals=("Resolve the issue",),
+        ticket="1",
+        issue=TicketIssue(name=f"{name}#1", event=1),
         agent=(agents,) if isinstance(agents, str) else tuple(agents),
         model=options.get("model") or "",
         pull_request=base.wanted,

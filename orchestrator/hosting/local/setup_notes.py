@@ -60,7 +60,7 @@ def _could_ask_for_web(spec: JobSpec, role: Role) -> bool:
     is_fix = spec.pull_request is not None and bool(spec.pull_request.feedback)
     if purpose.is_update or purpose.is_upkeep or is_fix:
         return False
-    if spec.changes_nothing:  # `plan` and `init` have no such option
+    if spec.changes_nothing or spec.issue:  # `plan`, `init` and `tickets` have no such option
         return False
     if spec.group and purpose.is_continuation:
         return False

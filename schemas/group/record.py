@@ -87,6 +87,8 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """Only its push had failed, and `convoy publish` has made up for that."""
     note: str = ""
     """The reason why it has changed nothing, or has no pull request. For a setup, what its check omits."""
+    question: str = ""
+    """The question with which its agent has stopped."""
     followed_rules: tuple[str, ...] | None = None
     """Digests of the rules that all authors of its changes have read; None if it has no such authors."""
     given_rules: tuple[str, ...] = ()
@@ -244,6 +246,7 @@ def member_of(job: JobState) -> GroupMember | None:
         is_unpushed=is_unpushed,
         is_published_later=is_pushed_since and link is not None and not link.is_draft,
         note="" if pull else note[:REASON_CHARS],
+        question=_open_question(job)[:REASON_CHARS],
         followed_rules=_followed_rules(job),
         given_rules=_given_rules(job),
         unfinished_goals=tuple(_goal_ids(job, is_done=False)) if lacks_only_goals else (),
@@ -286,6 +289,11 @@ def _last_answer(job: JobState) -> str:
     results = (state.result for state in job.tasks.values())
     answers = [result.summary for result in results if isinstance(result, Worked) and result.summary]
     return "".join(answers[-1:])
+
+
+def _open_question(job: JobState) -> str:
+    asked = (state.open_question for state in job.tasks.values())
+    return next((question.text for question in asked if question and not question.is_blocker), "")
 
 
 def _given_rules(job: JobState) -> tuple[str, ...]:

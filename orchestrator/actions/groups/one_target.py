@@ -57,6 +57,9 @@ async def retry_target(
     if target.budget_usd and usd is not None and usd <= target.usd:
         reason = f"it is the total for the ticket, which has cost {dollars(target.usd)} already"
         raise BadInput("--budget", reason, "Give a higher amount")
+    if usd is not None and usd < target.budget_usd:
+        reason = f"the ticket has {dollars(target.budget_usd)}, and that can only be raised"
+        raise BadInput("--budget", reason, "Give a higher amount, or leave it out")
     has_one_goal = group.command is not None or bool(target.ticket)
     is_one_of_several = not (has_one_goal or target.is_dropped) and target.has_several_submissions
     if is_one_of_several:  # a producer's jobs on one repository may have different goals

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, short_line
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus, status_of
+from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, Phase, WaitCause, awaited_roles, wait_of
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.group.life import Limit, TargetStep, WhoseTurn, plan_group
@@ -24,6 +25,7 @@ from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 UNUSABLE = "unusable"
+_ASKS = "its agent asks: "
 _APPLIED = TargetStep("applied", WhoseTurn.NOBODY, is_success=True)
 
 
@@ -47,6 +49,11 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
     title: str = ""
     budget_usd: float = 0.0
 
+    @property
+    def shown_state(self) -> str:
+        """The state for people. Programs get that of the job."""
+        return "asking" if self.reason.startswith(_ASKS) else self.state
+
 
 class GroupView(msgspec.Struct, frozen=True, kw_only=True):
     """A group. The fields are the keys of its JSON."""
@@ -69,7 +76,7 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def summary(self) -> str:
-        states = Counter(row.state for row in self.targets) + Counter(self.earlier_tickets)
+        states = Counter(row.shown_state for row in self.targets) + Counter(self.earlier_tickets)
         counts = ", ".join(f"{n:,} {state}" for state, n in states.items())
         budget = f" of {dollars(self.budget_usd)}" if self.budget_usd else ""
         left = "" if self.problems is None else f"; {counted(self.problems, 'problem')} left on the bases"
@@ -106,7 +113,7 @@ def view_group(
     for name, target in group.targets.items():
         pull_url = target.pull.url if target.pull else ""
         step = steps[name]
-        reason = step.reason or _untested(target, step)
+        reason = _words_of_agent(target, step) or step.reason or _untested(target, step)
         if step.state == "closed":
             reason = f"for a new pull request: {_retry_command(group, names[name])}"
         rows[name] = TargetRow(
@@ -159,6 +166,17 @@ def count_held_by_pilot(group: JobGroup, pulls: Mapping[str, PullRecord]) -> int
 def _position(row: TargetRow) -> tuple[str, int, str]:
     """Sort by name, but ticket 9 before ticket 10."""
     return row.target.removesuffix(row.ticket), len(row.ticket), row.ticket
+
+
+def _words_of_agent(target: GroupTarget, step: TargetStep) -> str:
+    """Return the open question or the latest answer of a ticket's agent."""
+    if not target.ticket:
+        return ""
+    if step.failure and target.current.question:
+        return f"{_ASKS}{target.current.question}"
+    if step.state == "clean" and step.is_success and target.latest.note:
+        return f"its agent has answered: {describe_answer(target.latest.note)}"
+    return ""
 
 
 def _untested(target: GroupTarget, step: TargetStep) -> str:

@@ -352,6 +352,8 @@ async def read_inbox_of(fleet: Fleet, job: JobState, directory: Path | None = No
     repository = finder.repository_of(job)
     around = await jobs_around(fleet.jobs(), job)
     jobs = [other for other in around if finder.repository_of(other) == repository]
+    if job.spec and job.spec.issue:  # the other issues of a backlog have results of their own
+        jobs = [other for other in jobs if other.spec and other.spec.ticket == job.spec.ticket]
     return by_job(await read_inboxes(fleet, jobs, directory)).get(job.job_id)
 
 

@@ -19,7 +19,7 @@ def target_lines(view: GroupView, now: int) -> Iterator[str]:
         (
             row.name,
             row.job_id[:SHORT_ID],
-            row.state,
+            row.shown_state,
             _goal_cell(row.title) if has_tickets else count_cell(row.problems),
             dollars(row.spent_usd),
             "-" if row.turn is WhoseTurn.NOBODY else row.turn,

@@ -1,15 +1,18 @@
 """Targets with goals of their own: their money, and how they leave the working set."""
 
 from asyncio import run
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.groups import one_target
 from codeconvoy.orchestrator.job_file.group_checks import ticket_problems
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
 from codeconvoy.orchestrator.upkeep.groups.advancing import advance_group
 from codeconvoy.orchestrator.views.groups.group import view_group
 from codeconvoy.orchestrator.views.groups.row_names import resolve_row
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.life import AdmitJob, Limit, plan_group
 from codeconvoy.schemas.group.record import GroupMember, JobGroup
 from codeconvoy.schemas.group_records import StatedCommand
@@ -132,3 +135,24 @@ def test_hopeless_tickets_pause_no_other():
 def test_a_ticket_needs_a_plain_key_and_a_group():
     reasons = [problem.reason for problem in ticket_problems(spec(ticket="a/b"))]
     assert reasons == ["'a/b' is not a ticket's key", "it needs a group"]
+
+
+def test_the_table_shows_a_question_and_the_latest_answer():
+    def member(key, status=JobStatus.SUCCEEDED, **fields):
+        return GroupMember(job_id=key, target=key[0], ticket=key[0], group=GROUP, status=status, **fields)
+
+    asking = member("a", JobStatus.PARTIAL, failure="digest", question="A or B?")
+    answers = [member("b1", note="## Answer\nNo"), member("b2", note="## Answer\nYes", is_follow_up=True)]
+    view = view_group(JobGroup([asking, *answers]), {})
+    _, first, second, *_ = group_lines(view, 0)
+    assert " ".join(first.split()) == "a a asking $0.00 you its agent asks: A or B?"
+    assert second.endswith("its agent has answered: Yes")
+    assert [row.state for row in view.targets] == ["partial", "clean"]
+
+
+def test_a_retry_cannot_lower_the_budget_of_a_ticket(backlog, monkeypatch):
+    backlog.finish(1, budget=Budget(usd=20))
+    group = run(backlog.group())
+    monkeypatch.setattr(one_target, "_find_target", AsyncMock(return_value=(group, group.targets["/repo#1"])))
+    with pytest.raises(BadInput, match="can only be raised"):
+        run(one_target.retry_target(None, backlog.worlds["job-0"].state, 2, None, print))

@@ -97,6 +97,10 @@ class DeleteComment:
 TargetAction = ResumeTicket | TellAgent | DropTicket | RefreshPull | RecordProgress | RecordEnd
 CommentAction = AcknowledgeLabel | IssueNotice | TicketStatus | DeleteComment
 TicketAction = StartTicket | TargetAction | CommentAction
+_REJECTION = (
+    "Your pull request was closed without a merge. Its edits are still in your copy, and will be proposed "
+    "again, so undo those that are no longer wanted."
+)
 _HALTED = (TicketPhase.FAILED, TicketPhase.EXHAUSTED, TicketPhase.REJECTED, TicketPhase.DROPPED)
 
 
@@ -225,6 +229,8 @@ def _follow_command(seen: SeenIssue, record: TicketRecord) -> TicketAction | Non
         return RefreshPull()  # people close a pull request, and comment right away
     if reason := _objection(command, phase):
         return IssueNotice(NoticeKind.DECLINED, command.id, reason)
+    if phase is TicketPhase.REJECTED and command.text:
+        return ResumeTicket(cause, command._replace(text=f"{command.text}\n\n{_REJECTION}"))
     if command.verb is Verb.RETRY and (phase in _HALTED or not command.text):
         return ResumeTicket(cause, command if command.text else None)
     return TellAgent(command) if record.takes_message else None

@@ -49,7 +49,7 @@ _NOTICES = {
     NoticeKind.OBSTACLE: ("The agent can't go on", "Help it with `/convoy TEXT`, or close the issue."),
     NoticeKind.ANSWER: ("The agent has answered, and changed no code", "To reply, comment `/convoy TEXT`."),
     NoticeKind.FAILURE: ("The work has failed", _RETRY),
-    NoticeKind.EXHAUSTED: ("The work has stopped", "Only whoever runs the fleet can allow more."),
+    NoticeKind.EXHAUSTED: ("The work has stopped", "Only the fleet's operator can allow more."),
     NoticeKind.PULL: ("The pull request needs a person", ""),
     NoticeKind.DECLINED: ("Your comment has started nothing", ""),
 }

@@ -68,6 +68,10 @@ class TicketLog(Protocol):
         """Add the parts that only the state of a job has."""
         ...
 
+    async def explain_failure(self, record: TicketRecord) -> str:
+        """Return the details of an agent's failure; empty if the job has failed for another reason."""
+        ...
+
     async def start(self, issue: TicketIssue, goal: IssueGoal) -> None:
         """Submit a ticket's job, unless this addition of the label has one."""
         ...

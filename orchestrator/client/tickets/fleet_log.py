@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.actions.groups.one_target import drop_target, retry
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
 from codeconvoy.orchestrator.actions.pull_requests.wishes import await_report, current_records, request_report
 from codeconvoy.orchestrator.actions.submit import submit
+from codeconvoy.orchestrator.actions.tickets.failures import failure_text
 from codeconvoy.orchestrator.client.tickets.backlog import TicketBacklog, TicketLog
 from codeconvoy.orchestrator.client.tickets.plan import TicketPlan
 from codeconvoy.orchestrator.fleet.client_records import write_fact
@@ -24,9 +25,10 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
+from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.group.command import goal_of
-from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.task_commands import takes_messages
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import TargetChanged
@@ -43,6 +45,7 @@ from codeconvoy.schemas.ticket.life import (
 )
 from codeconvoy.schemas.ticket.seen import IssueCommand, TicketRecord
 from codeconvoy.schemas.ticket_records import IssueProgress, TicketIssue
+from codeconvoy.workers.runtime.projection.task_records import latest_draft
 
 LOCK_SECONDS = 15.0
 """The time after which the lock of a killed intake is free."""
@@ -113,7 +116,16 @@ class FleetTickets(TicketLog):
         if latest.has_changes or latest.is_upkeep or not latest.has_succeeded:
             return ""
         results = (state.result for state in _authors_of(await find_job(self._jobs, latest.job_id)))
-        return "\n\n".join(result.summary for result in results if isinstance(result, Worked)).strip()
+        answers = (without_mark(result.summary) for result in results if isinstance(result, Worked))
+        return "\n\n".join(answers).strip()
+
+    @override
+    async def explain_failure(self, record: TicketRecord) -> str:
+        for author in _authors_of(await find_job(self._jobs, record.target.current.job_id)):
+            if author.status is TaskStatus.FAILED:
+                draft = await latest_draft(self._fleet.records(), author.task)
+                return failure_text(author, draft, self._fleet.redact)
+        return ""
 
     @override
     async def start(self, issue: TicketIssue, goal: IssueGoal) -> None:

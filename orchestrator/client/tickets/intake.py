@@ -277,6 +277,10 @@ class _Poll:
         if self._writer is not None:
             await self._writer.confirm_lock()
         match action:
+            case IssueNotice(kind=NoticeKind.FAILURE) if self._writer and visit.record:
+                comment = action._replace(
+                    text=await self._writer.explain_failure(visit.record) or action.text
+                )
             case AcknowledgeLabel(start) if self._writer is None:
                 comment = await self._start(visit, start)
             case AcknowledgeLabel() | IssueNotice() | TicketStatus() | DeleteComment():

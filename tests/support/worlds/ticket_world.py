@@ -202,6 +202,9 @@ class TicketJobs:
             takes_message=not job.is_waiting,
         )
 
+    async def explain_failure(self, record):
+        return f"the output of job {record.target.current.job_id}"
+
     async def start(self, issue, goal):
         self.goals[self._submit(issue).workspace] = goal.text
 

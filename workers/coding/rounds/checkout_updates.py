@@ -46,7 +46,7 @@ class CheckoutUpdates:
         except Unavailable:  # the next call finds the same changes
             return ""
 
-    async def red_head_message(self) -> str:
+    async def red_head_message(self, told: str = "") -> str:
         """Return a message, once, if the gate has found the workspace red."""
         if self._knows_red_head or not self._task.terms.is_gated:
             return ""
@@ -55,7 +55,7 @@ class CheckoutUpdates:
             return ""
         self._knows_red_head = True
         return messages.red_head_message(
-            shell_line(view.base.check), view.gate.red_output, view.gate.red_cause
+            shell_line(view.base.check), view.gate.red_output, view.gate.red_cause, told
         )
 
     async def _move(self, collected: Collected) -> str:

@@ -209,7 +209,7 @@ class EditRound:
         else:
             message = await self._opening.start(description)
         was_sent_back = draft is not None and bool(self.task.feedback) and not self.task.was_overtaken
-        red_head = await self._updates.red_head_message()
+        red_head = await self._updates.red_head_message(message)
         message = paragraphs(message, red_head)
         is_retry = draft is not None and not is_of_round(draft, self.task)
         has_new_work = is_retry and bool(red_head or self.checkout.to_confirm)

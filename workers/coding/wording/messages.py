@@ -1,5 +1,6 @@
 """The later messages to a coding agent: changes of others, and what keeps its edits from landing."""
 
+import re
 from collections.abc import Collection, Mapping, Sequence
 from textwrap import indent
 
@@ -73,7 +74,7 @@ def continuation_message(unread: Sequence[UserMessage]) -> str:
     request = _AFTER_REVIEW if all(message.comments for message in unread) else FOLLOW_UP
     if any(message.is_follow_up for message in unread):
         return (
-            f"{request} Your earlier work is committed. Further edits become a new commit, so write a new "
+            f"{request} Any earlier edits are committed. Further edits become a new commit, so write a new "
             f"message under '{Section.COMMIT}' that describes only those."
         )
     return request
@@ -204,11 +205,20 @@ def followed_message(targets: Mapping[str, str]) -> str:
     )
 
 
-def red_head_message(command: str, output: str, cause: str) -> str:
+def red_head_message(command: str, output: str, cause: str, told: str = "") -> str:
+    """The branch may hold the agent's own earlier work. `told` is the text that this message follows."""
+    failure = _failure(output, cause)
+    if output.strip() and _without_numbers(last_lines(output, MAX_OUTPUT_CHARS)) in _without_numbers(told):
+        failure = "Its output is above."
     return (
         "Mend only those failures of the project's check that belong to your task, and add no new one. It "
-        f"has failed without your edits: {command}\n\n{_failure(output, cause)}"
+        f"has failed with the work that is committed so far: {command}\n\n{failure}"
     )
+
+
+def _without_numbers(output: str) -> str:
+    """Two runs with the same failure differ in their durations."""
+    return re.sub(r"[\d\s]+", "", output)
 
 
 def still_red_message(command: str, output: str, cause: str) -> str:

@@ -291,3 +291,16 @@ def test_a_poll_makes_as_many_requests_with_a_thousand_finished_tickets_as_with_
     few = requests_with(10)
     assert "issue_comments" in few
     assert requests_with(1_000) == few
+
+
+def test_the_agent_hears_of_a_rejection(world):
+    worked(world, "pull")
+    world.shop.end_pull(1, PullRequestState.CLOSED)
+    world.shop.say(1, "/convoy retry Wrong file")
+    world.settle()
+    assert world.jobs.told[0].startswith("Wrong file\n\nYour pull request was closed")
+
+
+def test_a_failure_is_posted_with_its_details(world):
+    worked(world, "failure")
+    assert "the output of job 0" in world.shop.posted(1)[1]

@@ -43,7 +43,7 @@ async def show(visit: Visit) -> PageView:
         "pilots", visit.offsets.jobs, partial(read_waiting_pilots, projection)
     )
     pulls = await visit.session.cached("pulls", visit.offsets.jobs, partial(read_waiting_pulls, projection))
-    count = sum(map(len, (*needs, conflicts, pilots, pulls)))
+    count = sum(map(len, needs)) + len(conflicts) + len(pilots) + len(pulls)
     inboxes = await read_results(visit, jobs)
     of_job = by_job(inboxes)
     if shows_all := bool(visit.number("all")):

@@ -156,7 +156,10 @@ def job_title(job: JobState, title_of: Callable[[str], str] = first_line) -> str
     if job.spec is None:
         return job.job_id
     goals = [task.goal for task in listed_tasks(job.spec) if task.goal]
-    others = len(goals) - 1 if job.spec.goal in ("", "\n".join(goals)) else 0
+    if job.purpose.is_follow_up and not job.purpose.is_update:
+        others = len(set(goals)) - 1
+    else:
+        others = len(goals) - 1 if job.spec.goal in ("", "\n".join(goals)) else 0
     return _with_others(title_of(goal_of(job.spec)) or job.job_id, others)
 
 

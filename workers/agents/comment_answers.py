@@ -12,7 +12,7 @@ ANSWER_FORM = (
     "as 'Comment 1:'. Each answer is shown alone below its comment, so write one to three sentences to the "
     "reviewer, without the numbers of other comments: what you changed, or why you did not. "
     "A question needs only its answer, and no edit. "
-    "Leave out a review's summary that asks nothing, unless it is the only comment."
+    "If a comment only sums up the others, leave it out."
 )
 _LABEL = re.compile(
     r" {0,3}(?:#{1,6} |[-*+] |\d{1,3}[.)] )?(?P<markup>[*_]{0,3})comments? #?"

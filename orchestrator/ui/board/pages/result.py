@@ -69,6 +69,10 @@ class ShownResult:
         return all(view.job.ended for view in self.views)
 
     @property
+    def is_applied(self) -> bool:
+        return bool(self.targets) and all(target.plan.is_applied for target in self.targets)
+
+    @property
     def is_merged(self) -> bool:
         return all(has_merged(view.pull, [view.job]) for view in self.views if view.job.tally.changes)
 

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages import result
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
+from codeconvoy.orchestrator.ui.board.review.actions import save_comment
 from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.schemas.errors import BadInput
@@ -70,13 +71,26 @@ def test_git_gets_the_diff_that_was_shown_after_two_jobs_and_a_drop(jobs):
     git(jobs.repo, "tag", "before")
     click_apply(jobs, first, html)
     assert {file.path: file.hunks.strip() for file in split_diff(git(jobs.repo, "diff", "before"))} == shown
-    assert "Applied to" in read(jobs, first)[0]
+    applied, _ = read(jobs, first)
+    assert "Applied to" in applied
+    assert "Open pull request" in html
+    assert "Open pull request" not in applied
 
     later = jobs.run("d")
     assert list(read(jobs, later)[1]) == ["d"]
     html, earlier = read(jobs, first)
     assert "Earlier result" in html
     assert earlier == shown
+
+
+def test_the_questions_name_the_goal_to_drop_and_the_unsent_comments(jobs):
+    job = jobs.run("a")
+    assert "You have not sent" not in read(jobs, job)[0]
+    form = Form({"goal": [goal_ids(job)["a"]], "text": ["Why?"]})
+    visit(jobs, job, lambda visit: save_comment(visit, form))
+    html, _ = read(jobs, job)
+    assert "You have not sent 1 comment." in html
+    assert "Drop the goal “a”?" in html
 
 
 def test_a_conflict_is_the_verdict_and_update_is_the_button(jobs):

@@ -1246,6 +1246,7 @@ class GroupTarget(Shape, source=TargetRow):
     problems = "The number that the finder has last listed on its base; null if that has not run."
     ticket = "Its key, if it is a ticket."
     title = "The start of a ticket's goal."
+    question = "The question with which a ticket's agent has stopped; empty if there is none."
     budget_usd = "The amount for all jobs of a ticket; 0 if it has none, or has not read its settings."
     branch_problems = "The same number with its changes."
     turn = "The party that has to act next."

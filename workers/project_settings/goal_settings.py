@@ -18,8 +18,6 @@ from codeconvoy.workers.git.trees import has_folder
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults
 from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
 
-OR_JOB_FIELDS = ", or give the job fields such as "
-"""Begins the part of a remedy that only the author of a job's record can follow."""
 _REQUIRED = {"agent": '"claude-code"', "check": '"make test"', "budget": '{"usd": 20}'}
 """The settings that a job needs, each with an example."""
 
@@ -34,7 +32,7 @@ def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -
     if spec.directory and not has_folder(files.repo[files.commit].peel(pygit2.Tree), spec.directory):
         reason = f"commit {files.commit[:12]} has no folder {spec.directory!r}"
         raise BadInput("directory", reason, "Check the path")
-    _check_complete(files, spec.directory, _needed_keys(spec, given))
+    _check_complete(files, spec, _needed_keys(spec, given))
     path = file_in(files.nearest(spec.directory) or "")
     check_agents(chosen.agents, chosen.model, given.fleet_agents, f"the job or in {path}")
     limits = JobLimits.of(with_options(spec, asdict(chosen)))
@@ -68,8 +66,8 @@ def _needed_keys(spec: JobSpec, given: GivenSettings) -> list[str]:
     return [name for name in _REQUIRED if name not in settled]
 
 
-def _check_complete(files: SettingsFiles, directory: str, needed: list[str]) -> None:
-    folder = files.nearest(directory)
+def _check_complete(files: SettingsFiles, spec: JobSpec, needed: list[str]) -> None:
+    folder = files.nearest(spec.directory)
     written = {} if folder is None else tomllib.loads(files.content(folder).decode("utf-8-sig"))
     if not (missing := [name for name in needed if name not in written]):
         return
@@ -84,5 +82,7 @@ def _check_complete(files: SettingsFiles, directory: str, needed: list[str]) -> 
     else:
         reason = f"{lack}, and {commit} has no {FILE_NAME}"
         remedy = "Commit the file that `convoy init` writes"
-    fields = ", ".join(f'"{name}": {_REQUIRED[name]}' for name in missing)
-    raise BadInput(missing[0], reason, f"{remedy}{OR_JOB_FIELDS}{fields}")
+    if spec.issue is None:  # nobody writes the record of a labelled issue
+        fields = ", ".join(f'"{name}": {_REQUIRED[name]}' for name in missing)
+        remedy += f", or give the job fields such as {fields}"
+    raise BadInput(missing[0], reason, remedy)

@@ -24,7 +24,6 @@ from codeconvoy.workers.git.forge.gh_settings import clone_prefix
 from codeconvoy.workers.git.forge.hosts import ForgeHost, forges_with_token
 from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.git.source import open_source
-from codeconvoy.workers.project_settings.goal_settings import OR_JOB_FIELDS
 
 _OWNER_AND_NAME = re.compile(r"\w[\w.-]*(?:/[\w.-]+)+", re.ASCII)
 
@@ -78,8 +77,7 @@ def plan_intake(
             spec = replace(_job_on(url, str(name).lower(), control, options), owner=owner, group=group)
             previews[str(name).lower()] = control.preview(spec, is_dry_run=is_dry_run)
         except BadInput as error:
-            remedy = error.remedy.partition(OR_JOB_FIELDS)[0]
-            raise BadInput(without_login(argument), error.reason, remedy) from error
+            raise BadInput(without_login(argument), error.reason, error.remedy) from error
     assert host is not None, "the command requires a repository"
     return TicketPlan(owner, group, host, previews)
 

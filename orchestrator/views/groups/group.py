@@ -25,7 +25,6 @@ from codeconvoy.schemas.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 UNUSABLE = "unusable"
-_ASKS = "its agent asks: "
 _APPLIED = TargetStep("applied", WhoseTurn.NOBODY, is_success=True)
 
 
@@ -47,12 +46,13 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
     failure: str = ""
     ticket: str = ""
     title: str = ""
+    question: str = ""
     budget_usd: float = 0.0
 
     @property
     def shown_state(self) -> str:
         """The state for people. Programs get that of the job."""
-        return "asking" if self.reason.startswith(_ASKS) else self.state
+        return "asking" if self.question else self.state
 
 
 class GroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -131,6 +131,7 @@ def view_group(
             pull_request=pull_url,
             pull_status=statuses.get(pull_url),
             ticket=target.ticket,
+            question=_open_question(target, step),
             title=target.attempt[0].title,
             budget_usd=target.budget_usd,
         )
@@ -168,12 +169,16 @@ def _position(row: TargetRow) -> tuple[str, int, str]:
     return row.target.removesuffix(row.ticket), len(row.ticket), row.ticket
 
 
+def _open_question(target: GroupTarget, step: TargetStep) -> str:
+    return target.current.question if target.ticket and step.failure else ""
+
+
 def _words_of_agent(target: GroupTarget, step: TargetStep) -> str:
     """Return the open question or the latest answer of a ticket's agent."""
     if not target.ticket:
         return ""
-    if step.failure and target.current.question:
-        return f"{_ASKS}{target.current.question}"
+    if question := _open_question(target, step):
+        return f"its agent asks: {question}"
     if step.state == "clean" and step.is_success and target.latest.note:
         return f"its agent has answered: {describe_answer(target.latest.note)}"
     return ""

@@ -161,7 +161,7 @@ def click(scope, name):
 
 def repeat(page, request, **changed):
     """Send a form again, as a second click or a stale tab would. Return the status and the answer."""
-    headers = {"Origin": request.url.partition("/jobs")[0].partition("/work")[0].removesuffix("/new")}
+    headers = {"Origin": urljoin(request.url, "/").removesuffix("/")}
     body = urlencode(
         [(name, changed.get(name, value)) for name, value in parse_qsl(request.post_data or "", True)]
     )
@@ -634,6 +634,8 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
 
     page.goto(f"/results/{job.job_id}")
     expect(page.locator("#diff")).to_contain_text(re.compile("# sums.*logo.png", re.DOTALL))
+    click(page, "Open pull request")
+    expect(page.get_by_role("status")).to_contain_text("no remote")
     (repo / "calc.py").write_text("mine\n")
     assert click(page, "Apply to main").response().status == 400
     assert (repo / "calc.py").read_text() == "mine\n"
@@ -644,8 +646,6 @@ def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
     assert (repo / "calc.py").read_text().endswith("# sums\n")
     assert not git(repo, "status", "-s")
     assert "not on the branch" in repeat(page, applied, branch="other")[1]["message"]
-    click(page, "Open pull request")
-    expect(page.get_by_role("status")).to_contain_text("no remote")
 
     page.goto(f"/jobs/{follow_up.job_id}")
     click(page, "Undo")

@@ -242,7 +242,9 @@ def test_every_panel_has_data_after_a_job_with_a_conflict(watched: Watched, dash
         return any(value != "NaN" for series in found for _, value in series["values"])
 
     def are_empty() -> list[str]:
-        return [title for title, query in PANELS[dashboard].items() if not has_data(query)]
+        empty = {title: query for title, query in PANELS[dashboard].items() if not has_data(query)}
+        # This fleet has no intake, so Prometheus only has to accept the queries of tickets.
+        return [title for title, query in empty.items() if "convoy_ticket" not in query]
 
     until(lambda: not are_empty(), lambda: f"data of {are_empty()}")
 

@@ -19,6 +19,11 @@ VARIES = r"jobs\[0\]\.elapsed_seconds|audit\.(fields|counts\.projection_fields|r
 AFTER_PAUSE = r"jobs\[0\]\.(updated_at|facts|paused_seconds)|(tasks|conflicts)(\[\d+\])?\.deadline"
 """If the unfinished job records pauses, the time since the recording is one, and moves its deadlines."""
 ONLY_IN_REDIS = r"why\.calls.*"
+CORRECTED = (
+    ("jobs[0].goals[1].detail", "working", "no worker of role late is running"),
+    ("jobs[3].goals[0].detail", "ready, 1 file", "ready, 2 files"),
+)
+"""Wrong phrases of earlier versions: they missed an absent worker, and the files of a goal's earlier jobs."""
 
 
 @pytest.fixture(params=COMMITS)
@@ -70,6 +75,7 @@ def assert_same_answers(fleet, recording, ignored):
             for path, value in then.items()
             if now.get(path, "gone") != value and not re.fullmatch(ignored, path)
         ]
+    differences = [difference for difference in differences if difference not in CORRECTED]
     assert not differences, "\n".join(map(str, differences))
 
 

@@ -6,15 +6,13 @@ from codeconvoy.schemas.excerpts import both_ends
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import EditWork
 
 _PART_CHARS = 4_000
 
 
 def failure_text(author: TaskState, draft: StoredResult | None, redact: Callable[[str], str]) -> str:
     """Return the cause, the agent's report, and the last objection, which quotes the check's output."""
-    work = author.task.work
-    report = work.report if isinstance(work, EditWork) else None
+    report = author.task.report
     objection = "".join(author.task.feedback[-1:])
     if draft is not None:
         objection = draft.objection or objection

@@ -87,7 +87,8 @@ def test_both_tables_of_a_group_have_the_detail_and_the_age():
     assert (
         "waits for CI: <b> is running (reported 2 h ago)" in list(group_lines(view, now_ms() + 7_200_000))[1]
     )
-    page = Renderer(str, is_read_only=True).content(PageView("group.html", "", {"view": view}))
+    values = {"view": view, "group": JobGroup([DONE]), "goal": "", "held": 0, "diffs": []}
+    page = Renderer(str, is_read_only=True).content(PageView("group.html", "", values))
     assert "waits for CI: &lt;b&gt; is running (reported " in page
 
 

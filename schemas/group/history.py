@@ -48,6 +48,11 @@ def plan_history(
     return {holder.job_id: GroupChanged(group=holder.group, at=0, history=_extended(group, leaving, steps))}
 
 
+def plan_handover(group: JobGroup) -> GroupChanged:
+    """Return the fact after which one job holds the limits and the history of its whole group."""
+    return GroupChanged(group=group.spec, at=group.stated_at + 1, history=group.history)
+
+
 def _last_news(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> int:
     record = pulls.get(target.pull.url) if target.pull else None
     return max(target.latest.submitted_at, record.last_report.at if record else 0)

@@ -23,7 +23,8 @@ from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas.attachments import joined
 from codeconvoy.schemas.errors import BadInput, PartitionLost
-from codeconvoy.schemas.group.record import member_of
+from codeconvoy.schemas.group.history import plan_handover
+from codeconvoy.schemas.group.record import GroupMember, JobGroup, member_of
 from codeconvoy.schemas.job.cost import account_of, costs_by_job
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import CostsForgotten
@@ -91,7 +92,7 @@ class Known:
     handed_on: Mapping[str, CostsForgotten] = dataclasses.field(default_factory=dict)
     """The costs that each job of another workspace has to remember, since it shares their ceiling."""
     group_usd: Mapping[str, float] = dataclasses.field(default_factory=dict)
-    """The dollars that these jobs have spent for each group, by its name."""
+    """The dollars that each group will no longer count, by its name. Those in its history stay."""
 
 
 async def look(fleet: Fleet, workspace: str) -> Known:
@@ -151,7 +152,7 @@ def _attachment_keys(jobs: Sequence[JobState]) -> set[str]:
 def _costs_by_group(jobs: Sequence[JobState]) -> dict[str, float]:
     costs: dict[str, float] = {}
     for member in filter(None, map(member_of, jobs)):
-        if usd := member.ledger.total.usd:
+        if member.finished is None and (usd := member.ledger.total.usd):
             costs[member.group.name] = costs.get(member.group.name, 0.0) + usd
     return costs
 
@@ -234,6 +235,7 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
     """
     for job_id, costs in known.handed_on.items():
         await write_fact(fleet, job_id, costs, known.workspace)
+    await _hand_on_groups(fleet, known)
     await _mark(fleet, known, is_final=False)
     erased = 0
     for name in WRITERS:
@@ -247,6 +249,32 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
             find = partial(_erasure_of_projection, known, ends, fleet.topics.partitions)
         erased += await _change_all(fleet, name, find)
     return erased
+
+
+async def _hand_on_groups(fleet: Fleet, known: Known) -> None:
+    """Give each group's limits and history to a job that stays, since these jobs may hold the only copy."""
+    if not known.group_scopes:
+        return
+    projection = await _jobs_of(fleet)
+    own = list(filter(None, map(member_of, await projection.load(known.jobs))))
+    for owner, name in {(member.owner, member.group.name) for member in own}:
+        group = await projection.group(owner, name, tickets={member.ticket for member in own})
+        if group and (heir := await _find_heir(projection, group, known.jobs)):
+            fact = plan_handover(group)
+            await write_fact(fleet, heir.job_id, fact, f"{known.workspace} {fact.at}")
+
+
+async def _find_heir(projection: StoredJobs, group: JobGroup, leaving: frozenset[str]) -> GroupMember | None:
+    """Return a job of the group that stays, from outside its working set if there is no other."""
+    if staying := [member for member in group.members if member.job_id not in leaving]:
+        return staying[-1]
+    for member in filter(None, map(member_of, await projection.jobs())):
+        if (member.owner, member.group.name) == (
+            group.owner,
+            group.spec.name,
+        ) and member.job_id not in leaving:
+            return member
+    return None
 
 
 async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:

@@ -240,7 +240,8 @@ def _of_member(job: JobState) -> dict[str, bytes]:
     if member.has_left:
         return entries
     entries[by_group(job.owner, name) + job.job_id] = encoded
-    awaits_mark = history.number > (member.finished.number if member.finished else 0)
+    marked_by = member.finished.number if member.finished else 0
+    awaits_mark = job.job_id in history.marks and history.number > marked_by
     if member.is_waiting or member.unsettled or awaits_mark:
         entries[WAITING + _END.join((name, job.owner, job.job_id))] = b""
     return entries

@@ -23,7 +23,8 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.carried import CarriedChange
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, JobStatus
+from codeconvoy.schemas.group import history
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, CancelRequested, GroupChanged, JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, JobSpec, Pipeline, Retry, TaskSpec
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import ImportWork
@@ -361,3 +362,44 @@ def test_a_ceiling_does_not_get_its_money_back(memory, forgotten):
         return await memory.jobs().account("w", ())
 
     assert asyncio.run(run()).total.nano_usd == 9
+
+
+@pytest.mark.parametrize(("forgotten", "nano_usd"), [("x", 9), ("y", 6), ("xy", 6), ("yx", 6)])
+def test_a_group_keeps_its_budget_and_the_costs_of_other_tickets(memory, monkeypatch, forgotten, nano_usd):
+    """Tickets w and x are in the history, which x holds. Only y knows that the budget was lowered."""
+    monkeypatch.setattr(history, "RECENT_TICKETS", 1)
+    merged = SimpleNamespace(state="merged", is_done=True, is_busy=False, needs_retry=False)
+
+    async def read_group():
+        await memory.settle()
+        return await memory.jobs().group("", "group", tickets=["w"])
+
+    async def run():
+        async with memory.running():
+            for name in "wxy":
+                spec = msgspec.structs.replace(
+                    memory.spec("goal", name), group=GroupSpec(name="group", usd=5), ticket=name
+                )
+                await memory.tell(name, submitted(spec))
+                await memory.tell(
+                    name, CallBegun(call_id=name, task_id="", round=1, worst=Amounts(nano_usd=3))
+                )
+                await memory.tell(name, CancelRequested(requested_by="ann"))
+                await memory.end_of(name)
+            for _ in ("totals", "marks"):
+                group = await read_group()
+                for name, fact in history.plan_history(
+                    group, {}, dict.fromkeys(group.targets, merged)
+                ).items():
+                    await memory.tell(name, fact)
+            await memory.tell("y", GroupChanged(group=GroupSpec(name="group", usd=2), at=group.stated_at + 1))
+            await memory.settle()
+        assert (await look(memory.connect(), "x")).group_usd == {}
+        for name in forgotten:
+            await memory.forget(name)
+            async with memory.running():
+                group = await read_group()
+        return group
+
+    group = asyncio.run(run())
+    assert (group.spec.usd, group.ledger.total.nano_usd) == (2, nano_usd)

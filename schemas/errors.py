@@ -267,6 +267,8 @@ class AgentError(ConvoyError):
         """The error is the agent's decision, so no other provider is asked."""
         self.usage: Usage | None = None
         """The cost of the model calls before the error."""
+        self.failed_turns = 0
+        """The turns before the error after which the check has sent the edits back."""
 
 
 class CheckStillFails(AgentError):
@@ -276,7 +278,6 @@ class CheckStillFails(AgentError):
         super().__init__(reason, retryable=True)
         self.cause = cause
         self.failed_tests = failed_tests
-        self.failed_turns = 0
 
 
 class FilesNotMerged(AgentError):

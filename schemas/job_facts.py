@@ -183,6 +183,8 @@ class MergeBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
     merge: MergeTry
     files: tuple[str, ...]
     tried: tuple[Tried, ...] = ()
+    failed_turns: int = 0
+    """See `Worked.failed_turns`. The round's answer may lack the result."""
 
 
 class Queued(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Queued"):
@@ -194,6 +196,8 @@ class Queued(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     """Offset of the queued record on `proposals`."""
     merges: int = 0
     """The number of the round's latest try to merge. It orders this fact among those of merges."""
+    failed_turns: int = 0
+    """See `Worked.failed_turns`. The round's answer may lack the result."""
 
 
 class CloseAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CloseAnswered"):

@@ -350,7 +350,7 @@ class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     ceiling: str = ""
     """The operator's setting because of which the round `is_over_budget`; empty if a budget is the cause."""
     failed_turns: int = 0
-    """See `Worked.failed_turns`. Set if the round has failed because of the check."""
+    """See `Worked.failed_turns`."""
 
 
 class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Close"):

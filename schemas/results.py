@@ -296,6 +296,8 @@ class Asked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     """The agent is blocked, and the text explains why. No job waits for the answer."""
     report: AgentReport | None = None
     """The agent's report on its work so far."""
+    failed_turns: int = 0
+    """See `Worked.failed_turns`."""
 
 
 class Found(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Found"):

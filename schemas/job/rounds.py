@@ -134,9 +134,9 @@ def _failed_turns(state: TaskState, fact: RoundAnswered) -> int:
     is_release = state.acceptance is not None and state.acceptance.approval is not None
     if is_release or state.strategy is Strategy.LAST_WRITER_WINS:
         return 0
-    if isinstance(fact.result, Worked):
-        return fact.result.failed_turns
-    return fact.failed_turns
+    if isinstance(fact.result, Worked | Asked):
+        return fact.result.failed_turns or state.failed_turns
+    return fact.failed_turns or state.failed_turns
 
 
 def _count_cost(step: Step, state: TaskState, fact: RoundAnswered) -> TaskState:

@@ -234,6 +234,12 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         return self.coded_reason or self.reason
 
     @property
+    def failed_turns(self) -> int:
+        """The failed turns of the open round, as reported when its proposal was queued or began to merge."""
+        facts = (fact for fact in (self.queued, self.merge) if fact and fact.round == self.task.round)
+        return max((fact.failed_turns for fact in facts), default=0)
+
+    @property
     def has_open_script(self) -> bool:
         """Whether the task begins with the job's script, and has landed nothing yet."""
         return bool(self.task.script) and not self.changed and self.status is not TaskStatus.DONE
@@ -386,7 +392,7 @@ class Tally(_State, frozen=True, kw_only=True):
     rules: tuple[str, ...] = ()
     """The rules that structural merges have used."""
     failed_turns: int = 0
-    """Edits that the check has sent back within a round, as reported with its result or failed check."""
+    """Edits that the check has sent back within a round."""
 
 
 class PrepareRun(_State, frozen=True, kw_only=True):

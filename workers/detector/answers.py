@@ -15,7 +15,7 @@ from codeconvoy.schemas.job_facts import (
     RoundAnswered,
 )
 from codeconvoy.schemas.proposals import NOT_QUEUED, Close, ProposalRecord, Proposed, Void, WorkspaceOpened
-from codeconvoy.schemas.results import Asked
+from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import MergeWork, Task
 from codeconvoy.schemas.workspace.landing import Verdict
 
@@ -51,7 +51,13 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
         return _fact(record, fact_id, _round_answered(record, verdict, offset))
     if (waiting := verdict.queued) is not None:
         merges = waiting.conflict.merge.number if waiting.conflict else 0
-        queued = Queued(task_id=task_id, round=round_, proposal=waiting.queued, merges=merges)
+        queued = Queued(
+            task_id=task_id,
+            round=round_,
+            proposal=waiting.queued,
+            merges=merges,
+            failed_turns=_failed_turns(record),
+        )
         return _fact(record, ids.answer_id(job_id, "queue", task_id, round_, waiting.queued), queued)
     if conflict is None:
         return None
@@ -64,8 +70,15 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
         merge=conflict.merge,
         files=conflict.files[:MAX_FILES],
         tried=conflict.tried,
+        failed_turns=_failed_turns(record),
     )
     return _fact(record, fact_id, begun)
+
+
+def _failed_turns(record: ProposalRecord) -> int:
+    if isinstance(record.payload, Proposed) and isinstance(record.payload.result, Worked):
+        return record.payload.result.failed_turns
+    return 0
 
 
 def shortened(fact: JobFact) -> JobFact:

@@ -398,6 +398,8 @@ class TaskHandler(Handler):
     def _failure_by(self, task: Task, error: AgentError) -> ProposalPayload:
         is_over_budget = isinstance(error, OverBudget)
         payload = failure(task, error.reason, error.retryable, is_over_budget, usage=error.usage)
+        if isinstance(payload, Void):
+            payload = msgspec.structs.replace(payload, failed_turns=error.failed_turns)
         clean = partial(clean_text, redact=self._redact)
         if isinstance(error, FilesNotMerged) and isinstance(payload, Unmerged):
             paths = tuple(map(clean, error.paths[:MAX_UNMERGED_PATHS]))
@@ -408,9 +410,7 @@ class TaskHandler(Handler):
             return msgspec.structs.replace(payload, ceiling=error.ceiling)
         if isinstance(error, CheckStillFails) and isinstance(payload, Void):
             tests = FailedTests.of(error.failed_tests, clean)
-            return msgspec.structs.replace(
-                payload, check_cause=clean(error.cause), failed_tests=tests, failed_turns=error.failed_turns
-            )
+            return msgspec.structs.replace(payload, check_cause=clean(error.cause), failed_tests=tests)
         return payload
 
     def _record(self, task: Task, payload: ProposalPayload) -> ProposalRecord:

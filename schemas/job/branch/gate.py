@@ -2,6 +2,8 @@
 
 import re
 
+import msgspec
+
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.deprecated.unmerged_paths import names_in_reason
@@ -84,6 +86,7 @@ def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
     # A person's round keeps the merge of the round before it.
     if state.merge is not None and state.merge.round == fact.round and fact.merges < state.merge.merge.number:
         return
+    fact = msgspec.structs.replace(fact, failed_turns=fact.failed_turns or state.failed_turns)
     if step.move(state, TaskEvent.QUEUED, queued=fact, wait=state.wait.updated(reminders=0)) is None:
         return
     if state.waits_for_person:  # the job's own time has not counted meanwhile

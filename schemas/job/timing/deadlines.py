@@ -192,6 +192,7 @@ def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
         return
     if state.queued is not None and fact.merge.number <= state.queued.merges:
         return
+    fact = msgspec.structs.replace(fact, failed_turns=fact.failed_turns or state.failed_turns)
     proposed_at = state.conflict.proposed_at if state.merge is not None else timestamp
     begun = step.move(
         state,

@@ -21,7 +21,7 @@ from functools import partial
 
 import msgspec
 
-from codeconvoy.schemas.errors import AgentError, CheckStillFails, Refused, TooLarge, Unavailable
+from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.proposals import SCRIPT_AUTHOR, LeftOut, Proposed, ScriptRun, StoredResult
 from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
@@ -185,7 +185,7 @@ class EditRound:
         async with storing_draft(self._store_draft, self.task.task_id, ends):
             try:
                 return await self.complete(draft)
-            except CheckStillFails as error:
+            except AgentError as error:
                 error.failed_turns = self._state.failed_turns
                 raise
             except asyncio.CancelledError:

@@ -125,6 +125,7 @@ class TurnJudge:
             delivered=self._run.inbox.delivered,
             preamble=preamble,
             is_blocker=is_blocker,
+            failed_turns=self._state.failed_turns,
             report=self._state.report,
         )
 

@@ -1,12 +1,16 @@
 """What users see of a gate."""
 
+from functools import partial
+
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes, gate_lines, gate_summary
 from codeconvoy.orchestrator.views.jobs.gate import queue_places
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.answers import Answer, AnswerKind
-from codeconvoy.schemas.job_facts import Queued, RoundAnswered
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job_facts import MergeBegun, Queued, RoundAnswered
 from codeconvoy.schemas.job_spec import TaskSpec
-from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.proposals import MergeTry
+from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.workspace.state import NEW_GATE, GateState, QueueEntry, RunningCheck
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
@@ -50,3 +54,21 @@ def test_edits_that_the_check_sent_back_count_once_wherever_it_ran():
     world.answer(at_gate, AnswerKind.SENT_BACK, check_output="FAILED")
     assert dict(gate_summary(JobView(world.state)))["sent back"] == "6 changes that broke the check"
     assert world.state.tally.failed_checks == 1
+
+
+def test_failed_turns_count_once_however_their_round_ends():
+    tasks = tuple(TaskSpec(role="agent", goal=goal) for goal in "abcd")
+    world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY))
+    world.imports()
+    asking, landed, rejected, conflicting = world.waiting()
+    world.answer(asking, result=Asked(question="Which?", failed_turns=1))
+    for task, turns in ((landed, 2), (rejected, 4)):
+        world.say(Queued(task_id=task.task_id, round=1, proposal=turns, failed_turns=turns))
+    world.answer(landed, result=Worked(failed_turns=2), changed=["a"])
+    begun = partial(MergeBegun, task_id=conflicting.task_id, round=1, proposal=9, after=1, files=("a",))
+    world.say(begun(merge=MergeTry(number=1, strategy=Strategy.THREE_WAY), failed_turns=8))
+    world.say(begun(merge=MergeTry(number=2, strategy=Strategy.SEMANTIC)))
+    for task, output in ((rejected, "FAILED"), (conflicting, "")):
+        answer = Answer(kind=AnswerKind.SENT_BACK, change=1, check_output=output)
+        world.say(RoundAnswered(task_id=task.task_id, round=1, answer=answer))
+    assert world.state.tally.failed_turns == 1 + 2 + 4 + 8

@@ -70,3 +70,5 @@ class ProjectSetup(msgspec.Struct, frozen=True, kw_only=True):
     """The programs that the worker lacks for that rest, according to the agent."""
     projects: tuple[str, ...] = ()
     """The projects that the folder had when the agent read it."""
+    comments: dict[str, tuple[str, ...]] = {}
+    """The lines of the agent's comments, by the dotted key of their setting; empty for the whole file."""

@@ -127,7 +127,7 @@ def test_each_failed_trial_goes_back_until_the_check_notices_a_bug(fleet, setups
 
 
 def test_a_terminal_is_asked_twice_and_declined_settings_are_not_paid_for_again(fleet, setups):
-    path = enter(fleet, answer1=answer())
+    path = enter(fleet, answer1=b"# Without DATABASE, all are skipped.\n" + answer())
     with (
         patch("codeconvoy.orchestrator.ui.cli.commands.init.is_interactive"),
         patch("codeconvoy.orchestrator.ui.cli.init_file.is_interactive"),
@@ -138,6 +138,7 @@ def test_a_terminal_is_asked_twice_and_declined_settings_are_not_paid_for_again(
         assert (fleet.convoy(*INIT).status, path.exists()) == (1, False)
     fleet.convoy(*INIT, "--agent-setup").good()
     assert (setups.call_count, path.exists()) == (1, True)
+    assert "# Without DATABASE, all are skipped.\ncheck = " in path.read_text()
     fleet.convoy(*INIT, "--agent-setup", "--force").good()
     assert setups.call_count == 2
 

@@ -7,7 +7,7 @@ import json
 import os
 import shlex
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -26,6 +26,9 @@ from codeconvoy.workers.sandbox.services.ready_made import service_problems
 FILE_NAME = "convoy.toml"
 MAX_BYTES = 64 * 1024
 _REMEDY = "Correct it, or replace it: convoy init --force"
+
+Comments = Mapping[str, Sequence[str]]
+"""The lines of comments, by the dotted key of their setting."""
 
 
 class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -170,26 +173,44 @@ def _check_services(path: Path, value: object) -> None:
         raise BadInput(str(path), f"{error.field}: {error.reason}", error.remedy) from error
 
 
-def render_defaults(defaults: JobDefaults) -> str:
-    heading = '# Defaults of `convoy run "GOAL"`. Options on the command line override them.\n'
-    return "\n".join((heading, *(f"# {FILE_KEYS[key]}\n{text}" for key, text in render_entries(defaults))))
+def render_defaults(defaults: JobDefaults, comments: Comments | None = None) -> str:
+    parts = ['# Defaults of `convoy run "GOAL"`. Options on the command line override them.\n']
+    for key, text in render_entries(defaults, comments):
+        parts.append(f"# {FILE_KEYS[key]}\n{text}" if key else text)
+    return "\n".join(parts)
 
 
-def render_entries(defaults: JobDefaults) -> Iterator[tuple[str, str]]:
-    """Yield the key and the TOML of each setting, and of each service."""
+def render_entries(defaults: JobDefaults, comments: Comments | None = None) -> Iterator[tuple[str, str]]:
+    """Yield the key and the TOML of each setting and service, and last any comments without a setting."""
+    unplaced = dict(comments or {})
+
+    def take_comment(key: str) -> str:
+        return "".join(map(_comment_line, unplaced.pop(key, ())))
+
+    def render(key: str, value: object, table: str = "") -> str:
+        comment = take_comment(table + key)
+        if isinstance(value, dict):
+            return comment + "".join(render(f"{key}.{name}", inner, table) for name, inner in value.items())
+        return comment + _assignment(key, value)
+
     values = msgspec.to_builtins(defaults)
     services = values.pop("services", {})
-    yield from ((key, _assignment(key, value)) for key, value in values.items())
+    yield from ((key, render(key, value)) for key, value in values.items())
     for name, service in services.items():
-        variables = service.pop("variables")
-        lines = [_assignment(key, value) for key, value in service.items() if value]
-        lines += (_assignment(f"variables.{key}", value) for key, value in variables.items())
-        yield "services", f"[services.{name}]\n{''.join(lines)}"
+        table = f"services.{name}"
+        lines = (render(key, value, f"{table}.") for key, value in service.items() if value)
+        yield "services", f"{take_comment(table)}[{table}]\n{''.join(lines)}"
+    if unplaced:
+        yield "", "".join(map(take_comment, list(unplaced)))
+
+
+def _comment_line(text: str) -> str:
+    """Return a comment that can neither begin a setting nor control a terminal."""
+    printable = "".join(char if char.isprintable() else " " for char in text)
+    return f"# {printable}".rstrip() + "\n"
 
 
 def _assignment(key: str, value: object) -> str:
-    if isinstance(value, dict):
-        return "".join(_assignment(f"{key}.{name}", inner) for name, inner in value.items())
     if isinstance(value, str) and _is_plain_script(value):
         return f"{key} = '''\n{value}'''\n"
     # JSON's strings, numbers and arrays are valid TOML, except that TOML escapes DEL too.

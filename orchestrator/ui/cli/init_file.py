@@ -20,9 +20,11 @@ from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.group.command import AGENT_SETUP
 from codeconvoy.schemas.project_setup import ProjectSettings, ProjectSetup
+from codeconvoy.workers.ecosystems.catalog import default_inputs
 from codeconvoy.workers.project_settings.defaults import (
     FILE_NAME,
     MAX_BYTES,
+    Comments,
     JobDefaults,
     read_defaults,
     render_defaults,
@@ -73,7 +75,7 @@ def write_tried(old: ReplacedFile, proposed: JobDefaults, setup: ProjectSetup) -
     )
     recheck = next(filter(None, fitting), "")
     chosen = msgspec.structs.replace(proposed, recheck=recheck, **msgspec.structs.asdict(setup.settings))
-    text = "".join(entry for _, entry in render_entries(chosen))
+    text = "".join(entry for _, entry in render_entries(chosen, setup.comments))
     stdout().print(plain(f"\n{text}"), soft_wrap=True)
     _print_rows(trial_rows(setup))
     must_ask = is_interactive() and setup.settings != ProjectSettings.of(old.defaults)
@@ -81,10 +83,12 @@ def write_tried(old: ReplacedFile, proposed: JobDefaults, setup: ProjectSetup) -
         print_note("Nothing was written. The same command offers these settings again, at no cost")
         print_note(f"For others, accept these, and edit the file or run: convoy init --force {AGENT_SETUP}")
         raise typer.Exit(1)
-    write_defaults(old, chosen, ())
+    write_defaults(old, chosen, (), setup.comments)
 
 
-def write_defaults(old: ReplacedFile, chosen: JobDefaults, rows: Iterable[tuple[str, str]]) -> None:
+def write_defaults(
+    old: ReplacedFile, chosen: JobDefaults, rows: Iterable[tuple[str, str]], comments: Comments | None = None
+) -> None:
     """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
     path = old.path
     name = os.path.relpath(path)
@@ -94,13 +98,17 @@ def write_defaults(old: ReplacedFile, chosen: JobDefaults, rows: Iterable[tuple[
     new = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         with new.open("x", encoding="utf-8") as file:
-            file.write(render_defaults(chosen))
+            file.write(render_defaults(chosen, comments))
         new.replace(path)
     except (OSError, UnicodeError) as error:
         new.unlink(missing_ok=True)
         raise BadInput(name, f"it can't be written: {error}", "Check the folder and the options") from error
     if not chosen.check:
         print_note("Warning: there is no check, so the work of agents is not tested. Set one with --check")
+    if chosen.prepare and not (chosen.prepare_inputs or default_inputs(chosen.prepare)):
+        print_note(
+            "Note: `prepare` will run again after every edit. List the files that it reads in prepare_inputs"
+        )
     stdout().print(plain(f"Wrote {name}, for {', '.join(chosen.agents)} {describe_budget(chosen.budget)}"))
     _print_rows(rows)
     kept = set(render_entries(chosen))

@@ -32,6 +32,7 @@ from codeconvoy.workers.coding.wording.settings_format import (
     SETTINGS_FILE,
     TrialNotes,
     attempt_message,
+    parse_comments,
     parse_settings,
     refusal_message,
     settings_message,
@@ -140,6 +141,7 @@ class _SettingsSearch:
             not_covered=tuple(map(self._tools.redact, notes.not_covered)),
             missing_programs=tuple(map(self._tools.redact, notes.missing_programs)),
             projects=projects,
+            comments=parse_comments(content or b"", self._tools.redact),
         )
         return as_measured(setup, verdict.checked)
 

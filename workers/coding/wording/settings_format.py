@@ -15,6 +15,8 @@ from codeconvoy.workers.checks.check_setup import check_prepare_inputs, check_re
 from codeconvoy.workers.checks.preflight.settings_trial import TRIAL_SECONDS, PlantedBug
 from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs, project_notes
 from codeconvoy.workers.ecosystems.project import REPORT_FILE
+from codeconvoy.workers.project_settings.comments import read_comments
+from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
 SETTINGS_FILE = "convoy.toml"
@@ -81,6 +83,7 @@ The name {REPORT_FILE} is ignored in any folder. For other \
 output, use /tmp, or a new folder in which `prepare` writes `*` to a `.gitignore`.
 * Install only packages from languages' registries. Docker can't run. If the machine lacks a compiler, \
 runtime, server or browser, don't download or imitate it: list it in `missing_programs`.
+* Your comments are kept for the user. Explain what is unusual, and don't copy those of the example.
 * After a failed trial, ~/{LOG_FILE} has the whole output of its commands.
 * Both commands run many times in each job, so keep them quick. Run each test once, on one database, \
 without coverage or a race detector. Leave linters and builds to CI, unless they take only seconds.
@@ -141,6 +144,13 @@ def parse_settings(content: bytes | None, directory: str) -> tuple[ProjectSettin
     if settings != ProjectSettings() or not (notes.not_covered or notes.missing_programs):
         _validate(settings, notes, directory)
     return settings, notes
+
+
+def parse_comments(content: bytes, redact: Redact) -> dict[str, tuple[str, ...]]:
+    """Return the comments of a valid file, except for those of `trial`, which is not kept."""
+    comments = read_comments(content.decode("utf-8-sig"))
+    kept = (key for key in comments if key.partition(".")[0] != "trial")
+    return {key: tuple(map(redact, comments[key])) for key in kept}
 
 
 def _validate(settings: ProjectSettings, notes: TrialNotes, directory: str) -> None:

@@ -27,7 +27,7 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.runtime.bus.ranges import read_range
-from codeconvoy.workers.runtime.engine import archive
+from codeconvoy.workers.runtime.engine import archive, archiver
 from codeconvoy.workers.runtime.projection import archive_reader, stored_fields
 from codeconvoy.workers.runtime.store.partition_state import RedisStore
 from tests.support.samples.git_repos import git, repository
@@ -109,6 +109,12 @@ def fleet(tmp_path, redis_url, prefix, monkeypatch, runner):
     redis = open_redis(redis_url)
     yield Tickets(tmp_path, redis, prefix)
     runner.run(redis.aclose())
+
+
+@pytest.fixture
+def without_rows(monkeypatch):
+    """Treats each state as too large to keep its final row."""
+    monkeypatch.setattr(archiver, "MAX_ROW_BYTES", 0)
 
 
 @pytest.fixture
@@ -197,6 +203,7 @@ def test_a_rebuild_archives_too_even_if_only_the_index_was_lost(fleet, old, runn
     runner.run(story())
 
 
+@pytest.mark.usefixtures("without_rows")
 def test_the_workspaces_that_have_changed_a_file_are_found_without_the_log(fleet, old, runner, monkeypatch):
     (change,) = runner.run(fleet.workspaces().changes("old"))
     monkeypatch.delattr(archive_reader, "read_range")
@@ -222,6 +229,7 @@ def test_a_forgotten_workspace_is_not_read_from_the_log(fleet, old, runner):
     runner.run(story())
 
 
+@pytest.mark.usefixtures("without_rows")
 def test_a_worker_that_may_not_read_the_log_gets_an_old_job_from_the_projector(
     fleet, old, runner, monkeypatch
 ):
@@ -260,6 +268,27 @@ def test_the_list_of_jobs_is_filtered_by_owner_and_labels(fleet, old, runner, mo
     assert old.job_id in listed()
 
 
+def test_final_rows_give_the_same_list_as_the_log_also_after_a_merge(fleet, old, runner, monkeypatch, capsys):
+    monkeypatch.setattr(jobs_command, "read_fleet", lambda work: runner.run(work(fleet.connect())))
+
+    def listed():
+        jobs_command.jobs(Output.JSON)
+        return json.loads(capsys.readouterr().out)
+
+    def state_of_oldest():
+        with monkeypatch.context() as patch:
+            patch.setattr(archive.ArchivingFold, "keeps", lambda *_, has_row: False)
+            folded = listed()
+        with monkeypatch.context() as patch:
+            patch.delattr(archive_reader, "read_range")
+            assert listed() == folded
+        return folded[-1]["goals"][0]["state"]
+
+    assert state_of_oldest() == "ready"
+    git(fleet.repo, "merge", old.published.branch)
+    assert state_of_oldest() == "applied"
+
+
 def test_a_long_list_is_the_same_with_one_request_for_an_old_state(fleet, old, runner, monkeypatch, capsys):
     monkeypatch.setattr(jobs_command, "read_fleet", lambda work: runner.run(work(fleet.connect())))
     jobs_command.jobs(Output.JSON)
@@ -278,6 +307,7 @@ def test_a_long_list_is_the_same_with_one_request_for_an_old_state(fleet, old, r
     assert [asked.count(archive.RESIDENT + key) for key in (old.job_id, "old")] == [1, 1]
 
 
+@pytest.mark.usefixtures("without_rows")
 def test_an_old_job_whose_records_are_lost_is_an_error_and_no_wrong_state(fleet, old, runner, monkeypatch):
     def without_first(reader, at, start, end):
         return read_range(reader, at, start + 1, end)
@@ -287,6 +317,7 @@ def test_an_old_job_whose_records_are_lost_is_an_error_and_no_wrong_state(fleet,
         runner.run(fleet.jobs().job(old.job_id))
 
 
+@pytest.mark.usefixtures("without_rows")
 def test_a_command_says_that_it_waits_for_old_jobs(clock, fleet, old, runner, monkeypatch):
     notes = asyncio.Queue()
 

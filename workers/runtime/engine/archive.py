@@ -1,9 +1,12 @@
-"""Archived states: only the offsets of their records are stored, and the same fold restores them.
+"""Archived states: the offsets of their records are stored, and the same fold restores them.
 
     !at:KEY     the offsets of a state whose fields are in the hash
-    ~a:KEY      the offsets of a state when it was last archived, with the few fields that it keeps
+    ~a:KEY      the offsets of a state when it was last archived, with the fields that it keeps
 
 If both exist, the first one counts.
+
+A state of ordinary size also keeps its final row: the fields that a list of jobs reads. The row holds no
+formatted text, since a goal's standing changes with the user's branch and with later jobs.
 """
 
 import zlib
@@ -58,6 +61,13 @@ class ArchivingFold(FoldConsumer[S]):
         """Return whether a field of an archived state can be read without the log."""
         return False
 
+    def is_in_row(self, field: str) -> bool:
+        """Return whether a field is part of the final row, which is kept unless it is too large."""
+        return False
+
+    def keeps(self, field: str, *, has_row: bool) -> bool:
+        return (has_row and self.is_in_row(field)) or self.is_kept(field)
+
 
 class KeyOffsets(msgspec.Struct, frozen=True, array_like=True):
     """The ranges of a partition that hold all folded records of one key."""
@@ -79,6 +89,8 @@ class ArchivedState(msgspec.Struct, frozen=True, array_like=True):
     kept: dict[str, bytes]
     restores: int = 0
     """The number of times that the state was restored from the archive."""
+    has_row: bool = False
+    """`kept` includes the final row."""
 
     def pack(self) -> bytes:
         return zlib.compress(msgspec.msgpack.encode(self), wbits=-zlib.MAX_WBITS)
@@ -142,9 +154,13 @@ def differing_fields(
     If either copy has archived a state, only its offsets and the fields that it keeps are compared.
     """
     if isinstance(fold, ArchivingFold):
-        archived = _archived_keys(first) | _archived_keys(other)
-        first = _comparable(fold, first, archived)
-        other = _comparable(fold, other, archived)
+        first, first_rows = _unpacked(first)
+        other, other_rows = _unpacked(other)
+        rows = {
+            key: first_rows.get(key, True) and other_rows.get(key, True) for key in first_rows | other_rows
+        }
+        first = _comparable(fold, first, rows)
+        other = _comparable(fold, other, rows)
     names = (name for name in {*first, *other} if name[0] not in "@!" or name.startswith(RESIDENT))
     return sorted(name for name in names if first.get(name) != other.get(name))
 
@@ -154,16 +170,23 @@ def _archived_keys(fields: Mapping[str, bytes]) -> set[str]:
     return {key for key in keys if RESIDENT + key not in fields}
 
 
-def _comparable(
-    fold: ArchivingFold[Any], fields: Mapping[str, bytes], archived: set[str]
-) -> dict[str, bytes]:
-    comparable = {
-        name: value
-        for name, value in fields.items()
-        if not name.startswith(ARCHIVED) and (fold.key_of(name) not in archived or fold.is_kept(name))
-    }
-    for key in _archived_keys(fields):
+def _unpacked(fields: Mapping[str, bytes]) -> tuple[dict[str, bytes], dict[str, bool]]:
+    """Return the fields with those that archived states keep, and whether each such state has its row."""
+    unpacked = {name: value for name, value in fields.items() if not name.startswith(ARCHIVED)}
+    rows = dict.fromkeys(_archived_keys(fields), False)
+    for key in rows:
         with suppress(TornState):  # its offsets then count as missing
             state = archived_in(fields[ARCHIVED + key])
-            comparable |= {RESIDENT + key: msgspec.msgpack.encode(state.offsets), **state.kept}
-    return comparable
+            unpacked |= {RESIDENT + key: msgspec.msgpack.encode(state.offsets), **state.kept}
+            rows[key] = state.has_row
+    return unpacked, rows
+
+
+def _comparable(
+    fold: ArchivingFold[Any], fields: Mapping[str, bytes], rows: Mapping[str, bool]
+) -> dict[str, bytes]:
+    def is_comparable(name: str) -> bool:
+        key = fold.key_of(name)
+        return key is None or key not in rows or fold.keeps(name, has_row=rows[key])
+
+    return {name: value for name, value in fields.items() if is_comparable(name)}

@@ -27,6 +27,8 @@ MAX_RESTORES = 5
 
 Otherwise a rebuild would replay the workspace of a nightly job once for each night.
 """
+MAX_ROW_BYTES = 64_000
+"""A final row that is larger before compression is not kept, so that an old job takes bounded memory."""
 STEP_FIELDS = 20_000
 """A sweep lets the engine fold new records after it has read or deleted this many fields."""
 GROWTH = 1.25
@@ -35,6 +37,29 @@ GROWTH = 1.25
 FieldChanges = dict[str, bytes | None]
 
 logger = logging.getLogger(__name__)
+
+
+class _KeptFields:
+    """Collects the fields that one state keeps in the archive."""
+
+    def __init__(self, fold: ArchivingFold[Any]) -> None:
+        self._fold = fold
+        self._always: dict[str, bytes] = {}
+        self._row: dict[str, bytes] = {}
+        self._row_bytes = 0
+
+    def add(self, name: str, value: bytes) -> None:
+        if self._fold.is_kept(name):
+            self._always[name] = value
+        elif self._fold.is_in_row(name):
+            self._row[name] = value
+            self._row_bytes += len(name) + len(value)
+            if self._row_bytes > MAX_ROW_BYTES:
+                self._row.clear()
+
+    def archived(self, offsets: KeyOffsets, restores: int) -> ArchivedState:
+        has_row = self._row_bytes <= MAX_ROW_BYTES
+        return ArchivedState(offsets, self._always | self._row, restores, has_row)
 
 
 class Archiver:
@@ -103,14 +128,13 @@ class Archiver:
         self._has_changed = False
         idle = {key: offsets for key, offsets in self._resident.items() if offsets.records <= MAX_RECORDS}
         names: dict[str, list[str]] = {key: [RESIDENT + key] for key in idle}
-        kept: dict[str, dict[str, bytes]] = {key: {} for key in idle}
+        kept = {key: _KeptFields(self._fold) for key in idle}
         end = max((offsets.end for offsets in self._resident.values()), default=0)
         count = 0
         async for name, value in self._store.scan(self._partition, ""):
             if (key := self._fold.key_of(name)) is not None and key in idle:
                 names[key].append(name)
-                if self._fold.is_kept(name):
-                    kept[key][name] = value
+                kept[key].add(name, value)
                 if self._fold.shows_open_work(name, value, end - idle[key].end):
                     del idle[key]
             count += 1
@@ -130,7 +154,7 @@ class Archiver:
                 if self._resident[key] == idle[key] and key not in spared:
                     keys.append(key)
                     changes |= dict.fromkeys(names[key])
-                    state = ArchivedState(self._resident.pop(key), kept[key], restores[key])
+                    state = kept[key].archived(self._resident.pop(key), restores[key])
                     changes[ARCHIVED + key] = state.pack()
             yield keys, changes
         self._left = len(self._resident)

@@ -62,7 +62,7 @@ class ArchiveReader:
             ReadDenied: this process has no right to read it.
         """
         fields: Mapping[str, bytes] = state.kept
-        if not all(map(self._fold.is_kept, names)):
+        if not all(self._fold.keeps(name, has_row=state.has_row) for name in names):
             fields = self._cache.get((key, state.offsets)) or await self._replay(
                 partition, key, state.offsets
             )

@@ -14,6 +14,7 @@ from codeconvoy.schemas import decoding, ids
 from codeconvoy.schemas.workspace.state import File
 from codeconvoy.workers.runtime.projection.protocol import Change
 
+CHANGE = "c:"
 CHANGED_AT = "p:"
 _DIGEST_CHARS = 12
 
@@ -36,7 +37,7 @@ class Stored(msgspec.Struct, frozen=True, array_like=True):
 
 
 def change_field(workspace: str, number: int) -> str:
-    return f"c:{workspace}:{number}"
+    return f"{CHANGE}{workspace}:{number}"
 
 
 def version_field(workspace: str, path: str, number: int) -> str:

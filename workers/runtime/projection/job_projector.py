@@ -63,6 +63,10 @@ class JobProjector(JobConsumer, Silent[JobState]):
     name = JOBS
 
     @override
+    def is_in_row(self, field: str) -> bool:
+        return True
+
+    @override
     def dump(self, key: str, before: JobState | None, after: JobState) -> Mapping[str, bytes | None]:
         return {**super().dump(key, before, after), **job_index.dump(before, after)}
 

@@ -27,6 +27,7 @@ from codeconvoy.workers.runtime.engine.fold_consumer import (
 )
 from codeconvoy.workers.runtime.projection import workspace_layout as workspace_fields
 from codeconvoy.workers.runtime.projection.fields import (
+    CHANGE,
     CHANGED_AT,
     Stored,
     change_field,
@@ -76,6 +77,10 @@ class WorkspaceProjector(workspace_fields.WorkspaceFold[ProjectedWorkspace], Sil
         # A job that names no workspace reads the heads of earlier ones of its ref.
         # `why` and `log` ask every workspace when it has changed a file.
         return field.startswith((workspace_fields.head_field(""), CHANGED_AT))
+
+    @override
+    def is_in_row(self, field: str) -> bool:
+        return field.startswith(CHANGE)
 
     @override
     def empty(self, key: str) -> ProjectedWorkspace:

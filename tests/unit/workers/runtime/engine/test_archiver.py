@@ -12,7 +12,15 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.schemas.workspace.state import Round
 from codeconvoy.workers.runtime.bus.protocol import Record
 from codeconvoy.workers.runtime.engine import archiver as archiving
-from codeconvoy.workers.runtime.engine.archive import MAX_GAP, KeyOffsets, replay
+from codeconvoy.workers.runtime.engine.archive import (
+    ARCHIVED,
+    MAX_GAP,
+    RESIDENT,
+    ArchivedState,
+    KeyOffsets,
+    differing_fields,
+    replay,
+)
 from codeconvoy.workers.runtime.projection.job_layout import header_in, job_field
 from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import WorkspaceProjector
@@ -83,6 +91,16 @@ def test_a_replay_skips_long_gaps_and_folds_neither_forgotten_nor_newer_records(
     replayed = asyncio.run(replay(FOLD, read, 0, wanted))
     assert ranges == [(0, 5), (far, far + 3)]
     assert header_in(replayed["job"].fields[job_field("job")]).facts == 3
+
+
+def test_a_final_row_is_compared_unless_one_copy_has_none():
+    offsets = KeyOffsets().extended([0])
+    header = job_field("job")
+    resident = {RESIDENT + "job": msgspec.msgpack.encode(offsets), header: b"right"}
+    wrong = {ARCHIVED + "job": ArchivedState(offsets, {header: b"wrong"}, has_row=True).pack()}
+    without_row = {ARCHIVED + "job": ArchivedState(offsets, {}).pack()}
+    assert differing_fields(FOLD, resident, wrong) == [header]
+    assert differing_fields(FOLD, without_row, wrong) == differing_fields(FOLD, resident, without_row) == []
 
 
 def test_a_state_that_keeps_coming_back_stays_until_it_is_abandoned():
